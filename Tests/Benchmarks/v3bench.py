@@ -13,6 +13,7 @@ import subprocess
 import sys
 import tempfile
 import threading
+import time
 
 HERE = pathlib.Path(__file__).resolve().parent
 sys.path.insert(0, str(HERE.parent / "IntegrationTests/support"))
@@ -35,7 +36,6 @@ CHOSEN = os.environ.get("BENCH_PLACES", "disk memory").split()
 KEY, VALUE = "k" * 32, "v" * 256
 # Keys of a range of 1000.
 MANY = 1000
-TICKS = os.sysconf("SC_CLK_TCK")
 
 PUT = ("Put", {"key": KEY, "value": VALUE})
 RANGE = {"key": KEY}
@@ -100,13 +100,7 @@ class Side:
         shutil.rmtree(self.directory, ignore_errors=True)
 
     def cpu_seconds(self):
-        """User and system time of all members so far."""
-        total = 0
-        for member in self.cluster.members:
-            with open(f"/proc/{member.pid}/stat") as file:
-                fields = file.read().rsplit(") ", 1)[1].split()
-            total += int(fields[11]) + int(fields[12])
-        return total / TICKS
+        return sum(map(cpu_seconds, self.cluster.members))
 
     def forget_peak(self):
         for member in self.cluster.members:
@@ -120,6 +114,12 @@ class Side:
             self.leader, {**UNARY, **STREAMS}[operation], self.cpu_seconds)
         rss = max(member.memory_kib("VmHWM") for member in self.cluster.members) / 1024
         return Sample(count / seconds, p99, cpu * 100_000 / max(count, 1), rss)
+
+
+def cpu_seconds(member):
+    """User and system time so far."""
+    # Linux's number for the CPU clock of a process, as clock_getcpuclockid(3) returns it.
+    return time.clock_gettime(~member.pid << 3 | 2)
 
 
 def stream(member, scenario, cpu_of):

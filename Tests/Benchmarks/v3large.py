@@ -1,148 +1,117 @@
-"""Measures what a large database costs, ours beside etcd 3.5: the restart of a member with a million
-keys, and the streaming of a snapshot of 1 GiB while others write. Started by scripts/bench.sh large."""
+"""Takes a member with many keys through what operators do, ours beside etcd: restarts, a backup and
+its restore, a new member, a compaction. Prints for each step its time, the memory, and the latency of
+a client that writes meanwhile. Started by scripts/bench.sh large."""
 
+import contextlib
 import os
-import pathlib
-import statistics
 import subprocess
-import sys
 import tempfile
 import threading
 import time
 
-HERE = pathlib.Path(__file__).resolve().parent
-sys.path.insert(0, str(HERE.parent / "IntegrationTests/support"))
-
-import harness  # noqa: E402 (the harness of the integration tests)
-import v3_reference  # noqa: E402
-import v3bench  # noqa: E402
-from v3_client import Client  # noqa: E402
+import v3bench
+import v3load
+from v3bench import Client, harness, v3_reference
 
 KEYS = int(os.environ.get("BENCH_KEYS", "1000000"))
-RESTARTS = int(os.environ.get("BENCH_RESTARTS", "3"))
-STREAM_BYTES = int(os.environ.get("BENCH_STREAM_BYTES", str(1 << 30)))
-FILL_SECONDS = 3600
-# A large quota, so that the database may grow.
-FLAGS = ["--quota-backend-bytes", str(16 << 30), "--snapshot-count", "10000"]
+PROGRAMS = os.environ.get("BENCH_PROGRAMS", "etcd ours").split()
+VALUE_BYTES, WRITES_PER_SECOND = 256, 1000
 
 
-def fill(member, keys, value_bytes):
-    """Stores keys of 32 bytes, and returns how many per second."""
-    done = subprocess.run(
-        [v3bench.LOAD_GENERATOR, *map(str, member.address), "0", "/dev/null", "fill", str(keys),
-         str(value_bytes)], capture_output=True, text=True, timeout=FILL_SECONDS)
-    assert done.returncode == 0, done.stderr
-    return keys / float(done.stdout.split()[1])
+@contextlib.contextmanager
+def step(name, member, written=None):
+    """Prints a line with the peak memory of `member`, without pages of files, which the kernel can
+    drop. A client writes to the member `written`."""
+    peak, ended = 0, threading.Event()
 
+    def sample():
+        nonlocal peak
+        while not ended.wait(0.02):
+            # The process may not exist yet.
+            with contextlib.suppress(OSError, KeyError, AttributeError):
+                peak = max(peak, member.memory_kib("RssAnon"))
 
-def single(binary, place):
-    side = v3bench.Side("one", binary, 1, place)
-    side.cluster.members[0].flags += FLAGS
-    side.cluster.start()
-    return side, side.cluster.members[0]
-
-
-def serves(member):
-    """Whether a linearizable read is answered."""
-    with Client(member.client) as client:
-        return client.call("Range", {"key": "key/", "limit": 1}, timeout=0.5).ok
-
-
-def start(member):
-    """Seconds from the start of the process to the first linearizable read."""
+    threading.Thread(target=sample, daemon=True).start()
     begin = time.monotonic()
-    member.start()
-    while not serves(member):
-        assert member.alive(), member.log_tail()
-        time.sleep(0.01)
-    return time.monotonic() - begin
+    with (v3load.Writer(written, KEYS, VALUE_BYTES, WRITES_PER_SECOND) if written
+          else contextlib.nullcontext()) as writer:
+        yield
+    ended.set()
+    print(f"  {name:<24} {time.monotonic() - begin:8.2f} {peak / 1024:6.0f}"
+          + (f" {writer.p99:8.2f} {writer.worst:8.1f}" if writer else ""), flush=True)
 
 
-def save(member):
-    """(seconds, bytes) of a snapshot. By a process of its own: it must not hold up a writer."""
-    with tempfile.TemporaryDirectory(dir=v3bench.PLACES["memory"]) as target:
-        begin = time.monotonic()
-        subprocess.run([v3_reference.ETCDCTL35, "--endpoints", member.client, "snapshot", "save",
-                        f"{target}/db"], check=True, capture_output=True)
-        return time.monotonic() - begin, os.path.getsize(f"{target}/db")
+def call(member, method, **fields):
+    with Client(member.client) as client:
+        response = client.call(method, fields, timeout=v3load.LONG_SECONDS)
+    assert response.ok, response
+    return response
 
 
-def restart(binary, place):
-    """(seconds from start to serving, MiB resident then), the medians."""
-    side, member = single(binary, place)
-    try:
-        fill(member, KEYS, 256)
-        seconds, memory = [], []
-        for _ in range(RESTARTS):
-            member.terminate(120)
-            seconds.append(start(member))
-            time.sleep(1)
-            memory.append(member.memory_kib("VmRSS") / 1024)
-        return statistics.median(seconds), statistics.median(memory)
-    finally:
-        side.close()
+def backup_and_restore(side, member):
+    restored = harness.Member("restored", member.binary, f"{side.directory}/restored",
+                              flags=v3load.FLAGS)
+    tool = v3_reference.ETCDUTL35 if harness.is_go(member.binary) else member.binary
+    with contextlib.closing(restored), \
+            tempfile.TemporaryDirectory(dir=v3bench.PLACES["memory"]) as place:
+        with step("backup", member, member):
+            v3load.save(member, f"{place}/db")
+        with step("restore", restored, member):
+            restored.process = subprocess.Popen(
+                [tool, "snapshot", "restore", f"{place}/db", "--name", restored.name, "--data-dir",
+                 restored.data_dir, "--initial-cluster", restored.initial_cluster,
+                 "--initial-advertise-peer-urls", restored.peer],
+                stdout=subprocess.DEVNULL, stderr=subprocess.PIPE)
+            errors = restored.process.communicate()[1]
+            assert restored.process.returncode == 0, errors
+        with step("start after the restore", restored, member):
+            v3load.start(restored)
 
 
-class Writer(threading.Thread):
-    """One client that puts as fast as it is answered, and notes how long each took."""
+def join(side, member):
+    """Until a learner has all keys; the memory is the learner's."""
+    learner = harness.Member("learner", member.binary, f"{side.directory}/learner",
+                             flags=v3load.FLAGS)
+    learner.initial_cluster += f",{member.initial_cluster}"
+    learner.state = "existing"
 
-    def __init__(self, member):
-        super().__init__()
-        self.member, self.times, self.ending = member, [], False
+    def has_keys():
+        with Client(learner.client) as client:
+            response = client.call("Range", key="key/", serializable=True, timeout=1)
+        return response.ok and response.header.revision >= revision
 
-    def run(self):
-        with Client(self.member.client) as client:
-            while not self.ending:
-                begin = time.monotonic()
-                client.put("busy", "v" * 256)
-                self.times.append((time.monotonic() - begin) * 1000)
-
-    def end(self):
-        self.ending = True
-        self.join()
-        return sorted(self.times)[int(len(self.times) * 0.99)]
-
-
-def stream(binary, place):
-    """(p99 of writes before, during, MiB per second, growth of the resident memory in MiB)"""
-    side, member = single(binary, place)
-    try:
-        fill(member, STREAM_BYTES // (8192 + 100), 8192)
-        time.sleep(2)
-        quiet = Writer(member)
-        quiet.start()
-        time.sleep(5)
-        before = quiet.end()
-        side.forget_peak()
-        resident = member.memory_kib("VmRSS")
-        busy = Writer(member)
-        busy.start()
-        took, size = save(member)
-        during = busy.end()
-        growth = (member.memory_kib("VmHWM") - resident) / 1024
-        return before, during, size / took / (1 << 20), growth
-    finally:
-        side.close()
+    revision = call(member, "Status").header.revision
+    added = call(member, "MemberAdd", peerURLs=[learner.peer], isLearner=True).member
+    with contextlib.closing(learner), step("an empty member joins", learner, member):
+        learner.start()
+        harness.eventually(has_keys, v3load.LONG_SECONDS, "the keys on the learner", 0.1)
+    call(member, "MemberRemove", ID=added.ID)
 
 
-def main():
-    programs = {"etcd": v3_reference.ETCD35, "ours": harness.OURS}
-    for name in v3bench.CHOSEN:
-        place = v3bench.PLACES[name]
-        os.makedirs(place, exist_ok=True)
-        print(f"{name}: {KEYS} keys of 32 bytes with values of 256, restart to a linearizable read")
-        results = {each: restart(binary, place) for each, binary in programs.items()}
-        for position, what in enumerate(["seconds", "MiB resident"]):
-            etcd, ours = (results[each][position] for each in ("etcd", "ours"))
-            print(f"  {what:>14}: etcd {etcd:8.2f}  ours {ours:8.2f}  × {v3bench.ratio(ours, etcd)}",
-                  flush=True)
-        print(f"{name}: snapshot of {STREAM_BYTES >> 20} MiB while one client writes")
-        for each, binary in programs.items():
-            before, during, speed, growth = stream(binary, place)
-            print(f"  {each}: p99 of writes {before:.2f} ms quiet, {during:.2f} ms meanwhile "
-                  f"(× {during / before:.2f}), {speed:.0f} MiB/s, memory + {growth:.0f} MiB",
-                  flush=True)
+def measure(binary):
+    with v3load.single(binary) as (side, member):
+        with step("fill", member):
+            v3load.fill(member, KEYS, VALUE_BYTES)
+        with step("quiet", member, member):
+            time.sleep(15)
+        for name, stop in [("kill -9", member.kill), ("a stop", member.terminate)]:
+            for _ in range(v3bench.REPEATS):
+                stop()
+                with step(f"start after {name}", member):
+                    v3load.start(member)
+        with step("10 newest of all keys", member, member):
+            call(member, "Range", key="key/", range_end="key0", limit=10, sort_target="MOD",
+                 sort_order="DESCEND")
+        backup_and_restore(side, member)
+        join(side, member)
+        v3load.fill(member, KEYS // 10, VALUE_BYTES)
+        with step("compaction of a tenth", member, member):
+            call(member, "Compact", revision=call(member, "Status").header.revision, physical=True)
 
 
 if __name__ == "__main__":
-    main()
+    print(f"{KEYS:,} keys of 32 bytes with values of {VALUE_BYTES}; "
+          f"a client puts {WRITES_PER_SECOND} a second")
+    for program in PROGRAMS:
+        print(f"{program:<26} {'seconds':>8} {'MiB':>6} {'p99 ms':>8} {'worst':>8}")
+        measure(v3load.PROGRAMS[program])

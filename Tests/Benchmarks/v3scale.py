@@ -14,8 +14,9 @@ import time
 
 import growthplot
 import v3bench
-import v3large
+import v3load
 from v3bench import harness, op_get, op_put, v3_reference, when
+from v3load import PLACE
 
 KEYS = [int(n) for n in os.environ.get(
     "BENCH_KEY_COUNTS", "10000 100000 1000000 10000000").split()]
@@ -27,7 +28,6 @@ VALUE, DATA = 256, 100_000_000
 REQUESTS, REQUEST_BYTES = 4096, 32 << 20
 # Requests under way on each of the connections: so many, or fewer with this size on all.
 CONNECTIONS, STREAMS, STREAM_BYTES = 10, 10, 8 << 20
-PLACE = v3bench.PLACES[v3bench.CHOSEN[0]]
 # What a key needs besides its value while it is measured, at most: memory, and space on the disk.
 MEMORY_OF_KEY, DISK_OF_KEY = 1000, 400
 # name: unit
@@ -63,17 +63,16 @@ def operations(keys, value):
 
 def measure(binary, keys, value):
     """{metric: value in seconds or bytes}"""
-    side, member = v3large.single(binary, PLACE)
-    try:
-        rate = v3large.fill(member, keys, value)
-        member.terminate(v3large.FILL_SECONDS)
-        result = {"Start": v3large.start(member)}
+    with v3load.single(binary) as (side, member):
+        rate = v3load.fill(member, keys, value)
+        member.terminate(v3load.LONG_SECONDS)
+        result = {"Start": v3load.start(member)}
         # The rest of the start, such as the collection of garbage.
         time.sleep(2)
         # Without pages of the file, which the kernel can drop.
         result["Memory"] = member.memory_kib("RssAnon") << 10
         result["File"] = os.path.getsize(f"{member.data_dir}/member/snap/db")
-        result["Snapshot"] = v3large.save(member)[0]
+        result["Snapshot"] = v3load.save(member)
         for name, load in operations(keys, value).items():
             run = v3bench.stream if isinstance(load, str) else v3bench.drive
             samples = [run(member, load, side.cpu_seconds) for _ in range(v3bench.REPEATS)]
@@ -81,8 +80,6 @@ def measure(binary, keys, value):
         print(f"  {keys:>10,} keys of {value:>9,} B  {os.path.basename(binary):<10} "
               f"filled with {rate:>9,.0f} keys/s", flush=True)
         return result
-    finally:
-        side.close()
 
 
 def sweep(points):
@@ -92,7 +89,7 @@ def sweep(points):
         if not fits(keys, value):
             print(f"  {keys:>10,} keys of {value:>9,} B do not fit this machine", flush=True)
             continue
-        for name, binary in (("etcd", v3_reference.ETCD35), ("ours", harness.OURS)):
+        for name, binary in v3load.PROGRAMS.items():
             results[name][position] = measure(binary, keys, value)
     return results
 

@@ -24,13 +24,6 @@ import v3bench  # noqa: E402
 SECONDS = int(float(os.environ.get("BENCH_SECONDS", "3")))
 REPEATS = int(os.environ.get("BENCH_REPEATS", "3"))
 
-
-def cpu_seconds(member):
-    with open(f"/proc/{member.pid}/stat") as file:
-        fields = file.read().rsplit(") ", 1)[1].split()
-    return (int(fields[11]) + int(fields[12])) / v3bench.TICKS
-
-
 # The kinds of keys: as certificates are made by hand here, by kubeadm, and by --auto-tls of etcd.
 KEYS = {"P-256": tls_certs.KEY,
         "RSA 2048": ("-newkey", "rsa", "-pkeyopt", "rsa_keygen_bits:2048", "-nodes"),
@@ -96,10 +89,11 @@ def measure(key, lines):
                 rates, costs = {"etcd": [], "ours": []}, {"etcd": [], "ours": []}
                 for _ in range(REPEATS):
                     for name, member in members.items():
-                        before = cpu_seconds(member)
+                        before = v3bench.cpu_seconds(member)
                         count = run(member)
                         rates[name].append(count / SECONDS)
-                        costs[name].append((cpu_seconds(member) - before) * 100_000 / count)
+                        costs[name].append(
+                            (v3bench.cpu_seconds(member) - before) * 100_000 / count)
                 etcd, ours = (sorted(rates[name])[REPEATS // 2] for name in ("etcd", "ours"))
                 paid, own = (sorted(costs[name])[REPEATS // 2] for name in ("etcd", "ours"))
                 print(f"{line:>20} │ {etcd:>8.0f} {ours:>8.0f} {v3bench.ratio(ours, etcd)} │ "

@@ -3,12 +3,13 @@
 //
 //  Usage: load-generator HOST PORT SECONDS LOG calls PATH BODY CONNECTIONS STREAMS
 //         load-generator HOST PORT SECONDS LOG SCENARIO [KEYS [BYTES]]
-//  BODY is a file with framed messages, which are sent in turn. SCENARIO is one-key, many-keys,
-//  keep-alive or fill, and BYTES the size of values. Writes the latencies in microseconds into LOG,
-//  as 32-bit little-endian numbers in order of the responses, and prints the number of operations
-//  and their duration in seconds. A call that ends without a message is an error with exit code 1.
-//  The second form prints "ready" after its setup, and waits for a line; "fill" does not, and ends
-//  when all keys are stored.
+//  BODY is a file with framed messages, which are sent in turn. BYTES is the size of values.
+//  Writes the latencies in microseconds into LOG, as 32-bit little-endian numbers in order of the
+//  responses, and prints the number of operations and their duration in seconds. A call that ends
+//  without a message is an error with exit code 1.
+//  The scenarios one-key, many-keys and keep-alive print "ready" after their setup, and wait for a
+//  line. "watches" ends with that line, and "fill" when all keys are stored. "writer" begins a put
+//  every SECONDS until its standard input ends.
 
 import Glibc
 
@@ -30,7 +31,7 @@ private func run(_ words: [String]) throws {
         text: """
             usage: load-generator HOST PORT SECONDS LOG calls PATH BODY CONNECTIONS STREAMS
                    load-generator HOST PORT SECONDS LOG SCENARIO [KEYS [BYTES]]
-            SCENARIO: one-key, many-keys, keep-alive or fill
+            SCENARIO: one-key, many-keys, keep-alive, watches, fill or writer
             """)
     guard words.count >= 6, let port = UInt16(words[2]), let seconds = Double(words[3]) else {
         throw usage
@@ -57,6 +58,8 @@ private func run(_ words: [String]) throws {
     case "one-key": result = try scenario.oneKey(&times)
     case "many-keys": result = try scenario.manyKeys(&times)
     case "keep-alive": result = try scenario.keepAlive(&times)
+    case "watches": result = try scenario.idleWatches()
+    case "writer": result = try scenario.writer(&times)
     case "fill": result = try scenario.fill(&times)
     default: throw usage
     }

@@ -80,6 +80,29 @@ struct Scenario {
         return Result(count: keys, nanoseconds: now() - start)
     }
 
+    /// Puts random ones of the keys that `fill` stores, one at a time and on average at most one in
+    /// `nanoseconds`, until the standard input ends.
+    func writer(_ times: inout [UInt32]) throws -> Result {
+        let connection = try Connection(host: host, port: port)
+        var input = pollfd(fd: STDIN_FILENO, events: Int16(POLLIN), revents: 0)
+        var pauseMilliseconds: UInt64 = 0
+        let start = now()
+        while poll(&input, 1, Int32(pauseMilliseconds)) == 0 {
+            let call = put(Scenario.key(Int.random(in: 0..<keys)))
+            let began = now()
+            var isBegun = false
+            while !isBegun || connection.inFlight > 0 {
+                isBegun = isBegun || connection.begin(call, began)
+                try connection.wire.flush()
+                try wait(connection.wire)
+                try connection.read(&times)
+            }
+            let next = start + UInt64(times.count) * nanoseconds
+            pauseMilliseconds = (next - min(next, now())) / 1_000_000
+        }
+        return Result(count: times.count, nanoseconds: now() - start)
+    }
+
     /// 32 bytes.
     private static func key(_ number: Int) -> String {
         let digits = String(number)
@@ -96,6 +119,7 @@ struct Scenario {
         for (number, key) in keys.enumerated() {
             if number % Scenario.watchesOfStream == 0 {
                 try streams.wire.flush()
+                try streams.read()
                 _ = streams.open("/etcdserverpb.Watch/Watch")
             }
             while !streams.say(Messages.watch(key), on: number / Scenario.watchesOfStream) {
@@ -110,6 +134,15 @@ struct Scenario {
             try streams.read()
         }
         return streams
+    }
+
+    /// Creates a watch for each key, and keeps them until the signal.
+    func idleWatches() throws -> Result {
+        let names = (0..<keys).map { "idle/\($0)" }
+        let start = now()
+        return withExtendedLifetime(try watches(names)) {
+            Result(count: keys, nanoseconds: ready() - start)
+        }
     }
 
     /// Puts one key repeatedly with a thousand watchers. The latency ends when the last one has the

@@ -1,0 +1,60 @@
+"""Rewrites 100 MB of keys for an hour under a quota of 500 MB, with the packaged settings, and at
+the same time on a member that never compacts. Then measures how long `defrag` stops a writer, ours
+beside etcd. Started by scripts/bench.sh space."""
+
+import os
+import time
+
+import v3bench
+import v3load
+from v3bench import Client, harness
+
+MINUTES = int(os.environ.get("BENCH_MINUTES", "60"))
+KEYS, VALUE_BYTES, RATE = 100_000, 1000, 150
+# As in config/etcd-swift.conf.
+PACKAGED = ["--quota-backend-bytes", "500000000", "--auto-compaction-mode", "quota",
+            "--auto-compaction-retention", "10m"]
+
+
+def file_megabytes(member):
+    return os.path.getsize(f"{member.data_dir}/member/snap/db") / 1e6
+
+
+def writer(member):
+    return v3load.Writer(member, KEYS, VALUE_BYTES, RATE)
+
+
+def rewrite():
+    with v3load.single(harness.OURS, PACKAGED) as (_, member), \
+            v3load.single(harness.OURS, v3load.FLAGS[:2]) as (_, control):
+        for each in member, control:
+            v3load.fill(each, KEYS, VALUE_BYTES)
+        largest = 0
+        with writer(member) as writes, writer(control) as control_writes:
+            for second in range(1, MINUTES * 60 + 1):
+                time.sleep(1)
+                largest = max(largest, file_megabytes(member))
+                if second % 300 == 0:
+                    print(f"minute {second // 60:>3}: file {file_megabytes(member):.0f} MB, "
+                          f"without compactions {file_megabytes(control):.0f} MB", flush=True)
+        print(f"{len(writes.times)} puts, {member.log().count('alarm raised')} alarms, "
+              f"{member.log().count('finished scheduled compaction')} compactions, "
+              f"file at most {largest:.0f} MB\n"
+              f"p99 {writes.p99:.2f} ms, without compactions {control_writes.p99:.2f} ms, "
+              f"× {v3bench.ratio(writes.p99, control_writes.p99)}", flush=True)
+
+
+def defragment(name, binary):
+    with v3load.single(binary) as (_, member), Client(member.client) as client:
+        # As much history as current data.
+        for _ in range(2):
+            v3load.fill(member, KEYS, VALUE_BYTES)
+        with writer(member) as writes:
+            assert client.call("Defragment", timeout=v3load.LONG_SECONDS).ok
+        print(f"defrag, {name}: longest put {writes.worst:.0f} ms")
+
+
+if __name__ == "__main__":
+    rewrite()
+    for program in v3load.PROGRAMS.items():
+        defragment(*program)
