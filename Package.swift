@@ -16,6 +16,8 @@ let settings: [SwiftSetting] = [
     .treatAllWarnings(as: .error),
     // What SwiftPM does by itself leaves out whatever is `package`: 10 to 15 % of a put.
     .unsafeFlags(["-cross-module-optimization"], .when(configuration: .release)),
+    // The checks at run time are 4 % of a put. scripts/test.sh enables them again.
+    .unsafeFlags(["-enforce-exclusivity=unchecked"], .when(configuration: .release)),
 ]
 
 /// Links the program with everything inside: no interpreter and no library of the host, so that it runs
@@ -96,7 +98,7 @@ let package = Package(
     ],
     targets: [
         // Level 0: the seams.
-        module("RuntimeCore", ["CZlib"]),
+        module("RuntimeCore", ["CChecksum", "CZlib"]),
         // Level 1: know nothing of etcd.
         module("Raft", ["RuntimeCore"]),
         module("Bolt", ["RuntimeCore"]),
@@ -242,6 +244,7 @@ let package = Package(
             ],
             swiftSettings: settings, linkerSettings: portable),
         // Linux, and Debian's C libraries.
+        .systemLibrary(name: "CChecksum"),
         .systemLibrary(name: "CLinux"),
         .systemLibrary(name: "CResolver"),
         .systemLibrary(name: "CCrypt", pkgConfig: "libcrypt", providers: [.apt(["libcrypt-dev"])]),

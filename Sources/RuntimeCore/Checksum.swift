@@ -1,5 +1,7 @@
 //  The two checksums of etcd's files: CRC-32C (log, snapshots, hashes) and FNV-1a (database meta).
 
+import CChecksum
+
 /// CRC-32C (Castagnoli), reflected, initial value and final xor all ones.
 ///
 /// `extend` continues a finished checksum with more data, which is how the log chains its records.
@@ -22,6 +24,9 @@ package enum CRC32C {
         return all
     }()
     private static let flat: [UInt32] = tables.flatMap { $0 }
+    #if arch(x86_64)
+        private static let hasInstruction = crc32c_is_supported()
+    #endif
 
     package static func checksum(_ bytes: Bytes) -> UInt32 { extend(0, with: bytes) }
 
@@ -30,6 +35,18 @@ package enum CRC32C {
     }
 
     package static func extend(_ crc: UInt32, with buffer: UnsafeRawBufferPointer) -> UInt32 {
+        #if arch(x86_64)
+            if hasInstruction {
+                let words = buffer.count / 8
+                return extendByTables(
+                    ~crc32c_words(~crc, buffer.baseAddress, words),
+                    with: UnsafeRawBufferPointer(rebasing: buffer[(8 * words)...]))
+            }
+        #endif
+        return extendByTables(crc, with: buffer)
+    }
+
+    static func extendByTables(_ crc: UInt32, with buffer: UnsafeRawBufferPointer) -> UInt32 {
         flat.withUnsafeBufferPointer { table in
             var value = ~crc
             var offset = 0

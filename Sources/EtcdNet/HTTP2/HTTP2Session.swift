@@ -16,10 +16,8 @@ final class HTTP2Session: ChannelDuplexHandler, ServerConnection {
     let info: ConnectionInfo
     /// The fields of the request whose head is arriving.
     let fields = RequestFields()
-    /// Validation of the arriving fields. Exclusivity checks are disabled because every field would
-    /// need several; the methods of these values never access the session.
-    @exclusivity(unchecked) var fieldCheck = HTTP2FieldCheck()
-    @exclusivity(unchecked) var fieldAllowance = HeaderBlockLimiter()
+    var fieldCheck = HTTP2FieldCheck()
+    var fieldAllowance = HeaderBlockLimiter()
     var resets = TokenBucket(
         burst: HTTP2Limits.resetBurst, perSecond: HTTP2Limits.resetsPerSecond)
     private(set) var context: ChannelHandlerContext?

@@ -1,0 +1,28 @@
+//  CRC-32C by the processor's instruction and by tables.
+
+import Testing
+
+@testable import RuntimeCore
+
+@Suite struct ChecksumTests {
+    @Test("the check values of RFC 3720 B.4")
+    func knownValues() {
+        #expect(CRC32C.checksum(Bytes(Array(repeating: 0, count: 32))) == 0x8A91_36AA)
+        #expect(CRC32C.checksum(Bytes(Array(repeating: 0xFF, count: 32))) == 0x62A8_AB43)
+        #expect(CRC32C.checksum(Bytes(Array(0..<32))) == 0x46DD_794E)
+    }
+
+    @Test("instruction and tables agree at every length and alignment")
+    func agreement() {
+        var random = RandomSource(seed: 1)
+        let bytes = Bytes((0..<80).map { _ in UInt8(random.below(256)) })
+        for start in 0..<8 {
+            for end in start...bytes.count {
+                let crc = UInt32(truncatingIfNeeded: random.next())
+                let part = bytes[start..<end]
+                let expected = part.withUnsafeBytes { CRC32C.extendByTables(crc, with: $0) }
+                #expect(CRC32C.extend(crc, with: part) == expected)
+            }
+        }
+    }
+}
