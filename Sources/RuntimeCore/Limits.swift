@@ -40,6 +40,9 @@ package enum Limits {
     package static let loneCatchUpBytesMax = 4 << 20
     /// Size at which a log segment is finished (etcd's value).
     package static let walSegmentBytes = 64_000_000
+    /// Entry bytes after which a snapshot is saved, however few the entries are. A start reads the
+    /// log after the last snapshot into memory.
+    package static let snapshotLogBytes = 2 * walSegmentBytes
     /// Entry bytes combined into one write of the log. On a full disk this bounds the cost of a
     /// retry, and entries that still fit are written.
     package static let walGroupBytesMax = 8 << 20
@@ -61,6 +64,9 @@ package enum Limits {
     /// one response, because a small transaction can request any amount. The length fields of the
     /// wire format and of the libraries end not far beyond.
     package static let maxResponseBytes = 2_147_483_647
+    /// Longer responses are encoded in the background, and their further records stay in the
+    /// database until then. For shorter ones the thread switches would cost more than the copy.
+    package static let shortResponseBytesMax = 512 << 10
     /// Request line and headers together on any HTTP/1.1 connection (Go's default is 1 MiB).
     package static let httpHeaderBytesMax = 1 << 20
     /// Header fields in one request; legitimate clients send far fewer.
@@ -112,7 +118,7 @@ package enum Limits {
     /// event loop before others have their turn.
     package static let watchRequestsMax = 128
     /// Watch requests of all clients that the apply role executes before it returns to writes.
-    package static let watchRequestsPerRun = 256
+    package static let watchRequestsPerRun = 64
     /// Memory for the requests of one connection that are being executed. Beyond it, the member
     /// reads from the connection slowly.
     package static let clientRequestBytesMax = 32 << 20

@@ -235,3 +235,18 @@ struct MetricsTests {
                 """)
     }
 }
+
+@Suite struct SnapshotScheduleTests {
+    @Test("few large entries cause a snapshot, unless the v2 keys to save are larger still")
+    func largeEntries() {
+        let members = ReplicaFixture(disk: SimulatedDisk()).replica.members
+        var schedule = SnapshotSchedule(interval: 100_000, last: 0, members: members)
+        schedule.applied(bytes: Limits.snapshotLogBytes)
+        #expect(!schedule.isDue(at: 100, v2Bytes: 0))
+        schedule.applied(bytes: 1)
+        #expect(schedule.isDue(at: 101, v2Bytes: 0))
+        #expect(!schedule.isDue(at: 101, v2Bytes: 2 * Limits.snapshotLogBytes))
+        schedule.saved(101, containsV2Keys: false)
+        #expect(!schedule.isDue(at: 102, v2Bytes: 0))
+    }
+}

@@ -331,6 +331,7 @@ package struct ApplyRole: Role {
             if failure != nil { break }
             (appliedIndex, appliedTerm) = (entry.index, entry.term)
             v3.noteApplied(entry.index, entry.term)
+            snapshots.applied(bytes: entry.data.count)
         }
         v2State.publishChanges { collected.add($0.port, $1) }
         if appliedTerm > previousTerm { outputs.append(.event(.termStarted(appliedTerm))) }

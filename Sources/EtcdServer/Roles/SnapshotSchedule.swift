@@ -3,6 +3,7 @@
 
 import EtcdMembership
 import Raft
+import RuntimeCore
 
 struct SnapshotSchedule {
     /// Entries applied between two snapshots.
@@ -13,6 +14,8 @@ struct SnapshotSchedule {
     private var containsV2Keys: Bool
     /// The cluster version has been lowered: the log should not require a newer release.
     private(set) var isForced = false
+    /// The size of the entries applied after `last`.
+    private var logBytes = 0
 
     init(interval: UInt64, last: LogIndex, members: MemberDirectory) {
         self.interval = interval
@@ -22,10 +25,13 @@ struct SnapshotSchedule {
 
     mutating func force() { isForced = true }
 
+    mutating func applied(bytes: Int) { logBytes += bytes }
+
     mutating func saved(_ index: LogIndex, containsV2Keys: Bool) {
         last = index
         self.containsV2Keys = containsV2Keys
         isForced = false
+        logBytes = 0
     }
 
     /// Returns the last entry that a member of the cluster version may be unable to read, if the
@@ -44,5 +50,6 @@ struct SnapshotSchedule {
         // Saving a large v2 store takes as long as applying many entries.
         let entries = v2Bytes > 1 << 20 ? max(interval, UInt64(v2Bytes / 256)) : interval
         return isForced || index - last > Int(clamping: entries)
+            || logBytes > max(Limits.snapshotLogBytes, v2Bytes)
     }
 }
