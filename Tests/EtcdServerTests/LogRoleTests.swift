@@ -79,6 +79,18 @@ struct LogRoleTests {
                 hardState: HardState(term: 1, vote: 1, commit: commit), mustSync: true))
     }
 
+    @Test("no zeros are written between large writes", arguments: [5_000, 1 << 20])
+    func preparationPauses(bytes: Int) throws {
+        let bench = try LogBench()
+        #expect(bench.run([append(1, bytes: bytes)]) == ["persisted 1"])
+        let used = bench.disk.usedBytes
+        for _ in 0..<3 { _ = bench.run([]) }
+        #expect((bench.disk.usedBytes == used) == (bytes == 1 << 20))
+        bench.milliseconds = 1_000
+        for _ in 0..<3 { _ = bench.run([]) }
+        #expect(bench.disk.usedBytes > used)
+    }
+
     // MARK: snapshots
 
     @Test("a snapshot can be used although its commit index is not written yet")

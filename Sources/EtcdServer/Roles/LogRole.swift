@@ -39,7 +39,7 @@ package struct LogRole: Role {
     private var isStopped = false
     /// The next segment is prepared in steps while the role is idle.
     private var mustPrepare = true
-    /// After a failure to prepare, when to try again.
+    /// When the preparation continues after a failure or a large write.
     private var nextPreparation = Instant(nanoseconds: 0)
     /// Moving average of the duration of a write with its sync, in nanoseconds; a new one counts an
     /// eighth.
@@ -47,6 +47,10 @@ package struct LogRole: Role {
 
     /// How long an event loop may be blocked without a noticeable effect.
     private static let quickSyncNanoseconds: UInt64 = 100_000
+    /// After a write of this size the preparation pauses. Its zeros make the syncs of small writes
+    /// faster; between large ones they would take half of the disk's time.
+    private static let largeWriteBytes = 512 << 10
+    private static let largeWritePauseMilliseconds: UInt64 = 200
 
     /// - Parameter onWritten: called when all inputs are written, before the sync, and at the end
     ///   of every run (Ordering.md, *commit index before replies*).
@@ -220,7 +224,12 @@ package struct LogRole: Role {
         status.publish(isLogQuick: usualSync < LogRole.quickSyncNanoseconds)
         let took = synced.nanoseconds(since: written)
         metrics.walSync.observe(nanoseconds: took)
-        metrics.walWriteBytes.add(UInt64(entries.reduce(0) { $0 + $1.data.count + 32 }))
+        let bytes = entries.reduce(0) { $0 + $1.data.count + 32 }
+        metrics.walWriteBytes.add(UInt64(bytes))
+        if bytes >= LogRole.largeWriteBytes {
+            let end = synced.advanced(byMilliseconds: LogRole.largeWritePauseMilliseconds)
+            nextPreparation = max(nextPreparation, end)
+        }
         if took > settings.slowSyncMilliseconds * 1_000_000 {
             logger.warning(
                 "slow fdatasync",
