@@ -28,6 +28,23 @@ enum BucketRoot: Sendable {
     }
 }
 
+/// Where the last lookup has found its key. Use it with a single `BucketView` only.
+package struct LookupHint {
+    fileprivate var leaf: Page?
+    fileprivate var index = 0
+
+    package init() {}
+
+    /// Moves to the next element of the leaf if that has `key`.
+    fileprivate mutating func advance(to key: UnsafeRawBufferPointer) -> Page.Element? {
+        guard let leaf, index + 1 < leaf.count, let next = leaf.element(index + 1),
+            KeyOrder.compare(next.key, key) == 0
+        else { return nil }
+        index += 1
+        return next
+    }
+}
+
 /// A bucket in one committed state. Retains its read transaction. Can be used on any thread.
 package struct BucketView: Sendable {
     package let transaction: ReadTransaction
@@ -49,7 +66,17 @@ package struct BucketView: Sendable {
 
     /// Returns the value in place; it is valid while the read transaction exists.
     package func value(of key: UnsafeRawBufferPointer) -> UnsafeRawBufferPointer? {
-        guard let element = find(key), !element.isBucket else { return nil }
+        var hint = LookupHint()
+        return value(of: key, &hint)
+    }
+
+    /// The same, but needs no search if `key` follows that of the previous lookup in its leaf.
+    package func value(of key: UnsafeRawBufferPointer, _ hint: inout LookupHint)
+        -> UnsafeRawBufferPointer?
+    {
+        guard let element = hint.advance(to: key) ?? find(key, &hint), !element.isBucket else {
+            return nil
+        }
         return element.value
     }
 
@@ -85,7 +112,7 @@ package struct BucketView: Sendable {
         }
     }
 
-    func find(_ key: UnsafeRawBufferPointer) -> Page.Element? {
+    func find(_ key: UnsafeRawBufferPointer, _ hint: inout LookupHint) -> Page.Element? {
         var number = root.number
         var page = rootPage
         for _ in 0..<Format.depthMax {
@@ -93,6 +120,7 @@ package struct BucketView: Sendable {
             if current.isLeaf {
                 guard let place = current.lowerBound(key) else { break }
                 guard place.isExact else { return nil }
+                (hint.leaf, hint.index) = (current, place.index)
                 return current.element(place.index)
             }
             guard let index = current.childIndex(key) else { break }

@@ -36,7 +36,8 @@ package final class ReadTransaction: Sendable {
     package func bucket(_ name: Bytes) -> BucketView? {
         let directory = BucketView(transaction: self, root: .page(meta.rootPage))
         return name.withUnsafeBytes { key in
-            guard let element = directory.find(key), element.isBucket else { return nil }
+            var hint = LookupHint()
+            guard let element = directory.find(key, &hint), element.isBucket else { return nil }
             return view(element.value)
         }
     }

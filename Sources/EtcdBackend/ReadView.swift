@@ -26,21 +26,6 @@ package final class ReadView: Sendable {
         self.buckets = buckets
     }
 
-    /// Calls `body` with the value of `key`, whose bytes are valid only inside it. Returns false if
-    /// the key does not exist.
-    package func withValue(
-        _ bucket: Bucket, _ key: UnsafeRawBufferPointer, _ body: (UnsafeRawBufferPointer) -> Void
-    ) -> Bool {
-        switch buffer.find(bucket.number, key) {
-        case .value(let value): value.withUnsafeBytes(body)
-        case .deleted: return false
-        case .unknown:
-            guard let value = buckets[bucket.number]?.value(of: key) else { return false }
-            withExtendedLifetime(snapshot) { body(value) }
-        }
-        return true
-    }
-
     /// Where a value is stored.
     package enum Place {
         /// In memory that is valid as long as `pages` exists.
@@ -48,13 +33,25 @@ package final class ReadView: Sendable {
         case pending(Bytes)
     }
 
-    /// Returns the value of `key` without a copy, or `nil` if it does not exist.
-    package func find(_ bucket: Bucket, _ key: UnsafeRawBufferPointer) -> Place? {
-        switch buffer.find(bucket.number, key) {
-        case .value(let value): .pending(value)
-        case .deleted: nil
-        case .unknown: buckets[bucket.number]?.value(of: key).map { .committed($0) }
+    /// Finds values in one bucket, fastest in the order of their keys.
+    package struct Lookup {
+        fileprivate let bucket: Int
+        fileprivate let buffer: WriteBuffer
+        fileprivate let committed: BucketView?
+        fileprivate var hint = LookupHint()
+
+        /// Returns the value of `key` without a copy, or `nil` if it does not exist.
+        package mutating func find(_ key: UnsafeRawBufferPointer) -> Place? {
+            switch buffer.find(bucket, key) {
+            case .value(let value): .pending(value)
+            case .deleted: nil
+            case .unknown: committed?.value(of: key, &hint).map { .committed($0) }
+            }
         }
+    }
+
+    package func lookup(in bucket: Bucket) -> Lookup {
+        Lookup(bucket: bucket.number, buffer: buffer, committed: buckets[bucket.number])
     }
 
     /// The committed pages, without the pending writes.

@@ -156,7 +156,12 @@ struct RandomWriter {
         #expect(view.get(bucket, key: key) == expected)
         let inPlace = key.withUnsafeBytes { key in
             var found: Bytes?
-            _ = view.withValue(bucket, key) { found = Bytes(Array($0)) }
+            var lookup = view.lookup(in: bucket)
+            switch lookup.find(key) {
+            case .committed(let value): found = Bytes(Array(value))
+            case .pending(let value): found = value
+            case nil: break
+            }
             return found
         }
         #expect(inPlace == expected)

@@ -294,7 +294,8 @@ struct HashTests {
                 modRevision: message.modRevision, version: message.version,
                 value: message.value, lease: message.lease)
             #expect(record == Bytes(expected))
-            #expect(KeyValueRecord.key(of: record) == message.key)
+            let fields = record.withUnsafeBytes { KeyValueFields($0) }
+            #expect(fields.map { record[$0.key] } == message.key)
         }
     }
 }

@@ -116,7 +116,7 @@ final class GRPCCallTransport: CallTransport, GRPCServerStreamDelegate {
 
     func send<Message: ProtobufMessage>(_ message: Message) throws(GRPCStatus) {
         let size = message.measure()
-        if size > LongResponse.bytesMin, let background = endpoint.interceptor.background {
+        if size > Limits.shortResponseBytesMax, let background = endpoint.interceptor.background {
             try GRPCStatus.check(responseBytes: size)
             stream?.send(size: size, LongResponse.parts(of: message, size: size), on: background)
             traffic.messageSent(bytes: size)

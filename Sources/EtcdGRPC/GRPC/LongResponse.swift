@@ -5,8 +5,6 @@ import EtcdProto
 import Protobuf
 
 enum LongResponse {
-    /// Longer responses are encoded in the background.
-    static let bytesMin = 256 << 10
     static let partBytes = 256 << 10
 
     static func parts<Message: ProtobufMessage>(of message: Message, size: Int)

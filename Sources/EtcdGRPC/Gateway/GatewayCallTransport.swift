@@ -57,7 +57,7 @@ final class GatewayCallTransport: CallTransport {
         let size = message.measure()
         try GRPCStatus.check(responseBytes: size)
         guard isStreaming else {
-            if let background, size > LongResponse.bytesMin {
+            if let background, size > Limits.shortResponseBytesMax {
                 encode(message, on: background, responder.eventLoop)
             } else if response == nil {
                 response = try Self.encoded(message)

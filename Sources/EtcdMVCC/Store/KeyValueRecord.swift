@@ -42,12 +42,6 @@ enum KeyValueRecord {
             key: key, createRevision: 0, modRevision: 0, version: 0, value: .empty, lease: 0)
     }
 
-    /// Returns the key of a record that was encoded here, without copying it.
-    static func key(of record: Bytes) -> Bytes {
-        guard let fields = record.withUnsafeBytes({ KeyValueFields($0) }) else { return .empty }
-        return record[fields.key]
-    }
-
     private struct Writer {
         let base: UnsafeMutableRawPointer
         var position = 0

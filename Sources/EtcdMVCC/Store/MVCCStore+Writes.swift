@@ -137,7 +137,7 @@ struct StoreWrite {
             key: key, createRevision: written.createRevision, modRevision: main,
             version: written.version, value: value, lease: lease)
         backend.put(StoreBuckets.key, key: RevisionKey(revision).bytes, value: record)
-        append(record, at: revision, createRevision: written.createRevision, isDelete: false)
+        append(key, record, at: revision, createRevision: written.createRevision, isDelete: false)
         let oldLease = written.previous?.lease ?? 0
         if oldLease == lease { return }
         // Copied, because the lessor keeps the key, and a slice would retain the memory of the
@@ -149,10 +149,8 @@ struct StoreWrite {
 
     /// The newest record of `key`, including changes of this request; `nil` if it does not exist.
     private func record(of key: Bytes) throws(MVCCError) -> Bytes? {
-        let moment = moment
-        let found = try moment.collect(.single(key), at: revision, limit: 1) { $0.revision }
-        guard let newest = found.first else { return nil }
-        return try record(newest)
+        guard let newest = try moment.candidate(of: key, at: revision) else { return nil }
+        return try record(newest.revision)
     }
 
     private func record(_ revision: Revision) throws(MVCCError) -> Bytes {
@@ -220,18 +218,18 @@ struct StoreWrite {
         let record = KeyValueRecord.tombstone(key: target.key)
         backend.put(
             StoreBuckets.key, key: RevisionKey(revision, isTombstone: true).bytes, value: record)
-        append(record, at: revision, createRevision: 0, isDelete: true)
+        append(target.key, record, at: revision, createRevision: 0, isDelete: true)
         if target.lease != 0 {
             leases.detach(target.key, from: target.lease)
         }
     }
 
     private mutating func append(
-        _ record: Bytes, at revision: Revision, createRevision: Int64, isDelete: Bool
+        _ key: Bytes, _ record: Bytes, at revision: Revision, createRevision: Int64, isDelete: Bool
     ) {
         events.append(
             StoreEvent(
-                isDelete: isDelete, key: KeyValueRecord.key(of: record), record: record,
+                isDelete: isDelete, key: key, record: record,
                 modRevision: revision.main, sub: revision.sub, createRevision: createRevision))
     }
 }

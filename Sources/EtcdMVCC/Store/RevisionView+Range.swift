@@ -22,7 +22,11 @@ extension RevisionView {
         let output = RangeOutput(
             request, bytesMax: bytesMax, includesLeases: reader.settings.keysOnlyIncludesLeases)
         let order = RangeOrder(request)
-        if !request.hasRevisionFilters, order == nil || order?.target == .key {
+        if request.rangeEnd.isEmpty, !request.hasRevisionFilters, !request.keysOnly {
+            guard let found = try candidate(of: request.key, at: main) else { return response }
+            response.count = 1
+            try append(CollectionOfOne(found.revision), at: main, output, to: &response.kvs)
+        } else if !request.hasRevisionFilters, order == nil || order?.target == .key {
             try appendInKeyOrder(
                 range, at: main, output, isDescending: order?.isDescending ?? false,
                 countsAll: countsAll || order != nil, to: &response)
@@ -100,46 +104,36 @@ extension RevisionView {
     // MARK: responses
 
     private func append(
-        _ revisions: ArraySlice<Revision>, at main: Int64, _ output: RangeOutput,
+        _ revisions: some RandomAccessCollection<Revision>, at main: Int64, _ output: RangeOutput,
         to list: inout KeyValueList
     ) throws(MVCCError) {
-        for (position, revision) in revisions.enumerated() {
-            if list.encodedBytes > Self.copiedMax, !output.keysOnly {
-                let rest = revisions.dropFirst(position)
-                return try appendInPlace(rest, at: main, output, to: &list)
-            }
-            var isValid = true
-            try withRecord(revision, at: main) { record in
-                if position == 0, revisions.count > 1 {
-                    list.reserve(bytes: min(revisions.count * (record.count + 6), Self.copiedMax))
+        defer { withExtendedLifetime(view) {} }
+        var lookup = view.lookup(in: StoreBuckets.key)
+        var rest = revisions[...]
+        let copiedMax = Limits.shortResponseBytesMax
+        while output.keysOnly || list.encodedBytes <= copiedMax, let revision = rest.popFirst() {
+            let isValid = try find(revision, at: main, &lookup).withUnsafeBytes { record in
+                if output.keysOnly { return output.appendKey(of: record, to: &list) }
+                if list.isEmpty {
+                    // With room for the record that exceeds the limit.
+                    let framed = record.count + 6
+                    list.reserve(bytes: min(rest.count * framed, copiedMax) + framed)
                 }
-                if output.keysOnly {
-                    isValid = output.appendKey(of: record, to: &list)
-                } else {
-                    list.append(record: record)
-                }
+                list.append(record: record)
+                return true
             }
             if !isValid {
                 throw .corrupt("revision \(revision.main), \(revision.sub) is no KeyValue")
             }
             try output.check(bytes: list.encodedBytes)
         }
-    }
-
-    /// Bytes of a response that are copied. Further records stay in the database until they are
-    /// sent, so that a long response takes little memory.
-    private static let copiedMax = 256 << 10
-
-    private func appendInPlace(
-        _ revisions: ArraySlice<Revision>, at main: Int64, _ output: RangeOutput,
-        to list: inout KeyValueList
-    ) throws(MVCCError) {
+        if rest.isEmpty { return }
+        // The others stay in the database until they are sent, and so take little memory.
         var records = StoredRecords(owner: view.pages)
-        for revision in revisions {
-            switch RevisionKey(revision).withUnsafeBytes({ view.find(StoreBuckets.key, $0) }) {
+        for revision in rest {
+            switch try find(revision, at: main, &lookup) {
             case .committed(let record): records.append(inPlace: record)
             case .pending(let record): records.append(record)
-            case nil: throw reader.missing(revision, at: main)
             }
             try output.check(bytes: list.encodedBytes + records.encodedBytes)
         }

@@ -34,8 +34,12 @@ extension RevisionView {
 
     /// Whether every key of the comparison's range satisfies it.
     private func holds(_ compare: Compare) throws(MVCCError) -> Bool {
+        if compare.rangeEnd.isEmpty, let found = try candidate(of: compare.key, at: revision) {
+            return try holds(compare, for: found)
+        }
         let range = KeyRange(key: compare.key, rangeEnd: compare.rangeEnd)
-        let candidates = try collect(range, at: revision, limit: Int.max) { Candidate($0) }
+        let candidates =
+            range.isSingle ? [] : try collect(range, at: revision, limit: Int.max) { Candidate($0) }
         if candidates.isEmpty {
             // A key that does not exist has no value, not even an empty one.
             return compare.target != .value && compare.accepts(0 as Int64, compare.expected)

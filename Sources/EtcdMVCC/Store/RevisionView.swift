@@ -57,6 +57,17 @@ struct RevisionView {
 
     // MARK: the index
 
+    /// Returns `nil` if `key` did not exist at `main`.
+    func candidate(of key: Bytes, at main: Int64) throws(MVCCError) -> Candidate? {
+        var candidate: Candidate?
+        let isCompacted = reader.state.withLock { state in
+            candidate = key.withUnsafeBytes { state.index.find($0, at: main) }.map { Candidate($0) }
+            return main < state.compactRevision
+        }
+        if isCompacted { throw .compacted }
+        return candidate
+    }
+
     /// The number of keys in `range` as of `main`. Releases the lock in between, like `collect`.
     func count(_ range: KeyRange, at main: Int64) throws(MVCCError) -> Int {
         var keys = 0
@@ -155,23 +166,24 @@ struct RevisionView {
 
     // MARK: records
 
-    /// Calls `body` with the record of a revision that the index returned for `main`.
-    func withRecord<Result>(
-        _ record: Revision, at main: Int64, _ body: (UnsafeRawBufferPointer) -> Result
-    ) throws(MVCCError) -> Result {
-        var result: Result?
-        let isThere = RevisionKey(record).withUnsafeBytes { key in
-            view.withValue(StoreBuckets.key, key) { result = body($0) }
+    /// Finds the record of a revision that the index returned for `main`. It is valid while
+    /// `view` exists.
+    func find(_ record: Revision, at main: Int64, _ lookup: inout ReadView.Lookup)
+        throws(MVCCError) -> ReadView.Place
+    {
+        guard let place = RevisionKey(record).withUnsafeBytes({ lookup.find($0) }) else {
+            throw reader.missing(record, at: main)
         }
-        guard isThere, let result else { throw reader.missing(record, at: main) }
-        return result
+        return place
     }
 
     func withFields<Result>(
         _ record: Revision, at main: Int64,
         _ body: (UnsafeRawBufferPointer, KeyValueFields) -> Result
     ) throws(MVCCError) -> Result {
-        let result = try withRecord(record, at: main) { bytes in
+        defer { withExtendedLifetime(view) {} }
+        var lookup = view.lookup(in: StoreBuckets.key)
+        let result = try find(record, at: main, &lookup).withUnsafeBytes { bytes in
             KeyValueFields(bytes).map { body(bytes, $0) }
         }
         guard let result else {
@@ -190,6 +202,17 @@ struct RevisionView {
             known.version = fields.version
             known.lease = fields.lease
             return known
+        }
+    }
+}
+
+extension ReadView.Place {
+    /// Defined in this module, so that the compiler specialises it.
+    @inline(__always)
+    func withUnsafeBytes<Result>(_ body: (UnsafeRawBufferPointer) -> Result) -> Result {
+        switch self {
+        case .committed(let record): body(record)
+        case .pending(let record): record.withUnsafeBytes(body)
         }
     }
 }

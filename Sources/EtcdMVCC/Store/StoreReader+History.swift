@@ -40,17 +40,12 @@ extension StoreReader: WatchHistory {
     /// The record of `key` before the changes of `revision`; `nil` if the key did not exist or the
     /// record has been compacted.
     package func previousValue(of key: Bytes, before revision: Int64) -> Bytes? {
-        var moment = moment()
+        let moment = moment()
         let main = revision - 1
-        guard main >= 1, main <= moment.revision else { return nil }
-        moment = RevisionView(reader: self, revision: main, view: moment.view)
-        do throws(MVCCError) {
-            let found = try moment.collect(.single(key), at: main, limit: 1) { $0.revision }
-            guard let previous = found.first else { return nil }
-            return moment.view.get(StoreBuckets.key, key: RevisionKey(previous).bytes)
-        } catch {
-            return nil
-        }
+        guard main >= 1, main <= moment.revision,
+            let previous = try? moment.candidate(of: key, at: main)
+        else { return nil }
+        return moment.view.get(StoreBuckets.key, key: RevisionKey(previous.revision).bytes)
     }
 }
 

@@ -215,7 +215,10 @@ package final class GRPCServerStream: HTTP2Stream {
         if isAllSent {
             output.removeAll(keepingCapacity: output.capacity <= Self.idleBytesKept)
             sentBytes = 0
-        } else if sentBytes >= Self.sentBytesKept, sentBytes >= output.count / 2 {
+        } else if !isFinished, longMessage == nil,
+            sentBytes >= max(Self.sentBytesKept, output.count / 2)
+        {
+            // Only output that can still grow is worth the copy.
             output.removeFirst(sentBytes)
             sentBytes = 0
         }
