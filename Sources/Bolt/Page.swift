@@ -92,6 +92,10 @@ struct Page {
         return address - base + last.count
     }
 
+    /// Whether a leaf claims more pages than a writer allocates for its elements, which is at most
+    /// one beyond their end. Freeing it would free pages of other nodes.
+    func isOversized(pageSize: Int) -> Bool { isLeaf && extent > (usedBytes ?? 0) + pageSize }
+
     /// Returns the first element of a leaf whose key is not less than `key`; `count` if there is
     /// none.
     func lowerBound(_ key: UnsafeRawBufferPointer) -> (index: Int, isExact: Bool)? {

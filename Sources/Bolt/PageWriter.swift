@@ -5,9 +5,9 @@ import RuntimeCore
 /// Writes planned pages to the file. Can be repeated after an error, because the plan does not
 /// change.
 struct PageWriter {
-    /// The size of one write: large enough for low overhead, small enough for two buffers in
-    /// memory.
-    private static let writeBytes = 1 << 20
+    /// The size of one write: large enough for low overhead, small enough for the cache of the
+    /// processor.
+    private static let writeBytes = 256 << 10
     let pageSize: Int
     let file: any File
 

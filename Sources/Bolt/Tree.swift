@@ -168,6 +168,7 @@ final class Tree {
     static func load(_ child: inout Child, _ workspace: Workspace) -> Node? {
         if let node = child.node { return node }
         guard let page = workspace.space.page(child.page),
+            !page.isOversized(pageSize: workspace.space.pageSize),
             let node = Node(page, number: child.page, pageSize: workspace.space.pageSize)
         else {
             workspace.fail(child.page, "invalid tree page")
