@@ -227,6 +227,9 @@ struct IndexLeaf {
 
     /// The bytes that entries and slots would take with a prefix of another length.
     private func usedBytes(withPrefixOf length: Int) -> Int {
+        if length == node.prefixLength {
+            return Self.capacity(withPrefixOf: length) - node.freeBytes
+        }
         var bytes = node.count * (IndexNode.slotBytes + 2)
         for slot in 0..<node.count {
             let suffix = suffixLength(word(slot))
@@ -272,11 +275,16 @@ struct IndexLeaf {
     private func moveEntries(
         _ range: Range<Int>, to other: IndexLeaf, prefix key: UnsafeRawBufferPointer, _ length: Int
     ) {
-        let summary = other.node.summary
-        other.node.reset(storedPrefixBytes: length)
-        other.node.summary = summary
-        if length > 0 { other.prefix.copyMemory(from: key.baseAddress!, byteCount: length) }
+        other.reset(prefix: key, length)
         for slot in range { append(slot, to: other) }
+    }
+
+    /// Drops all entries, and makes the first `length` bytes of `key` the prefix.
+    func reset(prefix key: UnsafeRawBufferPointer, _ length: Int) {
+        let summary = node.summary
+        node.reset(storedPrefixBytes: length)
+        node.summary = summary
+        if length > 0 { prefix.copyMemory(from: key.baseAddress!, byteCount: length) }
     }
 
     /// Appends an entry to `other`, which must have room for it.

@@ -9,6 +9,8 @@ struct TreeIndexBuilder: ~Copyable {
     private typealias Part = (node: IndexNode, separator: [UInt8])
 
     private var parts: [Part] = []
+    /// The node of the last part.
+    private var leaf: IndexLeaf?
     private var pasts = KeyIndexTable()
 
     init() {}
@@ -26,18 +28,18 @@ struct TreeIndexBuilder: ~Copyable {
             state.past = pasts.make()
             for revision in past { pasts[state.past].append(revision) }
         }
-        if let last = parts.last {
-            let leaf = IndexLeaf(last.node)
-            if leaf.insert(key, state, at: last.node.count, isAscending: true) { return }
-            leaf.node.summary = leaf.computeSummary()
-        }
+        if let leaf, leaf.insert(key, state, at: leaf.node.count, isAscending: true) { return }
         let next = IndexLeaf(IndexNode.make(level: 0))
-        let separator =
-            parts.last.map { last in
-                IndexLeaf(last.node).withKey(last.node.count - 1) {
-                    TreeIndex.separator(between: $0, and: key)
-                }
-            } ?? []
+        var separator: [UInt8] = []
+        if let leaf {
+            leaf.node.summary = leaf.computeSummary()
+            separator = leaf.withKey(leaf.node.count - 1) {
+                TreeIndex.separator(between: $0, and: key)
+            }
+            // Each change of the prefix rewrites a leaf, and adjacent ones have similar keys.
+            next.reset(prefix: key, min(leaf.node.prefixLength, key.count))
+        }
+        leaf = next
         let isInserted = next.insert(key, state, at: 0, isAscending: true)
         precondition(isInserted)
         parts.append((next.node, separator))

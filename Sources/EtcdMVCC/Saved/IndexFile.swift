@@ -85,7 +85,9 @@ struct IndexFileReader: ~Copyable {
     private let removed: RemovedRevisions
     private var builder = TreeIndexBuilder()
     private var keys: UInt64 = 0
+    /// Begins with the last key, which has `keyCount` bytes.
     private var key: [UInt8] = []
+    private var keyCount = 0
 
     /// Returns the index in `file`, without the revisions in `removed`.
     static func read(_ file: any File, id: UInt64, without removed: RemovedRevisions) throws
@@ -133,7 +135,7 @@ struct IndexFileReader: ~Copyable {
         let count = block.count
         // Ends every number that would extend beyond the block.
         block.append(contentsOf: repeatElement(0, count: 64))
-        key.removeAll(keepingCapacity: true)
+        keyCount = 0
         let bytes = consume block
         var problem = false
         bytes.withUnsafeBytes { buffer in
@@ -150,9 +152,12 @@ struct IndexFileReader: ~Copyable {
     {
         let shared = Varint.read(&position)
         let rest = Varint.read(&position)
-        guard shared <= key.count, position < end, rest < end - position else { return false }
-        key.removeLast(key.count - Int(shared))
-        key.append(contentsOf: UnsafeRawBufferPointer(start: position, count: Int(rest)))
+        guard shared <= keyCount, position < end, rest < end - position else { return false }
+        keyCount = Int(shared + rest)
+        if key.count <= keyCount { key += repeatElement(0, count: keyCount + 1 - key.count) }
+        key.withUnsafeMutableBytes {
+            ($0.baseAddress! + Int(shared)).copyMemory(from: position, byteCount: Int(rest))
+        }
         position += Int(rest)
         let flags = StateFlags(rawValue: UInt16(position.load(as: UInt8.self)))
         position += 1
@@ -180,7 +185,9 @@ struct IndexFileReader: ~Copyable {
             past = Array(past.drop { removed.contains($0.revision) })
         }
         state.past = KeyIndexTable.none
-        key.withUnsafeBytes { builder.append($0, state, past: past) }
+        key.withUnsafeBytes {
+            builder.append(UnsafeRawBufferPointer(rebasing: $0[..<keyCount]), state, past: past)
+        }
         return true
     }
 }

@@ -74,7 +74,7 @@ package final class V3State {
         /// The memory that this process and its part of the page cache may use.
         package var memoryBytes: Int
         /// The pause between two saves of the key index, and the least number of changes for one.
-        package var indexSaveMilliseconds: UInt64 = 60_000
+        package var indexSaveMilliseconds: UInt64 = 10_000
         package var indexChangesMin = 100_000
         /// The size of the part that is saved every tenth of a second.
         package var indexStepBytes = 4 << 20
@@ -185,6 +185,7 @@ package final class V3State {
         views.set(schemaVersion: DatabaseRecords.schemaVersion(in: backend))
         try rejectDamage()
         noteApplied(appliedIndex, appliedTerm)
+        mark.confState = confState
     }
 
     /// A corrupt page reads like the end of its bucket, so that records would be missing.
@@ -209,7 +210,6 @@ package final class V3State {
         if index > appliedIndex { (appliedIndex, appliedTerm) = (index, term) }
         mark.index = appliedIndex
         mark.term = appliedTerm
-        mark.confState = confState
     }
 
     func set(_ confState: ConfState) {
