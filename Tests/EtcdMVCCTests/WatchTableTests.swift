@@ -163,6 +163,21 @@ struct WatchTableTests {
         #expect(fixture.hub.takeDirty() == [])
     }
 
+    @Test("streams that close together share the limit of removals")
+    func manyCloses() {
+        var settings = WatchHub.Settings()
+        settings.runRemovalsMax = 10
+        let fixture = WatchFixture(settings)
+        for stream: UInt64 in 1...5 {
+            fixture.open(stream)
+            for key in 0..<8 { fixture.create(stream, WatchCreateRequest("\(key)")) }
+        }
+        for stream: UInt64 in 1...5 { fixture.close(stream) }
+        #expect(fixture.hub.counts.watchers == 30)
+        fixture.settle()
+        #expect(fixture.hub.counts.watchers == 0)
+    }
+
     @Test("a stream without watches has no response to progress requests")
     func progressOfNothing() {
         let fixture = WatchFixture()

@@ -37,6 +37,7 @@ private final class ServerWatchStream: RequestStreamHandler, ReplyReceiver {
     private var handle: WatchStreamHandle?
     private var token: UInt64?
     private var holdsRequests = false
+    private let eventHeader = EncodedHeader()
     private var tokenLooks = 0
     private var awaitsToken = false
     /// `nil` unless the call is traced.
@@ -194,8 +195,9 @@ private final class ServerWatchStream: RequestStreamHandler, ReplyReceiver {
                 WatchResponse(header: handler.header(revision: revision), watchID: id))
         case .events(let id, let revision, let mayFragment, let events):
             let fragmentBytes = handler.settings.maxRequestBytes + GRPCServer.Settings.overheadBytes
+            eventHeader.set(handler.header(revision: revision))
             call.send(
-                events, watchID: id, header: handler.header(revision: revision),
+                events, watchID: id, header: eventHeader,
                 fragmentBytes: mayFragment ? fragmentBytes : nil)
         }
     }

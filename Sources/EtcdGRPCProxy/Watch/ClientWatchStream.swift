@@ -165,9 +165,10 @@ final class ClientWatchStream: RequestStreamHandler {
 
     private func send(_ response: Response) {
         guard let events = response.events else { return call.send(response.message) }
+        let header = EncodedHeader()
+        header.set(response.message.header ?? ResponseHeader())
         call.send(
-            events, watchID: response.message.watchID,
-            header: response.message.header ?? ResponseHeader(),
+            events, watchID: response.message.watchID, header: header,
             fragmentBytes: response.mayFragment ? ClientWatchStream.fragmentBytes : nil)
     }
 }

@@ -42,6 +42,9 @@ package final class WatchHub {
     private let vacantOutbox = WatchOutbox(streamID: 0)
     /// Closed streams with watchers that are still to be removed.
     private var closing: [(stream: Int32, watchers: [Int32])] = []
+    /// Watchers removed since the last `run`. All streams share the limit, because a client that
+    /// disconnects closes many at once.
+    private var removals = 0
 
     /// Watchers that wait to read history, longest wait first; may include removed ones.
     var queue: Deque<WatcherReference> = []
@@ -87,11 +90,10 @@ package final class WatchHub {
     }
 
     private func removeClosed() {
-        var budget = settings.runRemovalsMax
-        while budget > 0, var last = closing.popLast() {
-            while budget > 0, let watcher = last.watchers.popLast() {
+        while removals < settings.runRemovalsMax, var last = closing.popLast() {
+            while removals < settings.runRemovalsMax, let watcher = last.watchers.popLast() {
                 vacate(watcher)
-                budget -= 1
+                removals += 1
             }
             if last.watchers.isEmpty {
                 freeStreams.append(last.stream)
@@ -222,6 +224,7 @@ package final class WatchHub {
     /// Delivers a bounded amount of history, and the progress notifications that are due.
     package func run(now: Instant) {
         precondition(history.currentRevision == revision, "the hub was not notified of a write")
+        removals = 0
         removeClosed()
         catchUp()
         while let timer = timers.min, timer.due <= now {

@@ -17,8 +17,8 @@ extension WatchHub {
         package var outboxBytesMax = 8 << 20
         /// Watchers to which one run delivers history (etcd's value).
         package var runWatchersMax = 512
-        /// Watchers of closed streams that one run removes: a millisecond of work.
-        package var runRemovalsMax = 2_000
+        /// Watchers of closed streams that one run removes: less than a millisecond of work.
+        package var runRemovalsMax = 250
         /// History that one run reads: a few milliseconds of work between two batches of writes.
         package var runRevisionsMax = 4_000
         package var runBytesMax = 8 << 20
