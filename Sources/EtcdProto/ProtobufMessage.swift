@@ -148,8 +148,8 @@ extension OpenEnum {
     /// The name in the proto files, or the number in decimal.
     package var name: String { knownName ?? String(rawValue) }
 
-    /// Whether the proto files contain the number.
-    package var isKnown: Bool { knownName != nil }
+    /// Whether the proto files contain the number. Every enum has the default, 0.
+    package var isKnown: Bool { rawValue == 0 || knownName != nil }
 
     var knownName: String? {
         Self.names.indices.contains(Int(rawValue)) ? Self.names[Int(rawValue)] : nil

@@ -15,7 +15,9 @@ package struct Bytes: Sendable {
     @usableFromInline package let start: Int
     @usableFromInline package let end: Int
 
-    package static let empty = Bytes([])
+    /// Computed, because each access to a stored one would check its initialisation and retain it.
+    @inlinable @inline(__always)
+    package static var empty: Bytes { Bytes(storage: [], start: 0, end: 0) }
 
     package init(_ array: [UInt8]) {
         storage = array

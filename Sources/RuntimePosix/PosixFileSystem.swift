@@ -142,8 +142,16 @@ private final class PosixFile: File {
     }
 
     func write(_ bytes: [UInt8], at offset: Int) throws(FileError) {
-        _ = try attempt("write", path) {
-            try descriptor.writeAll(toAbsoluteOffset: Int64(offset), bytes)
+        // Not by `writeAll`, whose generic code costs half as much as a short system call.
+        try attempt("write", path) {
+            try bytes.withUnsafeBytes { buffer in
+                var written = 0
+                while written < buffer.count {
+                    written += try descriptor.write(
+                        toAbsoluteOffset: Int64(offset + written),
+                        UnsafeRawBufferPointer(rebasing: buffer[written...]))
+                }
+            }
         }
     }
 

@@ -3,7 +3,8 @@
 
 package import EtcdProto
 
-package enum V3Result: Sendable {
+/// Indirect, so that the queues on the way to the client copy a reference and not a response.
+package indirect enum V3Result: Sendable {
     case range(RangeResponse)
     case put(PutResponse)
     case deleteRange(DeleteRangeResponse)
