@@ -44,7 +44,7 @@ import Testing
     func longResponse(isClosed: Bool) throws {
         let pool = ManualPool()
         let fixture = try GatewayFixture(background: pool)
-        let value = String(repeating: "QUJD", count: 100_000)
+        let value = String(repeating: "QUJD", count: 200_000)
         fixture.post("/v3/kv/put", "{\"key\":\"YQ==\",\"value\":\"\(value)\"}")
         let range = fixture.post("/v3/kv/range", "{\"key\":\"YQ==\"}")
         #expect(range.status == nil && pool.count == 1)

@@ -119,7 +119,7 @@ struct LongResponseTests {
     }
 
     private static let long = WatchResponse(
-        events: [Event(kv: KeyValue(value: Bytes([UInt8](repeating: 1, count: 300_000))))])
+        events: [Event(kv: KeyValue(value: Bytes([UInt8](repeating: 1, count: 600_000))))])
 
     @Test("have parts that add up to the message", arguments: [false, true])
     func parts(isDetached: Bool) throws {
