@@ -11,9 +11,9 @@ from v3bench import Client, harness
 
 MINUTES = int(os.environ.get("BENCH_MINUTES", "60"))
 KEYS, VALUE_BYTES, RATE = 100_000, 1000, 150
-# As in config/etcd-swift.conf.
+# Mode and retention as in config/etcd-swift.conf. Ten minutes of history are 90 MB of values.
 PACKAGED = ["--quota-backend-bytes", "500000000", "--auto-compaction-mode", "quota",
-            "--auto-compaction-retention", "10m"]
+            "--auto-compaction-retention", os.environ.get("BENCH_RETENTION", "10m")]
 
 
 def file_megabytes(member):
