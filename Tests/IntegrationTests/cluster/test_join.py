@@ -207,10 +207,12 @@ def test_into_etcd(newcomer):
     """Members of etcd 3.5 add no member while one is down: the lost one is removed first."""
     with harness.Cluster(3, [ETCD35] * 3) as cluster:
         cluster.members[0].put("/before", "1")
-        wait_voter(newcomer(cluster, "fourth").start())
+        fourth = newcomer(cluster, "fourth")
+        wait_voter(fourth.start())
         assert len(cluster.members[0].members()) == 4
         cluster.members[2].kill()
-        cluster.leader()
+        harness.eventually(lambda: any(m.is_leader() for m in [*cluster.alive(), fourth]),
+                           harness.READY_SECONDS, "a leader")
         member = newcomer(cluster, "fifth", "--replace", cluster.members[2].name)
         wait_voter(member.start())
         assert names(cluster.members[0]) == ["fifth", "fourth", "infra0", "infra1"]
