@@ -11,8 +11,6 @@ package struct BoltOptions: Sendable {
     package var permissions: UInt32 = 0o600
     /// The file must exist and is not changed: `beginWrite` may not be called.
     package var isReadOnly = false
-    /// Whether opening reads the header of every page in use, so that it finds more damage.
-    package var readsAllHeaders = false
 
     package init() {}
 }
@@ -115,9 +113,7 @@ package final class Database {
         let live = OpenReadTransactions()
         let current = ReadTransaction(meta: meta, path: path, mapping: mapping, live: live)
         let (free, storedList) =
-            options.isReadOnly
-            ? (FreePages(), nil)
-            : try FreeListLoader.load(current, readsAllHeaders: options.readsAllHeaders)
+            options.isReadOnly ? (FreePages(), nil) : try FreeListLoader.load(current)
         return Database(
             path: path, file: file, fileBytes: fileBytes, mapping: mapping, current: current,
             live: live, free: free, storedList: storedList, isReadOnly: options.isReadOnly)
@@ -252,7 +248,7 @@ package final class Database {
         guard problems.isEmpty else { return problems }
         if isReadOnly {
             do throws(BoltError) {
-                (free, storedList) = try FreeListLoader.load(current, readsAllHeaders: true)
+                (free, storedList) = try FreeListLoader.load(current)
             } catch {
                 return ["\(error)"]
             }

@@ -3,32 +3,26 @@
 
 import RuntimeCore
 
-/// Finds the free pages of a read transaction. Reads with system calls, so that opening a large
-/// file needs little memory, and of a large tree little more than the branches.
+/// Finds the free pages of a read transaction. Reads with system calls, and only page headers if
+/// possible, so that opening a large file needs little memory.
 struct FreeListLoader {
-    /// All leaves of a tree have the same depth. A level that begins with so many consists of
-    /// leaves; a few could be the targets of damaged references.
-    static let leavesRead = 1_024
-
     private let transaction: ReadTransaction
-    private let readsAllHeaders: Bool
     private var used: PageSet
 
     private var pageSize: Int { transaction.meta.pageSize }
     private var highWater: UInt64 { transaction.meta.highWater }
 
     /// - Returns: the free pages, and the pages of a stored free list, which are in use.
-    static func load(_ transaction: ReadTransaction, readsAllHeaders: Bool) throws(BoltError) -> (
+    static func load(_ transaction: ReadTransaction) throws(BoltError) -> (
         FreePages, list: PageRun?
     ) {
-        var loader = FreeListLoader(transaction: transaction, readsAllHeaders: readsAllHeaders)
+        var loader = FreeListLoader(transaction: transaction)
         try loader.visitTrees()
         let list = try loader.storedList()
         return (loader.unused(), list)
     }
 
-    private init(transaction: ReadTransaction, readsAllHeaders: Bool) {
-        self.readsAllHeaders = readsAllHeaders
+    private init(transaction: ReadTransaction) {
         self.transaction = transaction
         used = PageSet(highWater: transaction.meta.highWater)
     }
@@ -93,26 +87,12 @@ struct FreeListLoader {
         for _ in 0..<Format.depthMax {
             if level.isEmpty { return }
             var below: [UInt64] = []
-            level.sort()
-            for (position, number) in level.enumerated() {
-                // The header of a leaf would only show whether it extends to the next page, which
-                // it cannot if that is a leaf, too.
-                if !readsAllHeaders, leaf == nil, below.isEmpty, position >= Self.leavesRead,
-                    number < highWater, position + 1 < level.count,
-                    level[position + 1] == number + 1
-                {
-                    try mark(PageRun(first: number, count: 1))
-                } else {
-                    try visit(number, below: &below, leaf: leaf)
-                }
+            for number in level.sorted() {
+                try visit(number, below: &below, leaf: leaf)
             }
             level = below
         }
         if !level.isEmpty { throw transaction.damaged(level[0], "the tree is too deep") }
-    }
-
-    private mutating func mark(_ run: PageRun) throws(BoltError) {
-        guard used.insert(run) else { throw transaction.damaged(run.first, "used twice") }
     }
 
     private mutating func visit(
@@ -128,7 +108,9 @@ struct FreeListLoader {
         guard number + overflow < highWater else {
             throw transaction.damaged(number, "reaches outside of the file")
         }
-        try mark(PageRun(first: number, count: Int(overflow) + 1))
+        guard used.insert(PageRun(first: number, count: Int(overflow) + 1)) else {
+            throw transaction.damaged(number, "used twice")
+        }
         if flags == Format.leafFlag, leaf == nil { return }
         let bytes = try read(number, bytes: (Int(overflow) + 1) * pageSize)
         var outcome: Result<Bool, BoltError> = .success(false)

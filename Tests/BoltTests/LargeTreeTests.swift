@@ -1,4 +1,4 @@
-//  The shortcuts for large trees: opening without reading all leaves, and lookups without a search.
+//  A tree with thousands of leaves: its free pages, a damaged length, and lookups with a hint.
 
 import RuntimeCore
 import TestSupport
@@ -7,7 +7,7 @@ import Testing
 @testable import Bolt
 
 @Suite struct LargeTreeTests {
-    private static let keys = 8 * FreeListLoader.leavesRead
+    private static let keys = 8_192
     private static let pageSize = 1024
     private let disk = SimulatedDisk()
 
@@ -52,35 +52,15 @@ import Testing
         #expect(opened.check() == [])
     }
 
-    @Test("a damaged leaf that opening skips stays in use, and its reader reports it")
-    func skippedLeaf() throws {
-        let written = try filled()
-        let all = leaves(of: try #require(written.readTransactions.pin().bucket("key")))
-        let leaf = try #require(all.last { all.contains($0 + 1) })
-        written.close()
-        disk.store(UInt64(0), at: Int(leaf) * Self.pageSize)
-        var options = BoltOptions()
-        options.readsAllHeaders = true
-        #expect(throws: BoltError.self) {
-            _ = try Database.open(path: "/db", in: disk, options: options)
-        }
-        let opened = try Database.open(path: "/db", in: disk)
-        #expect(opened.freeBytes == written.freeBytes)
-        _ = contents(of: opened.readTransactions.pin())
-        #expect(opened.readTransactions.damage != nil)
-    }
-
-    @Test("a skipped leaf that claims the next page cannot free it")
+    @Test("a leaf that claims the next page cannot free it")
     func oversizedLeaf() throws {
         let written = try filled()
         let reader = written.readTransactions.pin()
         let all = leaves(of: try #require(reader.bucket("key")))
         let leaf = try #require(all.last { all.contains($0 + 1) })
         let first = reader.space.page(leaf)?.element(0).map { Bytes(Array($0.key)) }
-        written.close()
         disk.store(UInt32(1), at: Int(leaf) * Self.pageSize + 12)
-        let opened = try Database.open(path: "/db", in: disk)
-        let transaction = opened.beginWrite()
+        let transaction = written.beginWrite()
         transaction.put("key", key: try #require(first), value: "new")
         #expect(throws: BoltError.self) { try transaction.commit() }
     }
