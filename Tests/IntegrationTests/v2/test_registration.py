@@ -66,6 +66,9 @@ def begin(members, key, ttl, beats, pause):
         target=register, args=(addresses, key, ttl, beats, pause, reports), daemon=True)
     service.start()
     reports.get(timeout=20)
+    # A watch on a member that has not applied the registration yet would report it.
+    for member in members:
+        member.value(key, "?quorum=true")
     return service, reports
 
 
