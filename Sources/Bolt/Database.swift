@@ -24,8 +24,8 @@ package final class Database {
     package static let keyBytesMax = Format.keyBytesMax
     /// One commit truncates the file by at most this much, since the file system needs time for it.
     private static let truncationBytesMax = 64 << 20
-    /// Large files are extended by this much.
-    private static let growthBytes = 16 << 20
+    /// Large files are extended by this much; bbolt's step is 16 MiB.
+    private static let growthBytes = 4 << 20
 
     /// Only for messages: the owner may have renamed the file.
     package var path: String
@@ -311,7 +311,7 @@ package final class Database {
         return needed < fileBytes ? max(needed, fileBytes - Database.truncationBytesMax) : nil
     }
 
-    /// Like bbolt, doubles small files and extends large ones in steps of 16 MiB.
+    /// Like bbolt, doubles small files and extends large ones in steps.
     private static func grownSize(for needed: Int) -> Int {
         if needed > growthBytes { return (needed + growthBytes - 1) / growthBytes * growthBytes }
         var size = 32 << 10

@@ -91,6 +91,12 @@ final class Node {
         }
     }
 
+    /// Adds the elements of the next sibling.
+    func append(contentsOf other: Node) {
+        entries += other.entries
+        children += other.children
+    }
+
     var isEmpty: Bool { count == 0 }
     var count: Int { isLeaf ? entries.count : children.count }
 

@@ -18,6 +18,17 @@ final class Workspace {
     func fail(_ page: UInt64, _ reason: String) {
         if failure == nil { failure = .damaged(path: path, page: page, reason: reason) }
     }
+
+    /// Parses a page of the file. Returns nil, and fails the transaction, if it is damaged.
+    func node(_ number: UInt64) -> Node? {
+        guard let page = space.page(number), !page.isOversized(pageSize: space.pageSize),
+            let node = Node(page, number: number, pageSize: space.pageSize)
+        else {
+            fail(number, "invalid tree page")
+            return nil
+        }
+        return node
+    }
 }
 
 /// The mutable tree of one bucket, or of the bucket directory.
@@ -166,16 +177,8 @@ final class Tree {
 
     /// Returns the node of a child; parses its page the first time.
     static func load(_ child: inout Child, _ workspace: Workspace) -> Node? {
-        if let node = child.node { return node }
-        guard let page = workspace.space.page(child.page),
-            !page.isOversized(pageSize: workspace.space.pageSize),
-            let node = Node(page, number: child.page, pageSize: workspace.space.pageSize)
-        else {
-            workspace.fail(child.page, "invalid tree page")
-            return nil
-        }
-        child.node = node
-        return node
+        if child.node == nil { child.node = workspace.node(child.page) }
+        return child.node
     }
 
     /// Splits the leaf of `key`. The parts get separate pages later, so nothing else changes.

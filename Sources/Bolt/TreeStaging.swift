@@ -12,6 +12,10 @@ struct PlannedPage {
 
 /// Allocates pages for the changed trees of one transaction. Writes nothing.
 struct TreeStaging {
+    /// The most siblings that are merged to save a page. With values of 1 KB that are overwritten
+    /// in random order, eight would save less than 1 % more of the file, and write a sixth more.
+    private static let siblingsMax = 6
+
     private let pageSize: Int
     private let workspace: Workspace
     /// Allocates adjacent pages and returns the first one.
@@ -50,7 +54,7 @@ struct TreeStaging {
     /// - Returns: its new root page.
     mutating func spill(_ tree: Tree) -> UInt64 {
         guard let node = tree.root.node else { return tree.root.page }
-        let fill = pageSize * (tree.isSequential ? 9 : 5) / 10
+        let fill = fill(of: tree)
         var top = spill(node, fill: fill)
         while top.count > 1 {
             let branch = Node(isLeaf: false)
@@ -60,11 +64,14 @@ struct TreeStaging {
         return top[0].page
     }
 
+    /// The size up to which the pages of a split node are filled.
+    private func fill(of tree: Tree) -> Int { pageSize * (tree.isSequential ? 9 : 5) / 10 }
+
     // MARK: Merging
 
     private mutating func shrink(_ tree: Tree) {
         guard let top = tree.root.node else { return }
-        if !top.isLeaf { mergeChildren(of: top) }
+        if !top.isLeaf { mergeChildren(of: top, fill: fill(of: tree)) }
         // Replace a root with one child by that child, and one without children by an empty leaf.
         while let node = tree.root.node, !node.isLeaf, node.children.count < 2 {
             release(node)
@@ -74,41 +81,42 @@ struct TreeStaging {
         }
     }
 
-    private mutating func mergeChildren(of branch: Node) {
-        var kept: ContiguousArray<Child> = []
+    private mutating func mergeChildren(of branch: Node, fill: Int) {
+        var kept: [Child] = []
         kept.reserveCapacity(branch.children.count)
         for child in branch.children {
             if let node = child.node {
-                if !node.isLeaf { mergeChildren(of: node) }
+                if !node.isLeaf { mergeChildren(of: node, fill: fill) }
                 if node.isEmpty {
                     release(node)
-                    branch.hasShrunk = true
                     continue
                 }
             }
-            guard !kept.isEmpty,
-                isSmall(kept[kept.count - 1]) || isSmall(child)
-                    || fitOnePage(kept[kept.count - 1], child)
-            else {
-                kept.append(child)
-                continue
-            }
-            var right = child
-            guard let target = Tree.load(&kept[kept.count - 1], workspace),
-                let source = Tree.load(&right, workspace), target.isLeaf == source.isLeaf
-            else {
-                workspace.fail(child.page, "adjacent nodes of different types")
-                kept.append(child)
-                continue
-            }
-            target.entries += source.entries
-            target.children += source.children
-            // If both were small, the result may be, too: check it against the next sibling.
-            target.hasShrunk = true
-            release(source)
-            branch.hasShrunk = true
+            kept.append(child)
+            for _ in 1..<siblingsToMerge(kept, fill: fill) { mergeLast(of: &kept) }
         }
-        branch.children = kept
+        if kept.count < branch.children.count { branch.hasShrunk = true }
+        branch.children = ContiguousArray(kept)
+    }
+
+    /// Returns how many of the last children should become one node; 1 if they stay as they are.
+    private func siblingsToMerge(_ children: [Child], fill: Int) -> Int {
+        guard children.count > 1 else { return 1 }
+        if children.suffix(2).contains(where: isSmall) { return 2 }
+        let counts = 2...min(children.count, Self.siblingsMax)
+        return counts.first { savePage(children.suffix($0), fill: fill) } ?? 1
+    }
+
+    private mutating func mergeLast(of children: inout [Child]) {
+        let last = children.count - 1
+        guard let target = Tree.load(&children[last - 1], workspace),
+            let source = Tree.load(&children[last], workspace), target.isLeaf == source.isLeaf
+        else { return workspace.fail(children[last].page, "adjacent nodes of different types") }
+        target.append(contentsOf: source)
+        // If both were small, the result may be, too: check it against the next sibling.
+        target.hasShrunk = true
+        release(source)
+        children.removeLast()
     }
 
     /// Whether a child has lost so much that it should be merged with a sibling: less than a
@@ -119,13 +127,27 @@ struct TreeStaging {
         return node.pageBytes < pageSize / 4
     }
 
-    /// Whether one of two siblings has lost elements and both fit into one page, with some room
-    /// left. bbolt keeps two; the history of keys that are overwritten in random order then needs
-    /// up to twice the space after compactions.
-    private func fitOnePage(_ left: Child, _ right: Child) -> Bool {
-        guard left.node?.hasShrunk == true || right.node?.hasShrunk == true else { return false }
-        return bytes(of: left) + bytes(of: right) <= pageSize * 9 / 10
+    /// Whether siblings, of which one has lost elements, need fewer pages together. bbolt keeps
+    /// them apart; the history of keys that are overwritten in random order then needs up to twice
+    /// the space after compactions.
+    private func savePage(_ siblings: ArraySlice<Child>, fill: Int) -> Bool {
+        // Unchanged siblings may have to be read from the disk, which a full node is not worth.
+        let isSparse = { (node: Node) in node.hasShrunk && node.pageBytes < pageSize * 7 / 10 }
+        guard let sparse = siblings.lazy.compactMap(\.node).first(where: isSparse) else {
+            return false
+        }
+        let sizes = siblings.map { bytes(of: $0) }
+        let pages = sizes.reduce(0) { $0 + pageCount($1) }
+        guard sizes.reduce(0, +) <= (pages - 1) * pageSize * 9 / 10 else { return false }
+        let merged = Node(isLeaf: sparse.isLeaf)
+        for child in siblings {
+            guard let node = child.node ?? workspace.node(child.page) else { return false }
+            merged.append(contentsOf: node)
+        }
+        return split(merged, fill: fill).reduce(0) { $0 + $1.pages } < pages
     }
+
+    private func pageCount(_ bytes: Int) -> Int { (bytes + pageSize - 1) / pageSize }
 
     /// The size of a child in its page.
     private func bytes(of child: Child) -> Int {
@@ -158,17 +180,27 @@ struct TreeStaging {
     }
 
     /// Plans pages for the elements of a node.
+    private mutating func place(_ node: Node, fill: Int) -> ContiguousArray<Child> {
+        var children: ContiguousArray<Child> = []
+        for (elements, count) in node.isEmpty ? [(0..<0, 1)] : split(node, fill: fill) {
+            let run = node.destination ?? PageRun(first: allocate(count), count: count)
+            pages.append(PlannedPage(run: run, node: node, elements: elements))
+            let key =
+                node.isEmpty
+                ? KeyReference(address: 1, count: 0) : node.key(at: elements.lowerBound)
+            children.append(Child(key: key, page: run.first, node: nil))
+        }
+        return children
+    }
+
+    /// Divides the elements of a node into parts, each with the number of pages that it needs.
     ///
     /// Like bbolt, puts at least two elements into each, and never splits four or fewer. A branch
     /// with long keys would otherwise get a single child, and a value of half a page would take a
     /// whole one.
-    private mutating func place(_ node: Node, fill: Int) -> ContiguousArray<Child> {
+    private func split(_ node: Node, fill: Int) -> [(elements: Range<Int>, pages: Int)] {
         let count = node.count
-        if count == 0 {
-            let run = plan(node, 0..<0, bytes: Format.pageHeaderBytes)
-            return [Child(key: KeyReference(address: 1, count: 0), page: run.first, node: nil)]
-        }
-        var pieces: ContiguousArray<Child> = []
+        var parts: [(elements: Range<Int>, pages: Int)] = []
         var rest = node.pageBytes
         var start = 0
         while start < count {
@@ -185,18 +217,10 @@ struct TreeStaging {
                     end += 1
                 }
             }
-            let run = plan(node, start..<end, bytes: bytes)
-            pieces.append(Child(key: node.key(at: start), page: run.first, node: nil))
+            parts.append((start..<end, pageCount(bytes)))
             rest -= bytes - Format.pageHeaderBytes
             start = end
         }
-        return pieces
-    }
-
-    private mutating func plan(_ node: Node, _ elements: Range<Int>, bytes: Int) -> PageRun {
-        let count = (bytes + pageSize - 1) / pageSize
-        let run = node.destination ?? PageRun(first: allocate(count), count: count)
-        pages.append(PlannedPage(run: run, node: node, elements: elements))
-        return run
+        return parts
     }
 }

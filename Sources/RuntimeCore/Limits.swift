@@ -104,8 +104,8 @@ package enum Limits {
     /// the database. Beyond this the member stops, before the kernel kills it for its memory use;
     /// its log has all of them.
     package static let databaseBacklogBytesMax = 512 << 20
-    /// Free space in the database file that is not returned to the file system: the step by which
-    /// it grows.
+    /// Free space in the database file that is not returned to the file system, because the next
+    /// commits would need it again.
     package static let databaseFreeBytesMax = 16 << 20
     /// Pages that one commit moves so that the database file can shrink. With the pause between
     /// such commits, the disk writes 1 MiB more per second.

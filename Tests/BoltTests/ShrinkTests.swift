@@ -92,6 +92,35 @@ import Testing
         #expect(database.check() == [])
     }
 
+    @Test("the history of keys that are overwritten in random order keeps its pages filled")
+    func randomOverwrites() throws {
+        let database = try Database.open(path: ShrinkTests.path, in: SimulatedDisk())
+        // Three records fit into a page, and no two pages with two each fit into one.
+        let value = Bytes([UInt8](repeating: 1, count: 1_050))
+        let key = { (revision: Int) in Bytes(String(10_000_000_000_000_000 + revision)) }
+        let keys = 3_000
+        var random = RandomSource(seed: 1)
+        var newest = Array(0..<keys)
+        for round in 0..<30 {
+            let transaction = database.beginWrite()
+            transaction.createBucketIfMissing("key")
+            transaction.setSequentialFill("key")
+            for revision in round * keys / 10..<(round + 1) * keys / 10 {
+                transaction.put("key", key: key(revision), value: value)
+                guard revision >= keys else { continue }
+                let chosen = random.below(keys)
+                _ = transaction.delete("key", key: key(newest[chosen]))
+                newest[chosen] = revision
+            }
+            try transaction.commit()
+        }
+        let pages = (database.highWaterBytes - database.freeBytes) / 4_096
+        #expect(pages < keys / 3 * 115 / 100)
+        #expect(database.check() == [])
+        #expect(
+            Set(contents(of: database.readTransactions.pin())["key"]!.keys) == Set(newest.map(key)))
+    }
+
     @Test("the file keeps what its readers can access, and is truncated after them")
     func readers() throws {
         let disk = SimulatedDisk()
