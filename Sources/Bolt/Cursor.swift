@@ -14,6 +14,13 @@ package struct Cursor: Sendable {
         var index: Int
     }
 
+    /// The pages that an iteration reads ahead, in all and of a single leaf. The lengths of leaves
+    /// are estimated, and the rest of a long value may not be needed.
+    private static let readAheadPages = 256
+    private static let readAheadLeafPages = 8
+    /// Iterations over fewer leaves do not read ahead.
+    private static let shortScanLeaves = 8
+
     private let bucket: BucketView
     /// The path from the root to the leaf, without the leaf. Empty if the root is a leaf.
     private var steps: [Step] = []
@@ -25,6 +32,8 @@ package struct Cursor: Sendable {
     private var keyAddress: UInt = 0
     private var keyCount = 0
     private var valueCount = 0
+    /// How many more leaves the cursor enters before it reads ahead.
+    private var leavesUntilReadAhead = Cursor.shortScanLeaves
     /// Whether the current element is a bucket and not a value.
     package private(set) var isBucket = false
 
@@ -132,9 +141,22 @@ package struct Cursor: Sendable {
             // The first keys of leaves must ascend: without this check, a cycle of damaged pages
             // would never end.
             guard isAhead(of: left) else { return fail(number) }
+            leavesUntilReadAhead -= 1
+            if leavesUntilReadAhead == 0 { readAhead() }
             return load()
         }
         return stop()
+    }
+
+    /// Starts to read the next leaves of the current branch from the disk.
+    private mutating func readAhead() {
+        leavesUntilReadAhead = 1
+        let space = bucket.transaction.space
+        guard let step = steps.last, let branch = space.page(step.page) else { return }
+        let length = min(leafExtent / space.pageSize, Cursor.readAheadLeafPages)
+        let next = (step.index + 1..<branch.count).prefix(Cursor.readAheadPages / length)
+        bucket.transaction.prefetch(next.lazy.map { branch.child($0) }, length: length)
+        leavesUntilReadAhead = max(1, next.count)
     }
 
     private func isAhead(of left: Page) -> Bool {

@@ -11,6 +11,8 @@ package struct BoltOptions: Sendable {
     package var permissions: UInt32 = 0o600
     /// The file must exist and is not changed: `beginWrite` may not be called.
     package var isReadOnly = false
+    /// Whether opening reads the header of every page in use, so that it finds more damage.
+    package var readsAllHeaders = false
 
     package init() {}
 }
@@ -113,7 +115,9 @@ package final class Database {
         let live = OpenReadTransactions()
         let current = ReadTransaction(meta: meta, path: path, mapping: mapping, live: live)
         let (free, storedList) =
-            options.isReadOnly ? (FreePages(), nil) : try FreeListLoader.load(current)
+            options.isReadOnly
+            ? (FreePages(), nil)
+            : try FreeListLoader.load(current, readsAllHeaders: options.readsAllHeaders)
         return Database(
             path: path, file: file, fileBytes: fileBytes, mapping: mapping, current: current,
             live: live, free: free, storedList: storedList, isReadOnly: options.isReadOnly)
@@ -248,7 +252,7 @@ package final class Database {
         guard problems.isEmpty else { return problems }
         if isReadOnly {
             do throws(BoltError) {
-                (free, storedList) = try FreeListLoader.load(current)
+                (free, storedList) = try FreeListLoader.load(current, readsAllHeaders: true)
             } catch {
                 return ["\(error)"]
             }

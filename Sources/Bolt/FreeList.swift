@@ -3,26 +3,34 @@
 
 import RuntimeCore
 
-/// Finds the free pages of a read transaction. Reads with system calls, and only page headers if
-/// possible, so that opening a large file needs little memory.
+/// Finds the free pages of a read transaction. Reads with system calls, so that opening a large
+/// file needs little memory, and of a large tree little more than the branches.
 struct FreeListLoader {
+    /// All leaves of a tree have the same depth. A level that begins with so many consists of
+    /// leaves; a few could be the targets of damaged references.
+    static let leavesRead = 1_024
+    /// Pages that the disk reads at the same time.
+    private static let batchPages = 256
+
     private let transaction: ReadTransaction
+    private let readsAllHeaders: Bool
     private var used: PageSet
 
     private var pageSize: Int { transaction.meta.pageSize }
     private var highWater: UInt64 { transaction.meta.highWater }
 
     /// - Returns: the free pages, and the pages of a stored free list, which are in use.
-    static func load(_ transaction: ReadTransaction) throws(BoltError) -> (
+    static func load(_ transaction: ReadTransaction, readsAllHeaders: Bool) throws(BoltError) -> (
         FreePages, list: PageRun?
     ) {
-        var loader = FreeListLoader(transaction: transaction)
+        var loader = FreeListLoader(transaction: transaction, readsAllHeaders: readsAllHeaders)
         try loader.visitTrees()
         let list = try loader.storedList()
         return (loader.unused(), list)
     }
 
-    private init(transaction: ReadTransaction) {
+    private init(transaction: ReadTransaction, readsAllHeaders: Bool) {
+        self.readsAllHeaders = readsAllHeaders
         self.transaction = transaction
         used = PageSet(highWater: transaction.meta.highWater)
     }
@@ -87,12 +95,47 @@ struct FreeListLoader {
         for _ in 0..<Format.depthMax {
             if level.isEmpty { return }
             var below: [UInt64] = []
-            for number in level.sorted() {
-                try visit(number, below: &below, leaf: leaf)
-            }
+            level.sort()
+            var rest = level.dropFirst(Self.leavesRead)
+            try visit(level.prefix(Self.leavesRead), below: &below, leaf: leaf)
+            if below.isEmpty, leaf == nil, !readsAllHeaders { rest = try markSinglePages(rest) }
+            try visit(rest, below: &below, leaf: leaf)
             level = below
         }
         if !level.isEmpty { throw transaction.damaged(level[0], "the tree is too deep") }
+    }
+
+    /// Marks the leaves that another leaf follows directly, so that they have a single page.
+    ///
+    /// - Parameter leaves: in ascending order.
+    /// - Returns: the others, whose length is only in their headers.
+    private mutating func markSinglePages(_ leaves: ArraySlice<UInt64>) throws(BoltError)
+        -> ArraySlice<UInt64>
+    {
+        var others: ArraySlice<UInt64> = []
+        for (number, next) in zip(leaves, leaves.dropFirst()) {
+            if next - number == 1, next < highWater {
+                try mark(PageRun(first: number, count: 1))
+            } else {
+                others.append(number)
+            }
+        }
+        return others + leaves.suffix(1)
+    }
+
+    private mutating func visit(
+        _ numbers: ArraySlice<UInt64>, below: inout [UInt64],
+        leaf: ((Page) throws(BoltError) -> Bool)?
+    ) throws(BoltError) {
+        for start in stride(from: numbers.startIndex, to: numbers.endIndex, by: Self.batchPages) {
+            let batch = numbers[start...].prefix(Self.batchPages)
+            transaction.prefetch(batch)
+            for number in batch { try visit(number, below: &below, leaf: leaf) }
+        }
+    }
+
+    private mutating func mark(_ run: PageRun) throws(BoltError) {
+        guard used.insert(run) else { throw transaction.damaged(run.first, "used twice") }
     }
 
     private mutating func visit(
@@ -108,9 +151,7 @@ struct FreeListLoader {
         guard number + overflow < highWater else {
             throw transaction.damaged(number, "reaches outside of the file")
         }
-        guard used.insert(PageRun(first: number, count: Int(overflow) + 1)) else {
-            throw transaction.damaged(number, "used twice")
-        }
+        try mark(PageRun(first: number, count: Int(overflow) + 1))
         if flags == Format.leafFlag, leaf == nil { return }
         let bytes = try read(number, bytes: (Int(overflow) + 1) * pageSize)
         var outcome: Result<Bool, BoltError> = .success(false)

@@ -119,6 +119,35 @@ package final class ReadTransaction: Sendable {
         }
     }
 
+    // MARK: Page cache
+
+    /// Starts to read pages from the disk, adjacent ones together. Ignores invalid numbers.
+    ///
+    /// - Parameter length: how many pages to read from each number on.
+    func prefetch(_ numbers: some Sequence<UInt64>, length: Int = 1) {
+        var run = 0..<0
+        for number in numbers where number < meta.highWater {
+            let start = Int(number) * meta.pageSize
+            let end = start + length * meta.pageSize
+            if start >= run.lowerBound, start <= run.upperBound {
+                run = run.lowerBound..<end
+            } else {
+                mapping.prefetch(at: run.lowerBound, count: run.count)
+                run = start..<end
+            }
+        }
+        mapping.prefetch(at: run.lowerBound, count: run.count)
+    }
+
+    /// Reads a part of the file into the system's page cache, and waits for the disk.
+    package func preload(_ bytes: Range<Int>) {
+        mapping.prefetch(at: bytes.lowerBound, count: bytes.count)
+        withUnsafeTemporaryAllocation(byteCount: 1, alignment: 1) { last in
+            // The reader that needs the page reports an error.
+            _ = try? mapping.read(at: bytes.upperBound - 1, into: last)
+        }
+    }
+
     /// Releases resident memory that reads through the mapping have used.
     package func releaseResidentPages() { mapping.releaseResidentPages() }
 }

@@ -25,6 +25,8 @@ package final class Backend {
     package internal(set) var statistics = Statistics()
     /// The last commit failed because the disk is full; its writes are still in memory.
     package private(set) var isOutOfSpace = false
+    /// True from `requestCommit` until that commit has begun.
+    package private(set) var isCommitRequested = false
     /// Measures the duration of commit phases; without a clock they are not measured.
     package var clock: (any Clock)?
     /// The durations of the last commit that wrote data.
@@ -229,11 +231,12 @@ package final class Backend {
 
     private var hasChanges: Bool { pendingOperations > 0 || moves != nil }
 
-    private var isFull: Bool { pendingOperations >= settings.batchLimit || holdsTooMuch }
+    private var isFull: Bool {
+        pendingOperations >= settings.batchLimit || holdsTooMuch || isCommitRequested
+    }
 
-    /// Whether deletions that can wait should wait for the next commit. Each of them may change
-    /// another page, and the file needs room for all pages that a commit changes.
-    package var delaysDeletions: Bool { pendingOperations > settings.batchLimit / 4 }
+    /// Makes the next commit due without waiting for the batch interval.
+    package func requestCommit() { isCommitRequested = hasChanges }
 
     private var holdsTooMuch: Bool { pendingBytes >= settings.batchBytesMax }
 
@@ -298,6 +301,7 @@ package final class Backend {
         deadline = nil
         retryAt = nil
         isOutOfSpace = false
+        isCommitRequested = false
     }
 
     private func syncDirectory() throws(BackendError) {

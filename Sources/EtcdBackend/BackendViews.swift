@@ -16,9 +16,13 @@ package final class BackendViews: Sendable {
         var inUseBytes: Int
     }
 
+    /// The part of the file that one step of `preload` reads. Syncs of the log may wait for it.
+    private static let preloadBytes = 2 << 20
+
     private let state: Mutex<State>
     private let memoryBytes: Int
     private let isLarge: Atomic<Bool>
+    private let isPreloading = Atomic(false)
 
     /// - Parameter memoryBytes: the memory for all pages and the rest of the process.
     init(_ view: ReadView, of database: Database, memoryBytes: Int) {
@@ -28,9 +32,25 @@ package final class BackendViews: Sendable {
         self.state = Mutex(state)
     }
 
-    /// Whether the database takes more than three quarters of the memory, so that any read may have
-    /// to wait for the disk.
-    package var exceedsMemory: Bool { isLarge.load(ordering: .relaxed) }
+    /// Whether any read may have to wait for the disk: the database takes more than three quarters
+    /// of the memory, or `preload` has not reached its end.
+    package var mayBeCold: Bool {
+        isLarge.load(ordering: .relaxed) || isPreloading.load(ordering: .relaxed)
+    }
+
+    /// Reads a part of the database into the system's page cache, unless it is too large for that.
+    /// Waits for the disk, so call it on a background thread.
+    ///
+    /// - Parameter offset: 0, then the result of the previous call.
+    /// - Returns: `nil` after the last part.
+    package func preload(from offset: Int) -> Int? {
+        let snapshot = view().snapshot
+        let end = isLarge.load(ordering: .relaxed) ? 0 : snapshot.imageBytes
+        let next = offset + BackendViews.preloadBytes
+        isPreloading.store(next < end, ordering: .relaxed)
+        if offset < end { snapshot.preload(offset..<min(next, end)) }
+        return next < end ? next : nil
+    }
 
     package func view() -> ReadView { state.withLock { $0.view } }
 

@@ -97,6 +97,9 @@ package protocol FileMapping: AnyObject, Sendable {
     /// Reads by a system call instead of the mapping, so that a long scan does not add to this
     /// process's resident memory. Returns fewer bytes only at the end of the file.
     func read(at offset: Int, into buffer: UnsafeMutableRawBufferPointer) throws(FileError) -> Int
+    /// Starts to read a part of the file from the device, without waiting for it. Otherwise the
+    /// system reads one page at a time, when it is accessed.
+    func prefetch(at offset: Int, count: Int)
     /// Releases the mapping's resident pages; the content stays readable.
     func releaseResidentPages()
 }

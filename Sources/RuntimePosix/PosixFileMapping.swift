@@ -54,6 +54,17 @@ final class PosixFileMapping: FileMapping {
         }
     }
 
+    func prefetch(at offset: Int, count: Int) {
+        // For one call, Linux reads no more than the device's read-ahead, by default 128 KiB.
+        let step = 128 << 10
+        let end = min(offset + count, capacity)
+        guard offset < end else { return }
+        for start in stride(from: offset - offset % Int(getpagesize()), to: end, by: step) {
+            // An error has no consequence: the access reads the page.
+            madvise(.init(mutating: base + start), min(step, end - start), MADV_WILLNEED)
+        }
+    }
+
     func releaseResidentPages() {
         madvise(UnsafeMutableRawPointer(bitPattern: address), capacity, MADV_DONTNEED)
     }

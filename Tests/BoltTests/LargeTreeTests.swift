@@ -1,4 +1,5 @@
-//  A tree with thousands of leaves: its free pages, a damaged length, and lookups with a hint.
+//  The shortcuts for large trees: opening without reading all leaves, scans that read ahead, and
+//  lookups without a search.
 
 import RuntimeCore
 import TestSupport
@@ -7,7 +8,7 @@ import Testing
 @testable import Bolt
 
 @Suite struct LargeTreeTests {
-    private static let keys = 8_192
+    private static let keys = 8 * FreeListLoader.leavesRead
     private static let pageSize = 1024
     private let disk = SimulatedDisk()
 
@@ -52,17 +53,60 @@ import Testing
         #expect(opened.check() == [])
     }
 
-    @Test("a leaf that claims the next page cannot free it")
+    @Test("a damaged leaf that opening skips stays in use, and its reader reports it")
+    func skippedLeaf() throws {
+        let written = try filled()
+        let all = leaves(of: try #require(written.readTransactions.pin().bucket("key")))
+        let leaf = try #require(all.last { all.contains($0 + 1) })
+        written.close()
+        disk.store(UInt64(0), at: Int(leaf) * Self.pageSize)
+        var options = BoltOptions()
+        options.readsAllHeaders = true
+        #expect(throws: BoltError.self) {
+            _ = try Database.open(path: "/db", in: disk, options: options)
+        }
+        let opened = try Database.open(path: "/db", in: disk)
+        #expect(opened.freeBytes == written.freeBytes)
+        _ = contents(of: opened.readTransactions.pin())
+        #expect(opened.readTransactions.damage != nil)
+    }
+
+    @Test("a skipped leaf that claims the next page cannot free it")
     func oversizedLeaf() throws {
         let written = try filled()
         let reader = written.readTransactions.pin()
         let all = leaves(of: try #require(reader.bucket("key")))
         let leaf = try #require(all.last { all.contains($0 + 1) })
         let first = reader.space.page(leaf)?.element(0).map { Bytes(Array($0.key)) }
+        written.close()
         disk.store(UInt32(1), at: Int(leaf) * Self.pageSize + 12)
-        let transaction = written.beginWrite()
+        let opened = try Database.open(path: "/db", in: disk)
+        let transaction = opened.beginWrite()
         transaction.put("key", key: try #require(first), value: "new")
         #expect(throws: BoltError.self) { try transaction.commit() }
+    }
+
+    @Test("a long scan requests its leaves before it reads them, and a short one none")
+    func readAhead() throws {
+        let database = try filled()
+        let bucket = try #require(database.readTransactions.pin().bucket("key"))
+        _ = disk.takePrefetched("/db")
+        bucket.scan(from: key(100), to: key(105)) { _, _ in true }
+        #expect(disk.takePrefetched("/db").isEmpty)
+        var requested: Set<Int> = []
+        var records = (all: 0, requested: 0)
+        bucket.scan(from: .empty) { key, _ in
+            let offset = Int(UInt(bitPattern: key.baseAddress) - bucket.transaction.space.address)
+            records.all += 1
+            if requested.contains(offset / Self.pageSize) { records.requested += 1 }
+            for bytes in disk.takePrefetched("/db") {
+                requested.formUnion(
+                    bytes.lowerBound / Self.pageSize..<bytes.upperBound / Self.pageSize)
+            }
+            return true
+        }
+        // Not the first leaf of a branch, nor the end of an unusually long one.
+        #expect(records.requested > records.all * 8 / 10)
     }
 
     @Test("a hint does not change the result of a lookup")

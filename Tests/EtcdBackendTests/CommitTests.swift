@@ -49,10 +49,42 @@ struct CommitTests {
     func memory() throws {
         let backend = try openBackend(
             directory, settings: Backend.Settings(memoryBytes: 1_000_000))
-        #expect(!backend.views.exceedsMemory)
+        #expect(!backend.views.mayBeCold)
         backend.put(TestBuckets.meta, key: [1], value: Bytes([UInt8](repeating: 0, count: 800_000)))
         try backend.commit()
-        #expect(backend.views.exceedsMemory)
+        #expect(backend.views.mayBeCold)
+    }
+
+    @Test("a requested commit does not wait for the interval")
+    func request() throws {
+        let backend = try openBackend(directory)
+        backend.put(TestBuckets.meta, key: [1], value: [1])
+        backend.requestCommit()
+        #expect(try backend.commitIfDue(now: milliseconds(0)))
+        backend.put(TestBuckets.meta, key: [2], value: [1])
+        #expect(try !backend.commitIfDue(now: milliseconds(1)))
+    }
+
+    @Test("a database that fits into the memory is preloaded, and counts as cold until then")
+    func preload() throws {
+        for (memoryBytes, fits) in [(Int.max, true), (1 << 20, false)] {
+            let disk = SimulatedDisk()
+            let backend = try Backend.open(
+                path: "/db", in: disk, buckets: [TestBuckets.meta],
+                settings: Backend.Settings(memoryBytes: memoryBytes))
+            backend.put(
+                TestBuckets.meta, key: [1], value: Bytes(Array(repeating: 0, count: 5 << 20)))
+            try backend.commit()
+            _ = disk.takePrefetched("/db")
+            var offset = 0
+            while let next = backend.views.preload(from: offset) {
+                #expect(backend.views.mayBeCold)
+                offset = next
+            }
+            #expect(backend.views.mayBeCold == !fits)
+            let bytes = disk.takePrefetched("/db").reduce(0) { $0 + $1.count }
+            #expect(bytes == (fits ? backend.views.sizeBytes : 0))
+        }
     }
 
     @Test("writes during the sync of a commit belong to the next one")

@@ -64,16 +64,33 @@ struct CompactionScheduleTests {
         #expect(total.count == 1 && total.snapshot.sum == 0)
     }
 
-    @Test("a compaction waits for the next commit while that is large")
-    func largeCommit() throws {
-        let fixture = ReplicaFixture(settings: V3State.Settings(commitOperations: 10))
+    @Test("no step deletes records before the commit of the previous one has begun")
+    func commitPerStep() throws {
+        let fixture = ReplicaFixture(settings: V3State.Settings(compactionBatch: 1))
         var role = fixture.replica.makeApplyRole(v3: fixture.v3)
-        // The first entry is committed at once.
-        run(&role, at: 0, [.entries([.put(bytes: 10, at: 1)])])
-        let inputs = results(run(&role, at: 1, [compaction(from: 2)]))
-        for time: UInt64 in 2..<99 { run(&role, at: time, time == 2 ? inputs : []) }
-        #expect(fixture.v3.store.isCompactingIndex)
-        for time: UInt64 in 99..<300 { run(&role, at: time) }
+        let compacted = CompactionRequest(revision: 10)
+        var outputs = run(
+            &role, at: 0,
+            [
+                .entries(
+                    (1...9).map { .put(bytes: 10, at: LogIndex($0)) } + [
+                        entry(10, .compaction(compacted))
+                    ])
+            ])
+        // The disk does not complete the first commit for a second.
+        var inputs = results(outputs)
+        for time: UInt64 in 1..<1_000 {
+            outputs += run(&role, at: time, inputs)
+            inputs = []
+        }
+        #expect(fixture.v3.store.takeCompactedRecords() <= 2)
+        for time: UInt64 in 1_000..<1_100 {
+            let synced = outputs.compactMap { output -> ApplyInput? in
+                if case .syncDatabase(let sync) = output { .databaseSynced(sync) } else { nil }
+            }
+            outputs = run(&role, at: time, synced)
+        }
         #expect(!fixture.v3.store.hasCompaction)
+        #expect(fixture.v3.backend.statistics.commits >= 7)
     }
 }

@@ -2,6 +2,7 @@
 //  names by directory. Tests can observe operations, delay them and make them fail.
 
 package import RuntimeCore
+import Synchronization
 
 /// What a crash does to writes that were not synced.
 package enum CrashMode: Sendable, CaseIterable {
@@ -120,6 +121,16 @@ package final class SimulatedDisk: FileSystem, @unchecked Sendable {
 
     package func inode(_ path: String) -> Inode? {
         if case .file(let inode)? = entries[path] { inode } else { nil }
+    }
+
+    /// Returns the parts of a file that its mappings have prefetched since the last call.
+    package func takePrefetched(_ path: String) -> [Range<Int>] {
+        (inode(path)?.mappings ?? []).compactMap(\.mapping).flatMap { mapping in
+            mapping.prefetched.withLock { ranges in
+                defer { ranges = [] }
+                return ranges
+            }
+        }
     }
 
     /// The content of a file that programs see. A new value is durable at once and visible in

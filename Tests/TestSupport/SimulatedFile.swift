@@ -88,6 +88,7 @@ final class SimulatedMapping: FileMapping {
     let capacity: Int
     private let address: UInt
     private let fileBytes: Atomic<Int>
+    let prefetched = Mutex<[Range<Int>]>([])
 
     var base: UnsafeRawPointer { UnsafeRawPointer(bitPattern: address)! }
     private var memory: UnsafeMutableRawPointer {
@@ -126,6 +127,10 @@ final class SimulatedMapping: FileMapping {
         let count = min(buffer.count, max(0, fileBytes.load(ordering: .acquiring) - offset))
         buffer.copyMemory(from: UnsafeRawBufferPointer(start: base + offset, count: count))
         return count
+    }
+
+    func prefetch(at offset: Int, count: Int) {
+        if count > 0 { prefetched.withLock { $0.append(offset..<offset + count) } }
     }
 
     func releaseResidentPages() {}

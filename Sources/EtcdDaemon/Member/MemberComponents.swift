@@ -1,5 +1,6 @@
 //  The shared components of a running member.
 
+import EtcdBackend
 import EtcdBackup
 import EtcdConfig
 import EtcdFrontEnd
@@ -12,6 +13,7 @@ import EtcdServer
 import EtcdTransport
 import Logging
 import NIOCore
+import NIOPosix
 import Raft
 import RuntimeCore
 import RuntimePosix
@@ -215,6 +217,16 @@ struct MemberComponents: Sendable {
             client: PeerServiceClient(
                 client: client, clusterID: members.clusterID, loops: loops.all),
             loop: loops.next())
+    }
+
+    /// Reads the database into the page cache, since a start reads little of it. Returns early if
+    /// the task is cancelled.
+    func preloadDatabase() async {
+        let views = replica.v3.backend
+        var next: Int? = 0
+        while let offset = next, !Task.isCancelled {
+            next = try? await background.pool.runIfActive { views.preload(from: offset) }
+        }
     }
 
     /// Whether the thread of the roles makes progress.

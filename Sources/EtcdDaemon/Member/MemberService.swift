@@ -208,6 +208,7 @@ final class MemberService: Sendable {
         let reason = await withTaskGroup(of: Void.self) { group in
             let (terms, term) = AsyncStream.makeStream(of: Void.self)
             group.addTask { await self.follow(term) }
+            group.addTask { await self.parts.preloadDatabase() }
             group.addTask { await self.parts.versionMonitor(self.logger).run(wakeUps: terms) }
             group.addTask { await self.systemd.sendKeepAlives(while: self.parts.isConsensusAlive) }
             group.addTask {

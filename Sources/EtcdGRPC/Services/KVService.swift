@@ -135,7 +135,7 @@ package final class KVService: Sendable {
     /// Returns where to execute a read; `nil` for the event loop.
     func executor(_ keysVisited: Int) -> BoundedExecutor? {
         if keysVisited > Self.keysServedInline { return handler.longReads }
-        return handler.v3.backend.exceedsMemory ? handler.coldReads : nil
+        return handler.v3.backend.mayBeCold ? handler.coldReads : nil
     }
 
     func keysVisited(by request: RangeRequest) -> Int {

@@ -37,6 +37,9 @@ struct CompactionSchedule {
     }
 
     /// Compacts in steps, with pauses in which entries are applied and reads proceed.
+    ///
+    /// The deletions of each step have a commit of their own. Each of them may change another page,
+    /// and the file needs room for all pages of a commit, which the roles wait for.
     mutating func run(_ now: Instant, _ outputs: inout [ApplyOutput]) {
         guard v3State.store.hasCompaction, !isHashing else {
             nextStep = nil
@@ -48,25 +51,30 @@ struct CompactionSchedule {
             return
         }
         if let nextStep, now < nextStep { return }
-        let pauseMilliseconds = v3State.settings.compactionPauseMilliseconds
-        if v3State.backend.delaysDeletions {
+        let backend = v3State.backend
+        var pauseMilliseconds = v3State.settings.compactionPauseMilliseconds
+        if backend.isCommitRequested {
             nextStep = now.advanced(byMilliseconds: max(1, pauseMilliseconds))
             return
         }
         let start = clock.monotonic()
         let began = began ?? start
         let metrics = v3State.views.metrics
-        let pause =
-            v3State.store.isCompactingIndex ? metrics.indexCompactionPause : metrics.compactionPause
+        let deletes = !v3State.store.isCompactingIndex
+        let pause = deletes ? metrics.compactionPause : metrics.indexCompactionPause
         let isFinished = v3State.store.compactStep(limit: v3State.settings.compactionBatch)
         let end = clock.now()
         pause.observe(Double(end.monotonic.nanoseconds(since: start)) / 1e6)
         if isFinished {
-            finish(after: end.monotonic.nanoseconds(since: began), at: end.wall)
-        } else {
-            self.began = began
-            nextStep = now.advanced(byMilliseconds: pauseMilliseconds)
+            return finish(after: end.monotonic.nanoseconds(since: began), at: end.wall)
         }
+        if deletes {
+            backend.requestCommit()
+            // The pause begins after that commit.
+            pauseMilliseconds += backend.lastCommit.total / 1_000_000
+        }
+        self.began = began
+        nextStep = now.advanced(byMilliseconds: pauseMilliseconds)
     }
 
     private mutating func finish(after nanoseconds: UInt64, at time: WallTime) {

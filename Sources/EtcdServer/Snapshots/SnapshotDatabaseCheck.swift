@@ -16,7 +16,9 @@ package enum SnapshotDatabaseCheck {
         guard let info = try fileSystem.info(path), info.size > 0 else {
             throw BootstrapError(description: "the received database is missing or empty")
         }
-        let database = try Database.open(path: path, in: fileSystem)
+        var options = BoltOptions()
+        options.readsAllHeaders = true
+        let database = try Database.open(path: path, in: fileSystem, options: options)
         defer { database.close() }
         let meta = database.readTransactions.pin().bucket(StoreBuckets.meta.name)
         let applied = DatabaseRecords.appliedIndex(meta?.get(DatabaseRecords.consistentIndexKey))
