@@ -64,7 +64,26 @@ package final class Snapshotter {
         }
     }
 
-    /// Returns the latest usable snapshot that is recorded in the log, or `nil`.
+    /// Returns the latest usable snapshot that the log in `logDirectory` records, or `nil`. Reads
+    /// the segments before the latest file only if that is not usable.
+    package func loadNewest(recordedIn logDirectory: String) throws(WALError) -> Snapshot? {
+        func load(from index: LogIndex) throws(WALError) -> Snapshot? {
+            try loadNewest(
+                matching: try WAL.validSnapshots(
+                    fileSystem: fileSystem, directory: logDirectory, from: index))
+        }
+        let names = try withFileErrors { () throws(FileError) in try fileSystem.list(directory) }
+        if let latest = names.compactMap({ HexPair.parse($0, suffix: Snapshotter.suffix)?.1 })
+            .max(),
+            let snapshot = try load(from: LogIndex(latest)),
+            snapshot.metadata.index.rawValue == latest
+        {
+            return snapshot
+        }
+        return try load(from: 0)
+    }
+
+    /// Returns the latest usable snapshot that is among the records of the log, or `nil`.
     ///
     /// Renames damaged files to `*.broken`, and removes files of an incomplete `save`. A file that
     /// cannot be read is an error, because its content may be valid.

@@ -17,15 +17,22 @@ package struct WALContents: Sendable {
 
 extension WAL {
     /// Returns the snapshots that a member may start from: recorded in the log, and not after its
-    /// last known commit index. Oldest first. Reads the whole log and changes nothing.
-    package static func validSnapshots(fileSystem: any FileSystem, directory: String)
-        throws(WALError) -> [WALSnapshot]
-    {
+    /// last known commit index. Oldest first. Changes nothing.
+    ///
+    /// - Parameter index: segments that end before it are not read, so that older snapshots may be
+    ///   missing.
+    package static func validSnapshots(
+        fileSystem: any FileSystem, directory: String, from index: LogIndex = 0
+    ) throws(WALError) -> [WALSnapshot] {
         let place = LogDirectory(fileSystem: fileSystem, path: directory)
         let names = try segmentNames(in: place)
         // Old segments may be partly purged, so use only the contiguous ones up to the end.
         var first = names.count - 1
-        while first > 0, names[first - 1].sequence + 1 == names[first].sequence { first -= 1 }
+        while first > 0, names[first - 1].sequence + 1 == names[first].sequence,
+            index == 0 || names[first].firstIndex > index
+        {
+            first -= 1
+        }
         var snapshots: [WALSnapshot] = []
         var commit = LogIndex(0)
         try read(names[first...], in: place) { record in

@@ -45,6 +45,32 @@ import Testing
             try snapshotter.loadNewest(matching: [WALSnapshot(index: 20, term: 2)]) == nil)
     }
 
+    @Test func oldSegmentsAreReadOnlyIfTheLatestSnapshotIsUnusable() throws {
+        let log = LogFixture()
+        let wal = try log.create()
+        try log.disk.createDirectory("/snap", permissions: 0o700)
+        let files = Snapshotter(fileSystem: log.disk, directory: "/snap")
+        for index: UInt64 in 1...30 {
+            try wal.append(
+                entries: [entry(index, bytes: 1_000)], hardState: state(1, commit: index),
+                mustSync: true)
+            guard index == 2 || index == 28 else { continue }
+            try files.save(snapshot(index))
+            try wal.saveSnapshot(WALSnapshot(index: LogIndex(index), term: 1))
+        }
+        let first = log.path(log.segments[0])
+        let intact = log.disk[first]
+        log.disk[first]![500] ^= 1
+        #expect(try files.loadNewest(recordedIn: LogFixture.directory) == snapshot(28))
+        log.disk[first] = intact
+        // A crash before the record of a snapshot.
+        try files.save(snapshot(30))
+        #expect(try files.loadNewest(recordedIn: LogFixture.directory) == snapshot(28))
+        log.disk["/snap/\(name(30))"] = nil
+        log.disk["/snap/\(name(28))"] = [1]
+        #expect(try files.loadNewest(recordedIn: LogFixture.directory) == snapshot(2))
+    }
+
     @Test func filesAreReadableByTheirOwnerOnly() throws {
         let files = PosixFileSystem()
         let directory = TemporaryDirectory()

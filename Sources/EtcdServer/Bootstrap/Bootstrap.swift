@@ -126,9 +126,7 @@ package enum Bootstrap {
         do {
             try fileSystem.createDirectory(directory.snapshots, permissions: 0o700)
             let snapshotter = Snapshotter(fileSystem: fileSystem, directory: directory.snapshots)
-            let records = try WAL.validSnapshots(
-                fileSystem: fileSystem, directory: directory.log)
-            let snapshot = try snapshotter.loadNewest(matching: records)
+            let snapshot = try snapshotter.loadNewest(recordedIn: directory.log)
             let start =
                 snapshot.map { WALSnapshot(index: $0.metadata.index, term: $0.metadata.term) }
                 ?? WALSnapshot(index: 0, term: 0)
