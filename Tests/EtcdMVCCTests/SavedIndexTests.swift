@@ -30,6 +30,72 @@ struct SavedIndexTests {
         #expect(run.uses == 1)
     }
 
+    @Test("leaves may be split during a save, and emptied by a later compaction")
+    func manyLeaves() throws {
+        var run = try SavedIndexRun(mode: .drop, seed: 1, changesMin: 2_000)
+        var random = RandomSource(seed: 1)
+        func key() -> String {
+            let number = random.below(4_000)
+            return "\(number % 10)/\(number)" + String(repeating: "x", count: number % 9 * 70)
+        }
+        for _ in 0..<3_000 { try run.put(key()) }
+        try run.delete("3", to: "5")
+        while try !run.advanceSave() { for _ in 0..<5 { try run.put("0/" + key()) } }
+        try run.backend.commit()
+        try run.reopen()
+        try run.store.beginCompaction(at: run.store.reader.currentRevision)
+        while !run.store.compactStep(limit: 100) {}
+        try run.backend.commit()
+        try run.reopen()
+        for _ in 0..<1_000 { try run.put(key()) }
+        try run.check()
+        #expect(run.uses == 2)
+    }
+
+    @Test("the layout of leaves is that of the format's mark")
+    func layout() {
+        var index = TreeIndex()
+        for number: Int64 in 1...5 {
+            Bytes("prefix/\(number * 7 % 3)/key").withUnsafeBytes {
+                _ = index.put(
+                    $0, at: Revision(main: number * 100, sub: number % 2), lease: number % 3)
+            }
+        }
+        var block = IndexBlockEncoder()
+        block.append(IndexLeaf(index.root), index.pasts)
+        var crc: UInt32 = 0
+        _ = block.finish(&crc)
+        // A start would misread the files of earlier releases if the checksum changed without the mark.
+        #expect("\(IndexFile.mark.text) \(crc)" == "etcdidx2 4112389076")
+    }
+
+    @Test("a block with a valid checksum and a wrong length is rejected")
+    func shortBlock() throws {
+        var index = TreeIndex()
+        for (main, key) in [(1, "a"), (2, "a"), (3, String(repeating: "b", count: 600))] {
+            Bytes(key).withUnsafeBytes {
+                _ = index.put($0, at: Revision(main: Int64(main), sub: 0), lease: 0)
+            }
+        }
+        var block = IndexBlockEncoder()
+        block.append(IndexLeaf(index.root), index.pasts)
+        let content = block.bytes.dropFirst(IndexFile.blockHeadBytes)
+        for length in 1...content.count {
+            let header = IndexFile.header(1)
+            let part = Array(content.prefix(length))
+            let crc = CRC32C.checksum(Bytes(header + part))
+            let head = [UInt32(length), crc].flatMap {
+                withUnsafeBytes(of: $0.littleEndian, Array.init)
+            }
+            let disk = SimulatedDisk([
+                "/file": header + head + part + IndexBlockEncoder.end(keys: 2, crc)
+            ])
+            let file = try disk.open("/file", .read, permissions: 0o600)
+            let keys = try? IndexFileReader.read(file, id: 1, without: RemovedRevisions()).keyCount
+            #expect(keys == (length == content.count ? 2 : nil))
+        }
+    }
+
     @Test("a damaged file is noticed, and the records are read instead")
     func damage() throws {
         var run = try SavedIndexRun(mode: .drop, seed: 1)
@@ -125,10 +191,11 @@ struct SavedIndexRun {
     private let leases = LeaseBook([1, 2])
     private var save: IndexSave?
 
-    init(mode: CrashMode, seed: UInt64) throws {
+    init(mode: CrashMode, seed: UInt64, changesMin: Int? = nil) throws {
         self.mode = mode
         random = RandomSource(seed: seed)
-        changesMin = seed % 2 == 0 ? 10 : 60
+        let changesMin = changesMin ?? (seed % 2 == 0 ? 10 : 60)
+        self.changesMin = changesMin
         (backend, store) = try Self.open(disk, random.split(), changesMin: changesMin)
     }
 
@@ -154,10 +221,7 @@ struct SavedIndexRun {
         case 4...11: try advanceSave()
         case 12: compact()
         case 13...16: _ = store.compactStep(limit: 1 + random.below(20))
-        case 17...20:
-            let (key, end) = (makeKey(), random.oneIn(3) ? makeKey() : "")
-            _ = try store.deleteRange(
-                DeleteRangeRequest(key: Bytes(key), rangeEnd: Bytes(end)), leases: leases)
+        case 17...20: try delete(makeKey(), to: random.oneIn(3) ? makeKey() : "")
         case 21...23:
             let keys = Set((0..<1 + random.below(5)).map { _ in makeKey() }).sorted()
             _ = try store.txn(
@@ -177,6 +241,11 @@ struct SavedIndexRun {
             leases: leases)
     }
 
+    func delete(_ key: String, to end: String) throws {
+        _ = try store.deleteRange(
+            DeleteRangeRequest(key: Bytes(key), rangeEnd: Bytes(end)), leases: leases)
+    }
+
     private mutating func compact() {
         let revisions = Int(store.reader.currentRevision - store.reader.compactRevision)
         let revision = store.reader.currentRevision - Int64(random.below(revisions + 1))
@@ -186,7 +255,7 @@ struct SavedIndexRun {
 
     /// Executes a step of a save, and begins one if necessary. Returns whether a file is complete.
     @discardableResult
-    private mutating func advanceSave() throws -> Bool {
+    mutating func advanceSave() throws -> Bool {
         guard let current = save.take() ?? store.beginIndexSave() else { return false }
         switch current.next() {
         case .partial(let next): save = next
@@ -247,15 +316,16 @@ extension TreeIndex {
         var lines: [String] = []
         var position: [UInt8]? = []
         while let key = position {
-            position = key.withUnsafeBytes { lower in
-                visitLeaf(from: lower) { key, state, past in
-                    var state = state
-                    state.past = KeyIndexTable.none
-                    var line = "\(String(decoding: key, as: UTF8.self)) \(state)"
-                    past?.forEach { line += " \($0)" }
-                    lines.append(line)
-                }
+            let (leaf, next) = key.withUnsafeBytes { self.leaf(for: $0) }
+            for slot in 0..<leaf.node.count {
+                var state = leaf.state(slot)
+                let past = pasts[state.past]
+                state.past = KeyIndexTable.none
+                var line = "\(String(decoding: leaf.key(slot), as: UTF8.self)) \(state)"
+                past.forEach { line += " \($0)" }
+                lines.append(line)
             }
+            position = next
         }
         return lines
     }

@@ -9,6 +9,8 @@ import RuntimeCore
 /// the `StateFlags`. Then come the bytes of the key after its head, and the packed state. A key
 /// longer than `IndexNode.inlineKeyBytesMax` is in a block of its own, and the entry has the
 /// address of this block instead; the block begins with the length.
+///
+/// Leaves are saved as they are: a change of their layout needs a new `IndexFile.mark`.
 struct IndexLeaf {
     /// Keys may have a longer prefix in common, but the leaf stores no more.
     static let prefixBytesMax = 248
@@ -42,6 +44,10 @@ struct IndexLeaf {
     private static func storedKeyBytes(_ suffixLength: Int) -> Int {
         suffixLength == external ? 8 : max(0, suffixLength - IndexNode.headBytes)
     }
+
+    /// Whether the key is in a block of its own.
+    @inline(__always)
+    func isExternal(_ slot: Int) -> Bool { suffixLength(word(slot)) == Self.external }
 
     private func externalKey(_ slot: Int) -> UnsafeRawBufferPointer {
         let block = (start(slot) + 2).loadUnaligned(as: UnsafeMutableRawPointer.self)
@@ -193,16 +199,21 @@ struct IndexLeaf {
         start.storeBytes(
             of: state.flags.rawValue << Self.lengthBits | UInt16(suffixLength), as: UInt16.self)
         if isExternal {
-            let block = UnsafeMutableRawPointer.allocate(byteCount: 8 + key.count, alignment: 8)
-            block.storeBytes(of: key.count, as: Int.self)
-            (block + 8).copyMemory(from: key.baseAddress!, byteCount: key.count)
-            (start + 2).storeBytes(of: block, as: UnsafeMutableRawPointer.self)
+            storeExternal(key, at: slot)
         } else if keyBytes > 0, let address = key.baseAddress {
             (start + 2).copyMemory(
                 from: address + node.prefixLength + IndexNode.headBytes, byteCount: keyBytes)
         }
         state.pack(to: start + 2 + keyBytes)
         return true
+    }
+
+    /// Copies a long key to a block of its own. Does not free a previous block.
+    func storeExternal(_ key: UnsafeRawBufferPointer, at slot: Int) {
+        let block = UnsafeMutableRawPointer.allocate(byteCount: 8 + key.count, alignment: 8)
+        block.storeBytes(of: key.count, as: Int.self)
+        (block + 8).copyMemory(from: key.baseAddress!, byteCount: key.count)
+        (start(slot) + 2).storeBytes(of: block, as: UnsafeMutableRawPointer.self)
     }
 
     /// Removes a key.
@@ -213,7 +224,7 @@ struct IndexLeaf {
     }
 
     func freeKey(_ slot: Int) {
-        guard suffixLength(word(slot)) == Self.external else { return }
+        guard isExternal(slot) else { return }
         (start(slot) + 2).loadUnaligned(as: UnsafeMutableRawPointer.self).deallocate()
     }
 
@@ -227,16 +238,14 @@ struct IndexLeaf {
 
     /// The bytes that entries and slots would take with a prefix of another length.
     private func usedBytes(withPrefixOf length: Int) -> Int {
-        if length == node.prefixLength {
-            return Self.capacity(withPrefixOf: length) - node.freeBytes
-        }
-        var bytes = node.count * (IndexNode.slotBytes + 2)
+        var bytes = Self.capacity(withPrefixOf: node.prefixLength) - node.freeBytes
+        if length == node.prefixLength { return bytes }
         for slot in 0..<node.count {
             let suffix = suffixLength(word(slot))
-            let isExternal = suffix == Self.external
+            if suffix == Self.external { continue }
             bytes +=
-                Self.storedKeyBytes(isExternal ? suffix : suffix + node.prefixLength - length)
-                + state(slot).packedBytes
+                Self.storedKeyBytes(suffix + node.prefixLength - length)
+                - Self.storedKeyBytes(suffix)
         }
         return bytes
     }
@@ -280,11 +289,14 @@ struct IndexLeaf {
     }
 
     /// Drops all entries, and makes the first `length` bytes of `key` the prefix.
-    func reset(prefix key: UnsafeRawBufferPointer, _ length: Int) {
+    private func reset(prefix key: UnsafeRawBufferPointer, _ length: Int) {
         let summary = node.summary
         node.reset(storedPrefixBytes: length)
         node.summary = summary
         if length > 0 { prefix.copyMemory(from: key.baseAddress!, byteCount: length) }
+        // The padding is saved with the leaf.
+        let padding = node.slotsStart - IndexNode.headerBytes - length
+        (prefix + length).initializeMemory(as: UInt8.self, repeating: 0, count: padding)
     }
 
     /// Appends an entry to `other`, which must have room for it.

@@ -195,7 +195,9 @@ struct IndexNode: Equatable {
 
     /// The space between slots and entries.
     @inline(__always)
-    var gapBytes: Int { entriesStart - slotsStart - count * Self.slotBytes }
+    var gapBytes: Int { entriesStart - slotsEnd }
+    @inline(__always)
+    var slotsEnd: Int { slotsStart + count * Self.slotBytes }
     var freeBytes: Int { gapBytes + droppedBytes }
     var usedBytes: Int { Self.capacity - freeBytes }
 }

@@ -100,13 +100,9 @@ extension TreeIndex {
         return true
     }
 
-    /// Calls `body` with all keys of one leaf from `lower` on, deleted ones included.
-    ///
-    /// - Returns: the key to continue with; `nil` after the last leaf.
-    func visitLeaf(
-        from lower: UnsafeRawBufferPointer,
-        _ body: (UnsafeRawBufferPointer, KeyState, KeyIndex?) -> Void
-    ) -> [UInt8]? {
+    /// Returns the leaf for `lower`, and the least key that the next one may contain; `nil` after
+    /// the last leaf. Only a compaction removes the boundary between two leaves.
+    func leaf(for lower: UnsafeRawBufferPointer) -> (leaf: IndexLeaf, next: [UInt8]?) {
         var next: [UInt8]?
         var node = root
         while !node.isLeaf {
@@ -114,13 +110,7 @@ extension TreeIndex {
             if slot + 1 < node.count { next = Array(node.key(slot + 1)) }
             node = node.child(slot)
         }
-        let leaf = IndexLeaf(node)
-        for slot in leaf.search(lower).slot..<node.count {
-            let state = leaf.state(slot)
-            let past = state.past == KeyIndexTable.none ? nil : pasts[state.past]
-            leaf.withKey(slot) { body($0, state, past) }
-        }
-        return next
+        return (IndexLeaf(node), next)
     }
 
     /// A partial count.

@@ -1,54 +1,34 @@
-//  Builds an index from sorted keys.
+//  Builds an index from sorted leaves.
 
 import RuntimeCore
 
-/// Fills one leaf after the other, and creates the branches at the end, so that no key needs a
-/// search.
+/// Collects leaves, and creates the branches at the end, so that no key needs a search.
 struct TreeIndexBuilder: ~Copyable {
     /// A node, and the least key that it may contain.
     private typealias Part = (node: IndexNode, separator: [UInt8])
 
     private var parts: [Part] = []
-    /// The node of the last part.
-    private var leaf: IndexLeaf?
-    private var pasts = KeyIndexTable()
+    /// The replaced revisions that the leaves refer to.
+    var pasts = KeyIndexTable()
 
     init() {}
 
     deinit { for part in parts { TreeIndex.free(part.node) } }
 
-    /// Adds a key, which must be above all previous ones. `past` contains its replaced revisions,
-    /// oldest first.
-    mutating func append(
-        _ key: UnsafeRawBufferPointer, _ state: KeyState, past: [PastRevision]
-    ) {
-        var state = state
-        state.past = KeyIndexTable.none
-        if !past.isEmpty {
-            state.past = pasts.make()
-            for revision in past { pasts[state.past].append(revision) }
-        }
-        if let leaf, leaf.insert(key, state, at: leaf.node.count, isAscending: true) { return }
-        let next = IndexLeaf(IndexNode.make(level: 0))
-        var separator: [UInt8] = []
-        if let leaf {
-            leaf.node.summary = leaf.computeSummary()
-            separator = leaf.withKey(leaf.node.count - 1) {
-                TreeIndex.separator(between: $0, and: key)
+    /// Takes ownership of a leaf, whose keys must be above all previous ones.
+    mutating func append(_ leaf: IndexLeaf) {
+        guard leaf.node.count > 0 else { return leaf.node.deallocate() }
+        let separator = parts.last.map { previous in
+            IndexLeaf(previous.node).withKey(previous.node.count - 1) { last in
+                leaf.withKey(0) { TreeIndex.separator(between: last, and: $0) }
             }
-            // Each change of the prefix rewrites a leaf, and adjacent ones have similar keys.
-            next.reset(prefix: key, min(leaf.node.prefixLength, key.count))
         }
-        leaf = next
-        let isInserted = next.insert(key, state, at: 0, isAscending: true)
-        precondition(isInserted)
-        parts.append((next.node, separator))
+        parts.append((leaf.node, separator ?? []))
     }
 
     /// Returns the index. Call once.
     mutating func finish() -> TreeIndex {
-        guard let last = parts.last else { return TreeIndex() }
-        last.node.summary = IndexLeaf(last.node).computeSummary()
+        if parts.isEmpty { return TreeIndex() }
         while parts.count > 1 { parts = Self.branches(over: parts) }
         Self.improvePrefixes(below: parts[0].node)
         let index = TreeIndex(root: parts[0].node, pasts: pasts)

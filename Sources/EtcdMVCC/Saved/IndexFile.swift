@@ -7,10 +7,10 @@ struct IndexFileError: Error, CustomStringConvertible {
     let description: String
 }
 
-/// The format: a header, blocks of keys, and an end mark with their number. Each part has a
+/// The format: a header, blocks of leaves, and an end mark with the number of keys. Each part has a
 /// checksum, which also covers all parts before it, so that none can be missing.
 enum IndexFile {
-    static let mark = Bytes("etcdidx1")
+    static let mark = Bytes("etcdidx2")
     static let headerBytes = 16
     /// Length and checksum before the content of a block. The end mark has the length 0.
     static let blockHeadBytes = 8
@@ -20,35 +20,37 @@ enum IndexFile {
     }
 }
 
-/// Encodes the keys of a block, in ascending order.
+/// Encodes the leaves of a block, in ascending order.
 struct IndexBlockEncoder {
-    /// Ends with the last key.
+    /// Ends with the last leaf.
     private(set) var bytes = [UInt8](repeating: 0, count: IndexFile.blockHeadBytes)
     private(set) var keys: UInt64 = 0
-    private var previous: [UInt8] = []
 
-    /// A key consists of the length of the start that it shares with the previous one, the length
-    /// of the rest, the rest, the flags and the packed state. With the flag `past`, the state has
-    /// the number of replaced revisions in place of the number of their list, and they follow.
-    mutating func append(_ key: UnsafeRawBufferPointer, _ state: KeyState, _ past: KeyIndex?) {
-        var state = state
-        if let past { state.past = UInt32(past.count) }
-        let shared = previous.withUnsafeBytes { KeyOrder.common($0, key) }
-        append(UInt64(shared))
-        append(UInt64(key.count - shared))
-        bytes.append(contentsOf: UnsafeRawBufferPointer(rebasing: key[shared...]))
-        bytes.append(UInt8(state.flags.rawValue))
-        withUnsafeTemporaryAllocation(byteCount: 64, alignment: 8) { buffer in
-            state.pack(to: buffer.baseAddress!)
-            bytes.append(contentsOf: buffer.prefix(state.packedBytes))
+    /// A leaf consists of the end of its slots and the start of its entries, and its memory before
+    /// and after the gap between them. What the entries refer to follows, in the order of the
+    /// slots: a long key with its length, and replaced revisions with their number.
+    mutating func append(_ leaf: IndexLeaf, _ pasts: borrowing KeyIndexTable) {
+        let node = leaf.node
+        if node.count == 0 { return }
+        let memory = UnsafeRawBufferPointer(start: node.base, count: IndexNode.byteCount)
+        append(UInt64(node.slotsEnd))
+        append(UInt64(node.entriesStart))
+        bytes += UnsafeRawBufferPointer(rebasing: memory[..<node.slotsEnd])
+        bytes += UnsafeRawBufferPointer(rebasing: memory[node.entriesStart...])
+        for slot in 0..<node.count {
+            if leaf.isExternal(slot) {
+                append(UInt64(leaf.keyLength(slot)))
+                leaf.withKey(slot) { bytes += $0 }
+            }
+            guard leaf.flags(slot).contains(.past) else { continue }
+            let past = pasts[leaf.state(slot).past]
+            append(UInt64(past.count))
+            past.forEach { revision in
+                append(UInt64(revision.main))
+                append(UInt64(revision.sub) << 1 | (revision.isTombstone ? 1 : 0))
+            }
         }
-        past?.forEach { revision in
-            append(UInt64(revision.main))
-            append(UInt64(revision.sub) << 1 | (revision.isTombstone ? 1 : 0))
-        }
-        previous.removeLast(previous.count - shared)
-        previous.append(contentsOf: key[shared...])
-        keys += 1
+        keys += UInt64(node.count)
     }
 
     private mutating func append(_ value: UInt64) {
@@ -85,9 +87,6 @@ struct IndexFileReader: ~Copyable {
     private let removed: RemovedRevisions
     private var builder = TreeIndexBuilder()
     private var keys: UInt64 = 0
-    /// Begins with the last key, which has `keyCount` bytes.
-    private var key: [UInt8] = []
-    private var keyCount = 0
 
     /// Returns the index in `file`, without the revisions in `removed`.
     static func read(_ file: any File, id: UInt64, without removed: RemovedRevisions) throws
@@ -129,66 +128,115 @@ struct IndexFileReader: ~Copyable {
 
     private init(removed: RemovedRevisions) { self.removed = removed }
 
-    /// The checksum has been compared. Wrong lengths are still found, so that no error of the
-    /// writer can lead to an access outside of the block.
-    private mutating func read(_ block: consuming [UInt8]) throws(IndexFileError) {
-        let count = block.count
-        // Ends every number that would extend beyond the block.
-        block.append(contentsOf: repeatElement(0, count: 64))
-        keyCount = 0
-        let bytes = consume block
-        var problem = false
-        bytes.withUnsafeBytes { buffer in
-            var position = buffer.baseAddress!
-            let end = position + count
-            while position < end, !problem { problem = !readKey(&position, end) }
-            problem = problem || position != end
+    /// The checksum has been compared. Wrong lengths are still found, so that they cannot lead to
+    /// an access outside of the block.
+    private mutating func read(_ block: [UInt8]) throws(IndexFileError) {
+        let isValid = block.withUnsafeBytes { bytes in
+            var input = BlockInput(rest: bytes)
+            while !input.rest.isEmpty {
+                guard let leaf = input.leaf() else { return false }
+                keys += UInt64(leaf.node.count)
+                guard complete(leaf, from: &input) else { return false }
+                builder.append(leaf)
+            }
+            return true
         }
-        if problem { throw IndexFileError(description: "a block is invalid") }
+        guard isValid else { throw IndexFileError(description: "a block is invalid") }
     }
 
-    private mutating func readKey(_ position: inout UnsafeRawPointer, _ end: UnsafeRawPointer)
-        -> Bool
-    {
-        let shared = Varint.read(&position)
-        let rest = Varint.read(&position)
-        guard shared <= keyCount, position < end, rest < end - position else { return false }
-        keyCount = Int(shared + rest)
-        if key.count <= keyCount { key += repeatElement(0, count: keyCount + 1 - key.count) }
-        key.withUnsafeMutableBytes {
-            ($0.baseAddress! + Int(shared)).copyMemory(from: position, byteCount: Int(rest))
-        }
-        position += Int(rest)
-        let flags = StateFlags(rawValue: UInt16(position.load(as: UInt8.self)))
-        position += 1
-        var state = KeyState(packed: position, flags)
-        position += state.packedBytes
-        var past: [PastRevision] = []
-        if flags.contains(.past) {
-            for _ in 0..<state.past {
-                guard position < end else { return false }
-                let main = Int64(bitPattern: Varint.read(&position))
-                let sub = Varint.read(&position)
-                past.append(
-                    PastRevision(
-                        main: main, sub: UInt32(truncatingIfNeeded: sub >> 1),
-                        isTombstone: sub & 1 == 1))
+    /// Reads what the entries of a leaf refer to, and leaves out removed revisions. Frees the leaf
+    /// and returns false if the input is invalid.
+    private mutating func complete(_ leaf: IndexLeaf, from input: inout BlockInput) -> Bool {
+        let checksAll = !removed.isEmpty
+        var slot = 0
+        while slot < leaf.node.count {
+            if leaf.isExternal(slot) {
+                guard let key = input.number().flatMap({ input.bytes($0) }), !key.isEmpty else {
+                    return discard(leaf, from: slot)
+                }
+                leaf.storeExternal(key, at: slot)
+            }
+            if leaf.flags(slot).contains(.past) {
+                guard let past = input.pastRevisions() else { return discard(leaf, from: slot + 1) }
+                restore(past, of: slot, in: leaf)
+            }
+            if checksAll, removed.contains(leaf.state(slot).revision) {
+                // Compactions remove the oldest revisions of a key first.
+                if leaf.flags(slot).contains(.past) { return discard(leaf, from: slot + 1) }
+                leaf.remove(slot)
+            } else {
+                slot += 1
             }
         }
-        keys += 1
-        guard position <= end, state.revision.main > 0, state.flags == flags else { return false }
-        if removed.contains(state.revision) {
-            // Compactions remove the oldest revisions of a key first.
-            return past.allSatisfy { removed.contains($0.revision) }
-        }
-        if !past.isEmpty, !removed.isEmpty {
-            past = Array(past.drop { removed.contains($0.revision) })
-        }
-        state.past = KeyIndexTable.none
-        key.withUnsafeBytes {
-            builder.append(UnsafeRawBufferPointer(rebasing: $0[..<keyCount]), state, past: past)
-        }
+        if checksAll { leaf.node.summary = leaf.computeSummary() }
         return true
+    }
+
+    private mutating func restore(_ past: [PastRevision], of slot: Int, in leaf: IndexLeaf) {
+        let kept = past.drop { removed.contains($0.revision) }
+        let saved = leaf.state(slot)
+        var state = saved
+        state.past = kept.isEmpty ? KeyIndexTable.none : builder.pasts.make()
+        for revision in kept { builder.pasts[state.past].append(revision) }
+        let isReplaced = leaf.replace(slot, saved, with: state)
+        precondition(isReplaced, "the state is not longer than before")
+    }
+
+    /// Frees a leaf whose entries from `slot` on still have addresses of another process.
+    private func discard(_ leaf: IndexLeaf, from slot: Int) -> Bool {
+        leaf.node.count = slot
+        TreeIndex.free(leaf.node)
+        return false
+    }
+}
+
+/// The unread part of a block. Its methods return `nil` if the content is invalid.
+private struct BlockInput {
+    var rest: UnsafeRawBufferPointer
+
+    mutating func bytes(_ count: UInt64) -> UnsafeRawBufferPointer? {
+        guard count <= rest.count else { return nil }
+        defer { rest = UnsafeRawBufferPointer(rebasing: rest[Int(count)...]) }
+        return UnsafeRawBufferPointer(rebasing: rest[..<Int(count)])
+    }
+
+    mutating func number() -> UInt64? {
+        guard let last = rest.firstIndex(where: { $0 < 0x80 }),
+            var start = bytes(UInt64(last + 1))?.baseAddress
+        else { return nil }
+        return Varint.read(&start)
+    }
+
+    /// Returns a new leaf with the saved memory.
+    mutating func leaf() -> IndexLeaf? {
+        guard let slotsEnd = number(), let entriesStart = number(),
+            slotsEnd >= IndexNode.headerBytes, slotsEnd <= entriesStart,
+            entriesStart <= IndexNode.byteCount, let slots = bytes(slotsEnd),
+            let entries = bytes(UInt64(IndexNode.byteCount) - entriesStart)
+        else { return nil }
+        let node = IndexNode.make(level: 0)
+        let memory = UnsafeMutableRawBufferPointer(start: node.base, count: IndexNode.byteCount)
+        memory.copyMemory(from: slots)
+        UnsafeMutableRawBufferPointer(rebasing: memory.suffix(entries.count))
+            .copyMemory(from: entries)
+        guard node.isLeaf, node.slotsEnd == slotsEnd, node.entriesStart == entriesStart else {
+            node.deallocate()
+            return nil
+        }
+        return IndexLeaf(node)
+    }
+
+    mutating func pastRevisions() -> [PastRevision]? {
+        guard let count = number() else { return nil }
+        var past: [PastRevision] = []
+        for _ in 0..<count {
+            guard let main = number(), let sub = number() else { return nil }
+            past.append(
+                PastRevision(
+                    main: Int64(bitPattern: main), sub: UInt32(truncatingIfNeeded: sub >> 1),
+                    isTombstone: sub & 1 == 1))
+        }
+        return past
     }
 }
 

@@ -61,7 +61,7 @@ package struct IndexSave: Sendable {
     private let compactRevision: Int64
     private let replacements: Int
     private var crc: UInt32 = 0
-    /// The next key; `nil` after the last one.
+    /// The start of the next leaf; `nil` after the last one.
     private var position: [UInt8]? = []
     private var isAccepted = false
 
@@ -117,9 +117,9 @@ package struct IndexSave: Sendable {
         while let key = position, block.bytes.count < reader.settings.savedStepBytes {
             let isCurrent = reader.state.withLock { state in
                 guard state.compactRevision == compactRevision else { return false }
-                position = key.withUnsafeBytes { lower in
-                    state.index.visitLeaf(from: lower) { block.append($0, $1, $2) }
-                }
+                let (leaf, next) = key.withUnsafeBytes { state.index.leaf(for: $0) }
+                block.append(leaf, state.index.pasts)
+                position = next
                 return true
             }
             if !isCurrent { return false }

@@ -82,8 +82,8 @@ extension MVCCStore {
         return IndexSave(reader, id: id, changes: saving.changes, in: saving.files)
     }
 
-    /// A start applies about a million changes in a second.
-    private var changesMax: Int { max(settings.savedChangesMin, reader.keyCount / 16) }
+    /// A start takes as long for one change as for 30 saved keys.
+    private var changesMax: Int { max(settings.savedChangesMin, reader.keyCount / 32) }
 
     /// Lets the next start use a complete file. Returns false if it is obsolete.
     package func accept(_ save: IndexSave) -> Bool {
@@ -114,7 +114,8 @@ extension MVCCStore {
         let revisions = Array(known)
         self.saving?.changes += revisions.count
         self.saving?.removedRevisions += revisions.count
-        if saving.removedRevisions + revisions.count > 4 * changesMax {
+        let removedMax = max(4 * settings.savedChangesMin, reader.keyCount / 4)
+        if saving.removedRevisions + revisions.count > removedMax {
             discardSavedIndex()
             self.saving?.changes += reader.keyCount
             return
