@@ -6,7 +6,6 @@ import contextlib
 import os
 import subprocess
 import tempfile
-import threading
 import time
 
 import v3bench
@@ -20,24 +19,13 @@ VALUE_BYTES, WRITES_PER_SECOND = 256, 1000
 
 @contextlib.contextmanager
 def step(name, member, written=None):
-    """Prints a line with the peak memory of `member`, without pages of files, which the kernel can
-    drop. A client writes to the member `written`."""
-    peak, ended = 0, threading.Event()
-
-    def sample():
-        nonlocal peak
-        while not ended.wait(0.02):
-            # The process may not exist yet.
-            with contextlib.suppress(OSError, KeyError, AttributeError):
-                peak = max(peak, member.memory_kib("RssAnon"))
-
-    threading.Thread(target=sample, daemon=True).start()
+    """Prints a line with the peak memory of `member`. A client writes to the member `written`."""
     begin = time.monotonic()
-    with (v3load.Writer(written, KEYS, VALUE_BYTES, WRITES_PER_SECOND) if written
-          else contextlib.nullcontext()) as writer:
+    with v3load.peak_memory(member) as peak, \
+            (v3load.Writer(written, KEYS, VALUE_BYTES, WRITES_PER_SECOND) if written
+             else contextlib.nullcontext()) as writer:
         yield
-    ended.set()
-    print(f"  {name:<24} {time.monotonic() - begin:8.2f} {peak / 1024:6.0f}"
+    print(f"  {name:<24} {time.monotonic() - begin:8.2f} {peak.mebibytes:6.0f}"
           + (f" {writer.p99:8.2f} {writer.worst:8.1f}" if writer else ""), flush=True)
 
 

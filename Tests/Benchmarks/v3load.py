@@ -5,7 +5,9 @@ import contextlib
 import os
 import subprocess
 import tempfile
+import threading
 import time
+import types
 
 import v3bench
 from v3bench import Client, harness, v3_reference
@@ -70,6 +72,25 @@ def save(member, path=None):
         subprocess.run([v3_reference.ETCDCTL35, "--endpoints", member.client, "snapshot", "save",
                         path or f"{target}/db"], check=True, capture_output=True)
         return time.monotonic() - begin
+
+
+@contextlib.contextmanager
+def peak_memory(member):
+    """Samples the memory of `member` during a `with` block, without pages of files, which the kernel
+    can drop. The result has `mebibytes`."""
+    peak, ended = types.SimpleNamespace(mebibytes=0), threading.Event()
+
+    def sample():
+        while not ended.wait(0.02):
+            # The process may not exist yet.
+            with contextlib.suppress(OSError, KeyError, AttributeError):
+                peak.mebibytes = max(peak.mebibytes, member.memory_kib("RssAnon") / 1024)
+
+    threading.Thread(target=sample, daemon=True).start()
+    try:
+        yield peak
+    finally:
+        ended.set()
 
 
 class Writer:

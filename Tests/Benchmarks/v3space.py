@@ -10,7 +10,8 @@ import v3load
 from v3bench import Client, harness
 
 MINUTES = int(os.environ.get("BENCH_MINUTES", "60"))
-KEYS, VALUE_BYTES, RATE = 100_000, 1000, 150
+RATE = int(os.environ.get("BENCH_RATE", "150"))
+KEYS, VALUE_BYTES = 100_000, 1000
 # Mode and retention as in config/etcd-swift.conf. Ten minutes of history are 90 MB of values.
 PACKAGED = ["--quota-backend-bytes", "500000000", "--auto-compaction-mode", "quota",
             "--auto-compaction-retention", os.environ.get("BENCH_RETENTION", "10m")]
@@ -34,8 +35,8 @@ def rewrite():
             for second in range(1, MINUTES * 60 + 1):
                 time.sleep(1)
                 largest = max(largest, file_megabytes(member))
-                if second % 300 == 0:
-                    print(f"minute {second // 60:>3}: file {file_megabytes(member):.0f} MB, "
+                if second % (MINUTES * 5) == 0:
+                    print(f"minute {second / 60:4.1f}: file {file_megabytes(member):.0f} MB, "
                           f"without compactions {file_megabytes(control):.0f} MB", flush=True)
         print(f"{len(writes.times)} puts, {member.log().count('alarm raised')} alarms, "
               f"{member.log().count('finished scheduled compaction')} compactions, "
