@@ -43,7 +43,7 @@ def member():
 @pytest.fixture
 def visit(browser):
     """visit(member, place) opens the console. In the end no page may have had a problem, or have sent
-    a request to another server."""
+    a request to another server. List it after `start`, so that pages close before their member stops."""
     pages = []
 
     def begin(member, place="", **settings):
@@ -181,7 +181,7 @@ def log_in(page, name, password):
     }}""")
 
 
-def test_login(visit, start):
+def test_login(start, visit):
     """Without login a visitor sees the login alone; afterwards what the API permits."""
     member = start()
     put(member, "/public/a", "one")
