@@ -1,16 +1,21 @@
-//  Controls the content of core dumps.
+//  Keeps passwords, tokens and values out of core dumps.
 
+import Glibc
 import SystemPackage
 
 package enum CoreDump {
     /// ELF headers, which contain the build id, and no other memory.
     private static let filter = "0x10"
 
-    /// Excludes memory from core dumps. They still have registers, but no passwords, tokens or
-    /// values, regardless of the program that collects them.
+    /// Disables core dumps. Even one without memory has the vector registers, which keep up to 64
+    /// bytes of the data that a thread has copied. A collector that ignores the limit receives no
+    /// memory.
     ///
-    /// - Returns: false if the kernel does not permit it.
-    package static func leaveOutMemory() -> Bool {
+    /// - Returns: false if the kernel does not permit the latter.
+    package static func disable() -> Bool {
+        // Linux ignores a limit of 0 if a program collects the dumps, but not one of 1.
+        var limit = rlimit(rlim_cur: 1, rlim_max: 1)
+        _ = setrlimit(__rlimit_resource_t(RLIMIT_CORE.rawValue), &limit)
         do {
             let file = try FileDescriptor.open("/proc/self/coredump_filter", .writeOnly)
             return try file.closeAfter { try file.writeAll(filter.utf8) } == filter.utf8.count

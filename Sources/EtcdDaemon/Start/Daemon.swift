@@ -55,7 +55,7 @@ package enum Daemon {
         }
         StartSignals.report(logger)
         for notice in notices { log(notice, logger) }
-        if !CoreDump.leaveOutMemory() {
+        if !CoreDump.disable() {
             logger.warning("core dumps may contain passwords")
         }
         let systemd = ServiceManager()

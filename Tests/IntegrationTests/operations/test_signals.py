@@ -300,8 +300,8 @@ def crash(directory, words, secret, is_up):
 
 
 @only_ours
-def test_core_dump_without_memory(tmp_path):
-    """The memory holds passwords and values: a crash must not write them to disk."""
+def test_no_core_dump(tmp_path):
+    """Memory and registers hold passwords and values: a crash must not write them to disk."""
     secret = b"".join(b"%c-" % letter for letter in b"confidential")
     holder = ("import time; held = '-'.join('confidential') + '-'; open('up', 'w').close(); "
               "time.sleep(60)")
@@ -320,7 +320,7 @@ def test_core_dump_without_memory(tmp_path):
 
     try:
         words = [member.binary, *member.standard_flags()]
-        _, is_told = crash(tmp_path / "ours", words, secret, is_up)
-        assert not is_told
+        dumps, _ = crash(tmp_path / "ours", words, secret, is_up)
+        assert not dumps
     finally:
         member.close()
