@@ -34,6 +34,10 @@ def rewrite():
         with writer(member) as writes, writer(control) as control_writes:
             for second in range(1, MINUTES * 60 + 1):
                 time.sleep(1)
+                for each, load in (member, writes), (control, control_writes):
+                    if load.process.poll() is not None:
+                        print(f"a put has failed after {second} s:\n{each.log_tail()}", flush=True)
+                        return
                 largest = max(largest, file_megabytes(member))
                 if second % (MINUTES * 5) == 0:
                     print(f"minute {second / 60:4.1f}: file {file_megabytes(member):.0f} MB, "
