@@ -65,7 +65,7 @@ struct SavedIndexTests {
         block.append(IndexLeaf(index.root), index.pasts)
         var crc: UInt32 = 0
         _ = block.finish(&crc)
-        // A start would misread the files of earlier releases if the checksum changed without the mark.
+        // A new layout needs a new mark; otherwise a start would misread older files.
         #expect("\(IndexFile.mark.text) \(crc)" == "etcdidx2 4112389076")
     }
 
