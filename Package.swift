@@ -16,8 +16,6 @@ let settings: [SwiftSetting] = [
     .treatAllWarnings(as: .error),
     // What SwiftPM does by itself leaves out whatever is `package`: 10 to 15 % of a put.
     .unsafeFlags(["-cross-module-optimization"], .when(configuration: .release)),
-    // The checks at run time are 4 % of a put. scripts/test.sh enables them again.
-    .unsafeFlags(["-enforce-exclusivity=unchecked"], .when(configuration: .release)),
 ]
 
 /// Links the program with everything inside: no interpreter and no library of the host, so that it runs

@@ -8,5 +8,7 @@ scripts/install.sh libcrypt-dev libnghttp2-dev libyaml-dev pkg-config zlib1g-dev
 # One executable with everything inside: it runs on any Linux of this architecture (Package.swift). A
 # path to libraries would stop it before its first instruction.
 build=(-c release --product "$product" --disable-local-rpath)
+# These checks are 5 % of a put, a quarter of it in SwiftNIO. The program of scripts/test.sh has them.
+build+=(-Xswiftc -enforce-exclusivity=unchecked)
 swift build "${build[@]}" >&2
 echo "$(swift build "${build[@]}" --show-bin-path)/$product"

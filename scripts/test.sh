@@ -40,8 +40,7 @@ fi
 if wants integration; then prepare_integration & fi
 # One optimised build serves all stages. It has a place of its own, because testing needs flags that
 # the program is not shipped with.
-build=(-c release --scratch-path .build/tests -Xswiftc -enable-testing
-    -Xswiftc -enforce-exclusivity=checked --disable-local-rpath)
+build=(-c release --scratch-path .build/tests -Xswiftc -enable-testing --disable-local-rpath)
 swift build "${build[@]}" --build-tests
 bin=$(swift build "${build[@]}" --show-bin-path)
 
