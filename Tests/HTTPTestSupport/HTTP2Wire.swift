@@ -88,9 +88,10 @@ package enum HTTP2Wire {
 }
 
 extension EmbeddedChannel {
-    /// Delivers bytes from the client, unless the connection is closed.
+    /// Delivers bytes from the client, unless the connection is closed, and runs the event loop.
     package func receive(_ bytes: [UInt8]) throws {
         if isActive { try writeInbound(ByteBuffer(bytes: bytes)) }
+        embeddedEventLoop.run()
     }
 
     /// Runs the event loop and returns the bytes sent since the last call.

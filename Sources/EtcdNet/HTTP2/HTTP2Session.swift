@@ -33,8 +33,10 @@ final class HTTP2Session: ChannelDuplexHandler, ServerConnection {
     var serverPings: ServerPings
     var pingTimer: Scheduled<Void>?
 
+    /// Input that waits for the end of the event loop iteration, or of a pause.
+    private var input = ByteBuffer()
     private var output = ByteBuffer()
-    private var isReading = false
+    private var writer: SocketWriter?
     private var isQueuedForFlush = false
     private var isFlushing = false
     private var isClosing = false
@@ -46,9 +48,8 @@ final class HTTP2Session: ChannelDuplexHandler, ServerConnection {
     var clientIsLeaving = false
     private var channelIsWritable = true
     private var holdsRead = false
-    /// Ends a pause because of a rate limit. `held` has the input received meanwhile.
+    /// Ends a pause because of a rate limit.
     private var pause: Scheduled<Void>?
-    private var held = ByteBuffer()
     /// Streams that have become writable.
     private var writableStreams: [HTTP2Stream] = []
 
@@ -71,6 +72,7 @@ final class HTTP2Session: ChannelDuplexHandler, ServerConnection {
     func handlerAdded(context: ChannelHandlerContext) {
         self.context = context
         channelIsWritable = context.channel.isWritable
+        if !info.isTLS { writer = SocketWriter(context.channel) }
         loop.add(self)
         if session == nil { return closeNow() }
         flushSoon()
@@ -80,6 +82,7 @@ final class HTTP2Session: ChannelDuplexHandler, ServerConnection {
 
     func userInboundEventTriggered(context: ChannelHandlerContext, event: Any) {
         if let event = event as? ChannelEvent, event == .inputClosed {
+            flush()
             closeNow()
         } else {
             context.fireUserInboundEventTriggered(event)
@@ -87,64 +90,52 @@ final class HTTP2Session: ChannelDuplexHandler, ServerConnection {
     }
 
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
-        isReading = true
         guard !isClosing, !hasFailed else { return }
         serverPings.heard(now: .now())
         var received = unwrapInboundIn(data)
-        if pause == nil { feed(&received) }
-        if received.readableBytes > 0 { held.writeBuffer(&received) }
+        if input.readableBytes == 0 { input = received } else { input.writeBuffer(&received) }
+        flushSoon()
     }
 
     /// Passes input to libnghttp2 until a rate limit is reached.
-    private func feed(_ received: inout ByteBuffer) {
-        while received.readableBytes > 0 {
+    func processInput() {
+        guard input.readableBytes > 0 else { return }
+        // NIO can reuse its receive buffer only if there is no other reference to it.
+        var received = ByteBuffer()
+        swap(&received, &input)
+        while received.readableBytes > 0, !isClosing, !hasFailed {
+            if pause != nil { return swap(&received, &input) }
             let taken = received.readWithUnsafeReadableBytes { bytes in
                 let count = min(bytes.count, HTTP2Limits.sliceBytes)
                 let result = nghttp2_session_mem_recv(
                     session, bytes.baseAddress?.assumingMemoryBound(to: UInt8.self), count)
                 return (count, result)
             }
-            // libnghttp2 has queued a GOAWAY, unless the client does not speak HTTP/2 at all.
             if taken < 0 {
+                // libnghttp2 has queued a GOAWAY, unless the client does not speak HTTP/2 at all.
                 hasFailed = true
-                received.clear()
-                return
-            }
-            if resets.isExhausted || fieldAllowance.excess.isExhausted
-                || info.memory.isExceeded(.requests), mustPause()
+            } else if resets.isExhausted || fieldAllowance.excess.isExhausted
+                || info.memory.isExceeded(.requests)
             {
-                return
+                pauseIfNeeded()
             }
         }
     }
 
     var now: NIODeadline { loop.eventLoop.now }
 
-    private func mustPause() -> Bool {
+    private func pauseIfNeeded() {
         let now = now
         let waits = [
             resets.wait(now: now), fieldAllowance.wait(now: now),
             info.memory.isExceeded(.requests) ? HTTP2Limits.requestMemoryWait : nil,
         ].compactMap(\.self)
-        guard let wait = waits.max() else { return false }
-        pause = loop.eventLoop.assumeIsolated().scheduleTask(in: wait) { self.proceed() }
-        return true
-    }
-
-    private func proceed() {
-        pause = nil
-        guard !isClosing, !hasFailed, let context else { return }
-        var received = held
-        held = ByteBuffer()
-        feed(&received)
-        held = received
-        flush()
-        if pause == nil, holdsRead { read(context: context) }
-    }
-
-    func channelReadComplete(context: ChannelHandlerContext) {
-        isReading = false
-        flush()
+        guard let wait = waits.max() else { return }
+        pause = loop.eventLoop.assumeIsolated().scheduleTask(in: wait) {
+            self.pause = nil
+            self.flush()
+            if self.holdsRead, let context = self.context { self.read(context: context) }
+        }
     }
 
     /// Stops reading requests while the client does not receive its responses.
@@ -170,18 +161,19 @@ final class HTTP2Session: ChannelDuplexHandler, ServerConnection {
     // MARK: Output
 
     func flushSoon() {
-        guard !isQueuedForFlush, !isReading, context != nil else { return }
+        guard !isQueuedForFlush, context != nil else { return }
         isQueuedForFlush = true
         if !isFlushing { loop.flushLater(self) }
     }
 
     func flush() {
         if isFlushing { return }
+        processInput()
         isQueuedForFlush = false
         guard !isClosing, let context else { return }
         isFlushing = true
         var rounds = 0
-        while rounds < HTTP2Limits.roundsPerTurn, pump(context) { rounds += 1 }
+        while rounds < HTTP2Limits.roundsPerTurn, pump() { rounds += 1 }
         isFlushing = false
         guard !isClosing, self.context != nil else { return }
         if rounds == HTTP2Limits.roundsPerTurn { return flushAfterOthers() }
@@ -200,10 +192,9 @@ final class HTTP2Session: ChannelDuplexHandler, ServerConnection {
         nghttp2_session_want_read(session) == 0 && nghttp2_session_want_write(session) == 0
     }
 
-    /// Sends libnghttp2's output while the channel is writable. Returns true if streams were
-    /// notified that they are writable, and may have added output.
-    private func pump(_ context: ChannelHandlerContext) -> Bool {
-        while channelIsWritable, self.context != nil {
+    /// Collects libnghttp2's output while the channel is writable. Sends all but the last part.
+    func prepareOutput() {
+        while channelIsWritable, !isClosing {
             var bytes: UnsafePointer<UInt8>?
             let count = nghttp2_session_mem_send(session, &bytes)
             guard count > 0 else {
@@ -212,9 +203,15 @@ final class HTTP2Session: ChannelDuplexHandler, ServerConnection {
             }
             if output.capacity == 0 { output = loop.takeBuffer() }
             output.writeBytes(UnsafeRawBufferPointer(start: bytes, count: count))
-            if output.readableBytes >= HTTP2Limits.writtenBytes { send(context) }
+            if output.readableBytes >= HTTP2Limits.writtenBytes { send() }
         }
-        send(context)
+    }
+
+    /// Sends the output. Returns true if streams were notified that they are writable, and may have
+    /// added more.
+    private func pump() -> Bool {
+        prepareOutput()
+        send()
         guard !writableStreams.isEmpty else { return false }
         let streams = writableStreams
         writableStreams = []
@@ -222,11 +219,15 @@ final class HTTP2Session: ChannelDuplexHandler, ServerConnection {
         return true
     }
 
-    private func send(_ context: ChannelHandlerContext) {
-        guard output.readableBytes > 0 else { return }
-        let buffer = output
-        output = ByteBuffer()
-        context.writeAndFlush(wrapOutboundOut(buffer), promise: nil)
+    private func send() {
+        guard output.readableBytes > 0, let context else { return }
+        var buffer = ByteBuffer()
+        swap(&buffer, &output)
+        if let writer {
+            writer.write(buffer, orQueueIn: context)
+        } else {
+            context.writeAndFlush(wrapOutboundOut(buffer), promise: nil)
+        }
         loop.recycle(buffer)
     }
 
@@ -310,7 +311,7 @@ final class HTTP2Session: ChannelDuplexHandler, ServerConnection {
         pingTimer = nil
         pause?.cancel()
         pause = nil
-        held = ByteBuffer()
+        input = ByteBuffer()
         loop.remove(self)
         while let stream = newest {
             remove(stream)

@@ -5,6 +5,9 @@ import NIOCore
 
 /// The handler of a served connection. Use on its event loop only.
 protocol ServerConnection: ChannelInboundHandler {
+    /// The first two steps of `flush`, for connections that defer their input until then.
+    func processInput()
+    func prepareOutput()
     /// Sends all output queued during this event loop iteration.
     func flush()
     /// Finishes requests in flight and closes; closes immediately if idle.
@@ -16,6 +19,9 @@ protocol ServerConnection: ChannelInboundHandler {
 }
 
 extension ServerConnection {
+    func processInput() {}
+    func prepareOutput() {}
+
     func handlerRemoved(context: ChannelHandlerContext) { connectionLost() }
 
     func channelInactive(context: ChannelHandlerContext) {
@@ -48,7 +54,8 @@ final class ListenerLoop {
     /// More would occupy too many file descriptors.
     private static let lingeringMax = 1_024
     private static let lingerTime = TimeAmount.milliseconds(250)
-    private static let spareBuffersMax = 16
+    /// Connections that are flushed together; each needs a buffer meanwhile.
+    private static let groupSize = 16
     private static let bufferBytes = 4_096
     private static let spareBufferBytesMax = 128 << 10
 
@@ -72,10 +79,17 @@ final class ListenerLoop {
         eventLoop.assumeIsolated().execute { self.flushAll() }
     }
 
+    /// Takes each step for a group of connections before the next step. A system call evicts the
+    /// code from the processor's caches; between two of them, a request would take a fifth longer.
     private func flushAll() {
         var batch: [any ServerConnection] = []
         swap(&batch, &waitingForFlush)
-        for connection in batch { connection.flush() }
+        for start in stride(from: 0, to: batch.count, by: Self.groupSize) {
+            let group = batch[start...].prefix(Self.groupSize)
+            for connection in group { connection.processInput() }
+            for connection in group { connection.prepareOutput() }
+            for connection in group { connection.flush() }
+        }
         // Keeps the array's storage for the next iteration.
         if waitingForFlush.isEmpty {
             batch.removeAll(keepingCapacity: batch.count <= 1_024)
@@ -94,7 +108,7 @@ final class ListenerLoop {
     /// Keeps `buffer` for reuse. If the channel has not sent it yet, `takeBuffer` allocates new
     /// storage.
     func recycle(_ buffer: ByteBuffer) {
-        if buffer.capacity <= Self.spareBufferBytesMax, spareBuffers.count < Self.spareBuffersMax {
+        if buffer.capacity <= Self.spareBufferBytesMax, spareBuffers.count < Self.groupSize {
             spareBuffers.append(buffer)
         }
     }

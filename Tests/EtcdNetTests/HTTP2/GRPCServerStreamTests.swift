@@ -198,6 +198,16 @@ struct RemoteCallTests {
         #expect(client.script.log.isEmpty)
     }
 
+    @Test("a request that is read together with the end of the input is served before the close")
+    func halfClose() throws {
+        let client = try CallClient()
+        let request = HTTP2Wire.request("GET", "/x", stream: 1, ends: true)
+        client.channel.pipeline.fireChannelRead(ByteBuffer(bytes: request))
+        client.channel.pipeline.fireUserInboundEventTriggered(ChannelEvent.inputClosed)
+        #expect(try client.responses().first?.hasPrefix("1 :status: 204") == true)
+        #expect(!client.channel.isActive)
+    }
+
     @Test("a status without messages is a single header block, with an escaped text")
     func trailersOnly() throws {
         let client = try CallClient()
