@@ -45,19 +45,38 @@ struct WatchOutboxTests {
         let fixture = WatchFixture(Self.small())
         let outbox = WatchOutbox(streamID: 7)
         fixture.hub.open(outbox)
-        for _ in 1..<Limits.watchRequestsMax { outbox.requestPosted() }
+        for _ in 1..<Limits.watchRequestsMax { outbox.requestPosted(bytes: 1) }
         #expect(!outbox.isOverfull)
-        outbox.requestPosted()
+        outbox.requestPosted(bytes: 1)
         #expect(outbox.isOverfull)
         outbox.awaitRoom()
         let half = Limits.watchRequestsMax / 2
-        for _ in 1..<half { fixture.hub.received(from: 7) }
+        for _ in 1..<half { fixture.hub.received(from: 7, bytes: 1) }
         #expect(!outbox.isOverfull)
         #expect(fixture.hub.takeDirty().isEmpty)
-        fixture.hub.received(from: 7)
+        fixture.hub.received(from: 7, bytes: 1)
         #expect(fixture.hub.takeDirty() == [7])
-        fixture.hub.received(from: 7)
+        fixture.hub.received(from: 7, bytes: 1)
         #expect(fixture.hub.takeDirty().isEmpty)
+    }
+
+    @Test("requests count as memory of the client until the hub takes them or the stream ends")
+    func memoryOfRequests() {
+        let fixture = WatchFixture(Self.small())
+        let memory = ClientMemory(client: "a")
+        let half = Limits.clientRequestBytesMax / 2 + 1
+        let open = WatchOutbox(streamID: 7, memory: memory)
+        var ended: WatchOutbox? = WatchOutbox(streamID: 8, memory: memory)
+        fixture.hub.open(open)
+        open.requestPosted(bytes: half)
+        ended?.requestPosted(bytes: half)
+        #expect(memory.isExceeded(.requests))
+        fixture.hub.received(from: 7, bytes: half)
+        #expect(!memory.isExceeded(.requests))
+        open.requestPosted(bytes: half)
+        #expect(memory.isExceeded(.requests))
+        ended = nil
+        #expect(!memory.isExceeded(.requests))
     }
 
     @Test("bytes are limited as well, but a single delivery can have any size")

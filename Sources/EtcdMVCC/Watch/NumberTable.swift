@@ -1,7 +1,7 @@
 //  A hash table of numbers whose keys are stored elsewhere.
 
-/// Finds numbers by the hashes of their keys; the caller compares the keys themselves. Takes 12 to
-/// 17 bytes for each number, and grows without access to the keys.
+/// Finds numbers by the hashes of their keys; the caller compares the keys themselves. Takes 10 to
+/// 15 bytes for each number, and grows without access to the keys.
 ///
 /// Open addressing with linear probing. The places of all numbers depend only on their hashes and
 /// on the order of the calls.
@@ -37,7 +37,7 @@ struct NumberTable {
 
     /// `number` must not be negative, and not be in the table yet.
     mutating func insert(_ number: Int32, hash: UInt32) {
-        if (count + 1) * 10 > slots.count * 7 { resize(to: slots.count * 3 / 2 + 2) }
+        if (count + 1) * 10 > slots.count * 8 { resize(to: slots.count * 3 / 2 + 2) }
         place(Slot(hash: hash, number: number))
         count += 1
     }

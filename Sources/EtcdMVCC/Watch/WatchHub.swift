@@ -125,10 +125,10 @@ package final class WatchHub {
     // MARK: requests
 
     /// Counts a request of the stream's client as received. Call it once for each, before executing
-    /// it.
-    package func received(from streamID: UInt64) {
+    /// it, with the `bytes` of `WatchOutbox.requestPosted`.
+    package func received(from streamID: UInt64, bytes: Int) {
         guard let number = streamNumbers[streamID] else { return }
-        if streams[number].outbox.requestTaken() { markDirty(number) }
+        if streams[number].outbox.requestTaken(bytes: bytes) { markDirty(number) }
     }
 
     package func create(_ streamID: UInt64, _ request: WatchCreateRequest, now: Instant) {

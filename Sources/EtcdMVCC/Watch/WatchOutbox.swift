@@ -20,6 +20,7 @@ package final class WatchOutbox: Sendable {
     private let memory: ClientMemory?
     private let state = Mutex(State())
     private let requests = Atomic<Int>(0)
+    private let requestBytes = Atomic<Int>(0)
     /// Whether the event loop waits until the hub has taken requests.
     private let awaitsRoom = Atomic<Bool>(false)
 
@@ -80,6 +81,7 @@ package final class WatchOutbox: Sendable {
     deinit {
         let counted = state.withLock { $0.counted }
         if counted > 0 { memory?.add(-counted, .events) }
+        memory?.add(-requestBytes.load(ordering: .relaxed), .requests)
     }
 
     // MARK: for the event loop
@@ -119,8 +121,17 @@ package final class WatchOutbox: Sendable {
             || state.withLock { $0.deliveries.count > $0.deliveriesMax }
     }
 
-    /// Counts a request that is sent to the hub.
-    package func requestPosted() { requests.add(1, ordering: .sequentiallyConsistent) }
+    /// Counts a request that is sent to the hub. Its `bytes` count as memory of the client, which
+    /// may have any number of streams.
+    package func requestPosted(bytes: Int) {
+        requests.add(1, ordering: .sequentiallyConsistent)
+        hold(bytes)
+    }
+
+    private func hold(_ bytes: Int) {
+        requestBytes.add(bytes, ordering: .relaxed)
+        memory?.add(bytes, .requests)
+    }
 
     /// Requests a notification when there is room for requests again. Call it when the event loop
     /// stops reading requests, before the last check of `isOverfull`.
@@ -129,7 +140,8 @@ package final class WatchOutbox: Sendable {
     // MARK: for the hub
 
     /// Returns true if the event loop must be notified that there is room for requests.
-    func requestTaken() -> Bool {
+    func requestTaken(bytes: Int) -> Bool {
+        hold(-bytes)
         let left = requests.subtract(1, ordering: .sequentiallyConsistent).newValue
         return left <= Limits.watchRequestsMax / 2
             && awaitsRoom.exchange(false, ordering: .sequentiallyConsistent)

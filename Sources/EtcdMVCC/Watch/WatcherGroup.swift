@@ -9,17 +9,15 @@ import RuntimeCore
 /// all of them. The caller assigns the numbers of the members, which should be small, because the
 /// group has an array over them. All orders depend only on the order of the calls.
 ///
-/// A member with a key of its own takes about 45 bytes besides the key. Not copyable, because every
+/// A member with a key of its own takes about 35 bytes besides the key. Not copyable, because every
 /// search would otherwise copy the references to all arrays.
 struct WatcherGroup: ~Copyable {
     /// A range with members.
     private struct Place {
         /// For a single key: its position in `keys`. For a range: the complement of its node in the
         /// tree.
-        var location: Int
+        var location: Int32
         var firstMember = none
-        /// During `match`: the position of the place in the result.
-        var match = none
     }
 
     /// The members of a place form a ring.
@@ -82,7 +80,7 @@ struct WatcherGroup: ~Copyable {
     func range(of member: Int32) -> KeyRange {
         let location = places[Int(links[Int(member)].place)].location
         return location < 0
-            ? tree.range(at: Int32(~location))
+            ? tree.range(at: ~location)
             : .single(withKey(at: location) { Bytes(Array($0)) })
     }
 
@@ -105,21 +103,19 @@ struct WatcherGroup: ~Copyable {
     }
 
     /// Returns the places whose ranges contain any of the events' keys.
-    mutating func match(_ events: [StoreEvent]) -> [Match] {
+    func match(_ events: [StoreEvent]) -> [Match] {
         var matches: [Match] = []
-        var found: [Int32] = []
-        for (position, event) in events.enumerated() {
-            forEachPlace(containing: event.key) { found.append($0) }
-            for place in found {
-                if places[Int(place)].match == Self.none {
-                    places[Int(place)].match = Int32(matches.count)
-                    matches.append(Match(place: place, events: []))
+        var positions: [Int32: Int] = [:]
+        for (number, event) in events.enumerated() {
+            forEachPlace(containing: event.key) { place in
+                if let position = positions[place] {
+                    matches[position].events.append(Int32(number))
+                } else {
+                    positions[place] = matches.count
+                    matches.append(Match(place: place, events: [Int32(number)]))
                 }
-                matches[Int(places[Int(place)].match)].events.append(Int32(position))
             }
-            found.removeAll(keepingCapacity: true)
         }
-        for match in matches { places[Int(match.place)].match = Self.none }
         return matches
     }
 
@@ -135,12 +131,12 @@ struct WatcherGroup: ~Copyable {
         var range = range
         if range.isSingle {
             let key = range.start
-            if key.count <= Self.storedKeyBytesMax { return makePlace(key) }
+            if key.count <= Self.storedKeyBytesMax, keys.count < Int32.max { return makePlace(key) }
             range = KeyRange(start: key, end: .before(Bytes(key.array + [0])))
         }
         if let place = tree.value(of: range) { return place }
         let place = vacant[0]?.popLast() ?? Int32(places.count)
-        let made = Place(location: ~Int(tree.insert(range, value: place)))
+        let made = Place(location: ~tree.insert(range, value: place))
         if Int(place) == places.count { places.append(made) } else { places[Int(place)] = made }
         return place
     }
@@ -154,10 +150,10 @@ struct WatcherGroup: ~Copyable {
             place = known
         } else {
             place = Int32(places.count)
-            places.append(Place(location: keys.count))
+            places.append(Place(location: Int32(keys.count)))
             keys.append(contentsOf: repeatElement(0, count: words))
         }
-        let location = places[Int(place)].location
+        let location = Int(places[Int(place)].location)
         keys[location] = UInt32(key.count)
         keys.withUnsafeMutableBytes { keys in
             key.withUnsafeBytes { key in
@@ -173,7 +169,7 @@ struct WatcherGroup: ~Copyable {
         let location = places[Int(place)].location
         places[Int(place)].firstMember = Self.none
         if location < 0 {
-            tree.remove(at: Int32(~location))
+            tree.remove(at: ~location)
             vacant[0, default: []].append(place)
         } else {
             let hash = withKey(at: location) { Self.hash($0) }
@@ -204,11 +200,11 @@ struct WatcherGroup: ~Copyable {
 
     @inline(__always)
     private func withKey<Result>(
-        at location: Int, _ body: (UnsafeRawBufferPointer) -> Result
+        at location: Int32, _ body: (UnsafeRawBufferPointer) -> Result
     ) -> Result {
         keys.withUnsafeBytes { keys in
-            let start = (location + 1) * 4
-            let count = Int(keys.load(fromByteOffset: location * 4, as: UInt32.self))
+            let start = (Int(location) + 1) * 4
+            let count = Int(keys.load(fromByteOffset: start - 4, as: UInt32.self))
             return body(UnsafeRawBufferPointer(rebasing: keys[start..<(start + count)]))
         }
     }

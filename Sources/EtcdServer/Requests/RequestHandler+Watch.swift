@@ -24,9 +24,9 @@ package final class WatchStreamHandle: Sendable {
         post(.create(stream: outbox.streamID, request))
     }
 
-    private func post(_ request: WatchCommand) -> Bool {
-        outbox.requestPosted()
-        return apply.post(.watch(request))
+    private func post(_ command: WatchCommand) -> Bool {
+        outbox.requestPosted(bytes: command.request?.bytes ?? 0)
+        return apply.post(.watch(command))
     }
 
     /// Rejects a request to create a watcher, in the order of the client's requests.

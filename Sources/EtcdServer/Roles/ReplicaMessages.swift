@@ -1,5 +1,6 @@
 //  The messages that the three roles of a replica exchange with each other and with the outside.
-//  All are values; the daemon or the simulator routes outputs to inputs.
+//  All are values; the daemon or the simulator routes outputs to inputs. Large cases that are rare
+//  are indirect, because every copy of a message takes as long as that of the largest.
 
 package import EtcdBackend
 package import EtcdMVCC
@@ -12,9 +13,9 @@ package import RuntimeCore
 package struct Proposal: Sendable {
     package enum Payload: Sendable {
         case normal(Bytes)
-        case confChange(ConfChange)
+        indirect case confChange(ConfChange)
         /// Sent by another member, which considers this one the leader.
-        case forwarded(Message)
+        indirect case forwarded(Message)
     }
 
     /// Whether a follower may forward the proposal.
@@ -57,15 +58,15 @@ package enum ConsensusInput: Sendable {
     /// From the log role: its disk is full, or has room again.
     case storageFull(Bool)
     /// From the log role: the snapshot is on disk, and the log may be compacted up to it.
-    case snapshotSaved(SnapshotMetadata)
+    indirect case snapshotSaved(SnapshotMetadata)
     /// From the apply role.
     case applied(LogIndex)
     /// From the apply role: send no entry up to this one any more, but a snapshot instead.
     case closeLog(LogIndex)
     /// From the apply role: the change committed at `index`, or one without effect.
-    case confChangeApplied(ConfChangeV2, index: LogIndex)
+    indirect case confChangeApplied(ConfChangeV2, index: LogIndex)
     /// From the apply role, in response to `.snapshotWanted`.
-    case snapshotReady(Snapshot, peer: MemberID)
+    indirect case snapshotReady(Snapshot, peer: MemberID)
     case peerUnreachable(MemberID)
     /// A transfer has ended; or, from the apply role, it cannot begin, because the disk has no room
     /// for the snapshot.
@@ -73,7 +74,7 @@ package enum ConsensusInput: Sendable {
     case transferLeadership(to: MemberID)
     /// Promote this learner to a voter if it has nearly all of the leader's log; fail with the
     /// given error if there is one.
-    case promote(MemberID, Proposal, otherwise: ServerError?)
+    indirect case promote(MemberID, Proposal, otherwise: ServerError?)
 }
 
 package enum ConsensusOutput: Sendable {
@@ -81,8 +82,8 @@ package enum ConsensusOutput: Sendable {
     case send([Message])
     case apply([Entry])
     /// The received snapshot is durable: replace the state by it.
-    case restore(Snapshot)
-    case confState(ConfState)
+    indirect case restore(Snapshot)
+    indirect case confState(ConfState)
     case snapshotWanted(MemberID)
     /// Reads that may be served once `index` is applied.
     case readConfirmed(index: LogIndex, ids: [UInt64])
@@ -101,7 +102,7 @@ package struct LogRequest: Sendable {
 package enum LogInput: Sendable {
     case append(LogRequest)
     /// From the apply role: a snapshot of the local state.
-    case saveSnapshot(Snapshot)
+    indirect case saveSnapshot(Snapshot)
     /// Write what is waiting, and release the files.
     case close
 }
@@ -109,7 +110,7 @@ package enum LogInput: Sendable {
 package enum LogOutput: Sendable {
     /// Every request up to this number is durable.
     case persisted(UInt64)
-    case snapshotSaved(SnapshotMetadata)
+    indirect case snapshotSaved(SnapshotMetadata)
     /// The disk is full, and nothing is acknowledged until it has room again; `nil` when it has.
     case storageFull(String?)
     /// The disk failed; the member must stop.
@@ -119,8 +120,8 @@ package enum LogOutput: Sendable {
 
 package enum ApplyInput: Sendable {
     case entries([Entry])
-    case restore(Snapshot)
-    case confState(ConfState)
+    indirect case restore(Snapshot)
+    indirect case confState(ConfState)
     case snapshotWanted(MemberID)
     case readConfirmed(index: LogIndex, ids: [UInt64])
     /// From consensus: these requests have failed without an effect.
@@ -133,16 +134,16 @@ package enum ApplyInput: Sendable {
     /// The background part of a defragmentation is finished.
     case databaseCopied(DefragmentJob)
     /// The hash of a compaction; `nil` if it could not be computed.
-    case compactionHashed(CompactionHash?)
+    indirect case compactionHashed(CompactionHash?)
     /// The pages of the database file that the next commit is to move.
-    case pagesFound(PageMoves)
+    indirect case pagesFound(PageMoves)
     /// A step of saving the key index is finished.
-    case indexSaved(IndexSave.Outcome)
+    indirect case indexSaved(IndexSave.Outcome)
     /// The syncs of a database commit are finished.
     case databaseSynced(CommitSync)
     /// Replace the v2 keys of all members by those of this one, which must lead.
     case proposeV2KeysContent
-    case v2KeysCompressed(V2KeysContent.Saved)
+    indirect case v2KeysCompressed(V2KeysContent.Saved)
     /// Reply to all waiting clients; the member stops.
     case stop
 }
@@ -150,8 +151,8 @@ package enum ApplyInput: Sendable {
 package enum ApplyOutput: Sendable {
     case reply(any ReplyPort, [AddressedReply])
     case consensus(ConsensusInput)
-    case log(LogInput)
-    case peers(PeerChange)
+    indirect case log(LogInput)
+    indirect case peers(PeerChange)
     case event(ReplicaEvent)
     /// Run this on a background thread, and post the result to the apply role.
     case background(@Sendable () -> ApplyInput)
@@ -172,6 +173,20 @@ package enum WatchCommand: Sendable {
     /// The client has received everything, and the hub had found the outbox full.
     case drained(stream: UInt64)
     case close(stream: UInt64)
+
+    /// The stream of a client's request, and about how much memory it takes until it is executed.
+    /// `nil` for commands of the server.
+    var request: (stream: UInt64, bytes: Int)? {
+        let own = 2 * MemoryLayout<WatchCommand>.stride
+        switch self {
+        case .create(let stream, let request):
+            // The key is a slice, which retains the whole message.
+            return (stream, own + max(request.key.storage.count, request.rangeEnd.storage.count))
+        case .reject(let stream, _), .cancel(let stream, _), .requestProgress(let stream):
+            return (stream, own)
+        case .open, .drained, .close: return nil
+        }
+    }
 }
 
 /// For the transport: changes of the members to connect to.

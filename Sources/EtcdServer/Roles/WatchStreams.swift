@@ -31,22 +31,15 @@ struct WatchStreams {
     private mutating func execute(_ command: WatchCommand, now: Instant) {
         budget -= 1
         let hub = v3State.hub
+        if let (stream, bytes) = command.request { hub.received(from: stream, bytes: bytes) }
         switch command {
         case .open(let outbox, let address):
             addresses[outbox.streamID] = address
             hub.open(outbox)
-        case .create(let stream, let request):
-            hub.received(from: stream)
-            hub.create(stream, request, now: now)
-        case .reject(let stream, let reason):
-            hub.received(from: stream)
-            hub.reject(stream, reason: reason)
-        case .cancel(let stream, let watch):
-            hub.received(from: stream)
-            hub.cancel(stream, watch)
-        case .requestProgress(let stream):
-            hub.received(from: stream)
-            hub.requestProgress(stream)
+        case .create(let stream, let request): hub.create(stream, request, now: now)
+        case .reject(let stream, let reason): hub.reject(stream, reason: reason)
+        case .cancel(let stream, let watch): hub.cancel(stream, watch)
+        case .requestProgress(let stream): hub.requestProgress(stream)
         case .drained(let stream): hub.drained(stream)
         case .close(let stream):
             hub.close(stream)
@@ -56,7 +49,11 @@ struct WatchStreams {
 
     /// Ends a run of the role: lets the hub do what is due, and announces new deliveries.
     mutating func run(now: Instant, _ replies: inout ReplyBatches) {
-        while budget > 0, let command = waiting.popFirst() { execute(command, now: now) }
+        while budget > 0, let command = waiting.popFirst() {
+            execute(command, now: now)
+            // Releases the memory of a burst.
+            if waiting.isEmpty { waiting = [] }
+        }
         budget = Limits.watchRequestsPerRun
         let hub = v3State.hub
         if let wake = hub.wakeAt, wake <= now { hub.run(now: now) }
