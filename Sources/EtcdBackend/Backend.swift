@@ -232,7 +232,8 @@ package final class Backend {
     private var hasChanges: Bool { pendingOperations > 0 || moves != nil }
 
     private var isFull: Bool {
-        pendingOperations >= settings.batchLimit || holdsTooMuch || isCommitRequested
+        pendingOperations >= settings.batchLimit || pendingBytes >= settings.batchBytes
+            || holdsTooMuch || isCommitRequested
     }
 
     /// Makes the next commit due without waiting for the batch interval.

@@ -9,7 +9,10 @@ extension Backend {
         package var batchMilliseconds: UInt64
         /// The number of operations that triggers a commit (etcd's `backend-batch-limit`).
         package var batchLimit: Int
-        /// The size of keys and values in memory that triggers a commit.
+        /// The size of keys and values that triggers a commit. Writes of the log wait while its
+        /// pages are written, and share the disk with its sync.
+        package var batchBytes = 1 << 20
+        /// The size of keys and values in memory at which writes wait for the commit in progress.
         package var batchBytesMax: Int
         /// The size of commits during a defragmentation that cancels it: they stay in memory until
         /// the copy is complete.

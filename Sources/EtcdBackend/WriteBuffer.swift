@@ -63,11 +63,13 @@ final class WriteBuffer: Sendable {
         for bucket in declared {
             let writes = writes(bucket.number)
             if bucket.isSequential { transaction.setSequentialFill(bucket.name) }
-            for write in writes.blocks.joined() {
-                if let value = write.value {
-                    transaction.put(bucket.name, key: write.key, value: value)
-                } else {
-                    _ = transaction.delete(bucket.name, key: write.key)
+            for block in writes.blocks {
+                for write in block {
+                    if let value = write.value {
+                        transaction.put(bucket.name, key: write.key, value: value)
+                    } else {
+                        _ = transaction.delete(bucket.name, key: write.key)
+                    }
                 }
             }
         }

@@ -45,6 +45,21 @@ struct CommitTests {
         #expect(try backend.commitIfDue(now: milliseconds(2)))
     }
 
+    @Test("large values are committed by the megabyte, without waiting for a commit in progress")
+    func largeValues() throws {
+        let backend = try openBackend(directory)
+        let value = Bytes([UInt8](repeating: 0, count: 600_000))
+        backend.put(TestBuckets.meta, key: [1], value: value)
+        #expect(try backend.beginCommitIfDue(now: milliseconds(0)) == nil)
+        backend.put(TestBuckets.meta, key: [2], value: value)
+        let first = try #require(try backend.beginCommitIfDue(now: milliseconds(1)))
+        backend.put(TestBuckets.meta, key: [3], value: value)
+        backend.put(TestBuckets.meta, key: [4], value: value)
+        #expect(try backend.beginCommitIfDue(now: milliseconds(2)) == nil)
+        #expect(try backend.finishCommit(first))
+        #expect(try backend.commitIfDue(now: milliseconds(3)))
+    }
+
     @Test("the backend reports when the database does not fit into the memory")
     func memory() throws {
         let backend = try openBackend(
