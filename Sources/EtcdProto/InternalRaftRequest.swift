@@ -26,7 +26,8 @@ package struct MemberAttributes: ProtobufMessage {
 
 /// A request that all members apply alike. etcd always sets exactly one kind.
 package struct InternalRaftRequest: Sendable, Hashable {
-    package enum Kind: Sendable, Hashable {
+    /// Indirect, because a request is copied several times until it is applied.
+    package indirect enum Kind: Sendable, Hashable {
         case v2(V2Request)
         case range(RangeRequest)
         case put(PutRequest)
@@ -81,7 +82,7 @@ package struct InternalRaftRequest: Sendable, Hashable {
 
     /// Decodes the data of a log entry. Byte fields of the request are slices of `bytes`.
     package init(decoding bytes: Bytes) throws(ProtobufError) {
-        self.init(header: nil, kind: .other(field: 0, .empty))
+        var (header, ownID, kind): (RequestHeader?, UInt64, Kind?) = (nil, 0, nil)
         var reader = MessageReader(bytes, .stored)
         reader.next()
         while reader.number != 0 {
@@ -92,6 +93,8 @@ package struct InternalRaftRequest: Sendable, Hashable {
             }
         }
         if let failure = reader.failure { throw failure }
+        self.init(header: header, kind: kind ?? .other(field: 0, .empty))
+        self.ownID = ownID
     }
 
     private var encodedSize: Int {

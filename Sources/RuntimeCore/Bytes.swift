@@ -77,15 +77,9 @@ package struct Bytes: Sendable {
     package func withUnsafeBytes<Result, Failure: Error>(
         _ body: (UnsafeRawBufferPointer) throws(Failure) -> Result
     ) throws(Failure) -> Result {
-        var outcome: Swift.Result<Result, Failure>?
-        storage.withUnsafeBytes { buffer in
-            do throws(Failure) {
-                outcome = .success(try body(UnsafeRawBufferPointer(rebasing: buffer[start..<end])))
-            } catch {
-                outcome = .failure(error)
-            }
+        try storage.withUnsafeBufferPointer { buffer throws(Failure) in
+            try body(UnsafeRawBufferPointer(rebasing: UnsafeRawBufferPointer(buffer)[start..<end]))
         }
-        return try outcome!.get()
     }
 }
 

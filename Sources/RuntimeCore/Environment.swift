@@ -1,12 +1,13 @@
 //  Time and randomness, injected as values so that production and simulation run the same code.
 
 /// A reading of a monotonic clock, in nanoseconds. Only differences are meaningful.
+@usableFromInline
 package struct Instant: Comparable, Hashable, Sendable {
-    package let nanoseconds: UInt64
+    @usableFromInline package let nanoseconds: UInt64
 
     package init(nanoseconds: UInt64) { self.nanoseconds = nanoseconds }
 
-    package static func < (left: Instant, right: Instant) -> Bool {
+    @inlinable package static func < (left: Instant, right: Instant) -> Bool {
         left.nanoseconds < right.nanoseconds
     }
 

@@ -14,7 +14,7 @@ package protocol RoleHost: Sendable {
 }
 
 /// A mailbox that its reader checks before it sleeps.
-package protocol MailSource: Sendable {
+package protocol MailSource: AnyObject, Sendable {
     var isEmpty: Bool { get }
 }
 
@@ -125,6 +125,8 @@ package final class RoleThread: Sendable {
         let thread = content.withLock { content in
             let thread = content.thread
             content.thread = nil
+            // They refer to this object.
+            content.mailboxes = []
             return thread
         }
         if let thread { pthread_join(thread, nil) }

@@ -11,7 +11,7 @@ import Synchronization
 final class Mailbox<Message: Sendable>: Port, MailSource {
     private struct Content {
         var messages: [Message] = []
-        var notifyReader: (@Sendable () -> Void)?
+        var reader: RoleThread?
     }
 
     private let capacity: Int
@@ -37,7 +37,7 @@ final class Mailbox<Message: Sendable>: Port, MailSource {
 
     private func add(_ message: Message, limit: Int) -> Bool {
         var isTaken = true
-        let notifyReader: (@Sendable () -> Void)? = content.withLock { content in
+        let reader: RoleThread? = content.withLock { content in
             guard content.messages.count < limit else {
                 isTaken = false
                 return nil
@@ -46,9 +46,9 @@ final class Mailbox<Message: Sendable>: Port, MailSource {
             // The reader takes all messages, so only the first one must wake it.
             guard content.messages.count == 1 else { return nil }
             hasMail.store(true, ordering: .sequentiallyConsistent)
-            return content.notifyReader
+            return content.reader
         }
-        notifyReader?()
+        reader?.mailArrived()
         return isTaken
     }
 
@@ -56,10 +56,7 @@ final class Mailbox<Message: Sendable>: Port, MailSource {
 
     var isEmpty: Bool { !hasMail.load(ordering: .sequentiallyConsistent) }
 
-    /// - Parameter notifyReader: called on the thread that posts into an empty queue.
-    func attach(_ notifyReader: @escaping @Sendable () -> Void) {
-        content.withLock { $0.notifyReader = notifyReader }
-    }
+    fileprivate func attach(_ reader: RoleThread) { content.withLock { $0.reader = reader } }
 
     /// Swaps the messages with `empty`, whose capacity is reused.
     func drain(into empty: inout [Message]) {
@@ -91,7 +88,7 @@ extension RoleThread {
                 hosted.outputs.removeAll(keepingCapacity: true)
             }
         }
-        mailbox.attach { [weak self] in self?.mailArrived() }
+        mailbox.attach(self)
     }
 }
 

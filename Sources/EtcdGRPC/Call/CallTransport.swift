@@ -42,7 +42,7 @@ package protocol CallTransportDelegate: AnyObject {
 /// An undecoded request message.
 package enum RequestPayload: Sendable {
     case protobuf(Bytes)
-    case json(GatewayJSON)
+    indirect case json(GatewayJSON)
 }
 
 /// Receives the requests of a streaming call, in order of arrival, on the call's event loop.

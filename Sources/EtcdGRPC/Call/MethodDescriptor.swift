@@ -99,8 +99,9 @@ package struct MethodDescriptor: Sendable {
                 call.log(request)
                 incoming.trace?.request = request
                 if incoming.endpoint.slowCalls != nil { call.request = (payload, Request.self) }
-                let memberStatus = incoming.interceptor.memberStatus
-                guard let token = incoming.metadata.token, memberStatus.mayBecomeValid(token: token)
+                guard let token = incoming.metadata.token,
+                    case let memberStatus = incoming.interceptor.memberStatus,
+                    memberStatus.mayBecomeValid(token: token)
                 else { return body(request, call) }
                 TokenWait(call: call, token: token, memberStatus: memberStatus) {
                     body(request, call)

@@ -45,7 +45,7 @@ package final class ServerCall<Response: ProtobufMessage>: CallTransportDelegate
     /// Counts the call as started, and starts the client's timeout.
     ///
     /// - Parameter audit: receives the status when the call has ended.
-    init(_ incoming: IncomingCall, audit: PendingAudit? = nil) {
+    init(_ incoming: borrowing IncomingCall, audit: PendingAudit? = nil) {
         self.audit = audit
         trace = incoming.trace
         transport = incoming.transport

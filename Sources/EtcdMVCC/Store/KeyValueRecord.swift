@@ -23,8 +23,9 @@ enum KeyValueRecord {
     ) -> Bytes {
         // Tags and varints take at most 11 bytes per field.
         let bound = key.count + value.count + 6 * 11
-        return Bytes(
-            [UInt8](unsafeUninitializedCapacity: bound) { buffer, count in
+        var record: [UInt8] = []
+        record.append(addingCapacity: bound) { span in
+            span.withUnsafeMutableBufferPointer { buffer, count in
                 var writer = Writer(base: UnsafeMutableRawPointer(buffer.baseAddress!))
                 writer.append(tag: 0x0A, key)
                 writer.append(tag: 0x10, createRevision)
@@ -33,7 +34,9 @@ enum KeyValueRecord {
                 writer.append(tag: 0x2A, value)
                 writer.append(tag: 0x30, lease)
                 count = writer.position
-            })
+            }
+        }
+        return Bytes(record)
     }
 
     /// The record of a deletion, which contains only the key.

@@ -34,11 +34,12 @@ package struct AddressedReply: Sendable {
     }
 }
 
+/// Large cases are indirect, so that queues copy few bytes for each reply.
 package enum Reply: Sendable {
     /// The result of a v2 write or quorum read, with raft's index and term for the headers.
-    case v2(Result<V2Event, V2Error>, raftIndex: UInt64, raftTerm: UInt64)
+    indirect case v2(Result<V2Event, V2Error>, raftIndex: UInt64, raftTerm: UInt64)
     /// An event of a v2 watch. More may follow if the watch is a stream.
-    case v2Watch(V2Event)
+    indirect case v2Watch(V2Event)
     /// The server ended the watch (history cleared, server stopping).
     case v2WatchEnded
     /// A membership change has been applied; the resulting members, sorted by id.
