@@ -99,7 +99,22 @@ final class GRPCTestClient {
 
     // MARK: sending
 
-    func send(_ bytes: [UInt8]) throws { try channel.receive(bytes) }
+    /// The bytes that wait for the end of `sendTogether`.
+    private var gathered: [UInt8]?
+
+    func send(_ bytes: [UInt8]) throws {
+        if let earlier = gathered { gathered = earlier + bytes } else { try channel.receive(bytes) }
+    }
+
+    /// Lets the server read everything that `body` sends in one iteration of its event loop.
+    func sendTogether<Value>(_ body: () throws -> Value) throws -> Value {
+        gathered = []
+        let value = try body()
+        let bytes = gathered ?? []
+        gathered = nil
+        try send(bytes)
+        return value
+    }
 
     static func framed(_ message: [UInt8], flags: UInt8 = 0) -> [UInt8] {
         [flags] + HTTP2Wire.number(message.count) + message

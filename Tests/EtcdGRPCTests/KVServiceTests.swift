@@ -183,8 +183,7 @@ struct KVServiceTests {
         func read() throws -> Int { try fixture.begin(Self.range, Self.all) }
         _ = try fixture.put("a", "1")
         _ = try fixture.client.responses()
-        let cancelled = try read()
-        _ = try read()
+        let cancelled = try fixture.client.sendTogether { [try read(), try read()] }[0]
         fixture.member.loop.run()
         #expect(registry.count == 1 && dispatcher.waiterCount == 1)
         try fixture.client.reset(cancelled)
@@ -192,7 +191,7 @@ struct KVServiceTests {
         fixture.member.run()
         #expect(try fixture.client.responses().filter { $0.hasSuffix(" end") }.count == 1)
         #expect(registry.count == 0 && dispatcher.waiterCount == 0)
-        let both = [try read(), try read()]
+        let both = try fixture.client.sendTogether { [try read(), try read()] }
         fixture.member.loop.run()
         for stream in both { try fixture.client.reset(stream) }
         #expect(registry.count == 0 && dispatcher.waiterCount == 0)
