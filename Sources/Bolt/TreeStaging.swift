@@ -15,6 +15,9 @@ struct TreeStaging {
     /// The most siblings that are merged to save a page. With values of 1 KB that are overwritten
     /// in random order, eight would save less than 1 % more of the file, and write a sixth more.
     private static let siblingsMax = 6
+    /// The size from which a leaf is not written again for entries after its last one. The unused
+    /// rest of its last page is then at most 6 % of it.
+    private static let keptPagesMin = 16
 
     private let pageSize: Int
     private let workspace: Workspace
@@ -164,6 +167,7 @@ struct TreeStaging {
     /// Plans the pages of a node and of all changed nodes below it.
     /// - Returns: its replacement in the parent: one child per page.
     private mutating func spill(_ node: Node, fill: Int) -> ContiguousArray<Child> {
+        if let kept = keepLargePage(of: node) { return [kept] + place(node, fill: fill) }
         release(node)
         if node.isLeaf { return place(node, fill: fill) }
         var children: ContiguousArray<Child> = []
@@ -177,6 +181,26 @@ struct TreeStaging {
         }
         node.children = children
         return place(node, fill: fill)
+    }
+
+    /// If a large leaf has only grown at its end, its pages stay as they are, and the node is left
+    /// with the new entries. bbolt writes up to four values again with each one that is appended.
+    ///
+    /// - Returns: the child for those pages.
+    private func keepLargePage(of node: Node) -> Child? {
+        guard node.isLeaf, let origin = node.origin, origin.count >= Self.keptPagesMin,
+            let page = workspace.space.page(origin.first),
+            (2..<max(2, node.count)).contains(page.count)
+        else { return nil }
+        // Entries that were written in this transaction are in the arena.
+        let stored = UInt(bitPattern: page.base)..<UInt(bitPattern: page.base + page.extent)
+        guard node.entries.prefix(page.count).allSatisfy({ stored.contains($0.address) }) else {
+            return nil
+        }
+        let kept = Child(key: node.key(at: 0), page: origin.first, node: nil)
+        node.entries.removeFirst(page.count)
+        node.origin = nil
+        return kept
     }
 
     /// Plans pages for the elements of a node.
