@@ -151,21 +151,21 @@ package final class Backend {
     /// Begins a commit if the oldest pending write has waited for the batch interval or the batch
     /// is full. Call it after every batch of writes.
     ///
+    /// - Parameter graceMilliseconds: for how long the commit must have been due.
     /// - Returns: the syncs to run on another thread and then pass to `finishCommit`; `nil` if no
     ///   commit is due or one is in progress. Waits for the commit in progress only if the next
     ///   batch uses too much memory.
-    package func beginCommitIfDue(now: Instant) throws(BackendError) -> CommitSync? {
+    package func beginCommitIfDue(now: Instant, graceMilliseconds: UInt64 = 0)
+        throws(BackendError) -> CommitSync?
+    {
         guard hasChanges else { return nil }
         if let retryAt, now < retryAt { return nil }
         let interval = settings.batchMilliseconds
-        if deadline == nil, syncing != nil || !isFull {
-            deadline = now.advanced(byMilliseconds: interval)
-        }
-        if syncing != nil {
-            guard holdsTooMuch else { return nil }
-        } else if !isFull, let deadline, now < deadline {
-            return nil
-        }
+        let latest = isFull ? now : now.advanced(byMilliseconds: interval)
+        let due = min(deadline ?? latest, latest)
+        deadline = due
+        let isDue = syncing == nil && now >= due.advanced(byMilliseconds: graceMilliseconds)
+        guard isDue || holdsTooMuch else { return nil }
         do throws(BackendError) {
             try finishCommit()
             let pending = try commitGeneration { transaction, finished throws(BoltError) in

@@ -11,7 +11,7 @@ extension Backend {
         package var batchLimit: Int
         /// The size of keys and values that triggers a commit. Writes of the log wait while its
         /// pages are written, and share the disk with its sync.
-        package var batchBytes = 1 << 20
+        package var batchBytes = 512 << 10
         /// The size of keys and values in memory at which writes wait for the commit in progress.
         package var batchBytesMax: Int
         /// The size of commits during a defragmentation that cancels it: they stay in memory until

@@ -45,10 +45,10 @@ struct CommitTests {
         #expect(try backend.commitIfDue(now: milliseconds(2)))
     }
 
-    @Test("large values are committed by the megabyte, without waiting for a commit in progress")
+    @Test("large values are committed early, without waiting for a commit in progress")
     func largeValues() throws {
         let backend = try openBackend(directory)
-        let value = Bytes([UInt8](repeating: 0, count: 600_000))
+        let value = Bytes([UInt8](repeating: 0, count: 300_000))
         backend.put(TestBuckets.meta, key: [1], value: value)
         #expect(try backend.beginCommitIfDue(now: milliseconds(0)) == nil)
         backend.put(TestBuckets.meta, key: [2], value: value)
@@ -58,6 +58,24 @@ struct CommitTests {
         #expect(try backend.beginCommitIfDue(now: milliseconds(2)) == nil)
         #expect(try backend.finishCommit(first))
         #expect(try backend.commitIfDue(now: milliseconds(3)))
+    }
+
+    @Test("a grace period delays a commit once, and only for callers that state it")
+    func grace() throws {
+        let backend = try openBackend(directory)
+        func begin(at time: UInt64, grace: UInt64) throws -> CommitSync? {
+            try backend.beginCommitIfDue(now: milliseconds(time), graceMilliseconds: grace)
+        }
+        backend.put(TestBuckets.meta, key: [1], value: [1])
+        backend.requestCommit()
+        #expect(try begin(at: 5, grace: 10) == nil)
+        #expect(try begin(at: 14, grace: 10) == nil)
+        #expect(try backend.finishCommit(#require(try begin(at: 15, grace: 10))))
+        backend.put(TestBuckets.meta, key: [2], value: [1])
+        #expect(try begin(at: 20, grace: 10) == nil)
+        #expect(try begin(at: 120, grace: 10) == nil)
+        #expect(backend.nextCommit == milliseconds(120))
+        #expect(try begin(at: 120, grace: 0) != nil)
     }
 
     @Test("the backend reports when the database does not fit into the memory")

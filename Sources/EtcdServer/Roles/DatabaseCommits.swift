@@ -7,6 +7,9 @@ import RuntimeCore
 
 struct DatabaseCommits {
     private static let retryMilliseconds: UInt64 = 500
+    /// How long a commit waits for a run without replies. They leave when their run has ended, and
+    /// writing the pages of a commit takes milliseconds.
+    private static let graceMilliseconds: UInt64 = 10
 
     private let v3State: V3State
     private let status: ReplicaStatus
@@ -46,8 +49,10 @@ struct DatabaseCommits {
     /// Begins a commit if one is due. Entries are applied during its syncs, which may take long.
     mutating func beginIfDue(_ now: Instant, _ outputs: inout [ApplyOutput]) throws(BackendError) {
         if isPausing(now) { return }
+        let hasReplies = outputs.contains { if case .reply = $0 { true } else { false } }
+        let grace = hasReplies ? DatabaseCommits.graceMilliseconds : 0
         let sync = try attempt(now) { [v3State] () throws(BackendError) in
-            try v3State.backend.beginCommitIfDue(now: now)
+            try v3State.backend.beginCommitIfDue(now: now, graceMilliseconds: grace)
         }
         guard let sync else { return }
         rejection = nil
