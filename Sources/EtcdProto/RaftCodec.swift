@@ -144,16 +144,16 @@ extension Snapshot {
         metadata.encode(into: &output)
     }
 
-    package init(decoding bytes: Bytes) throws(ProtobufError) {
-        var snapshot = Snapshot(metadata: SnapshotMetadata(index: 0, term: 0))
+    package convenience init(decoding bytes: Bytes) throws(ProtobufError) {
+        var (metadata, data) = (SnapshotMetadata(index: 0, term: 0), Bytes.empty)
         var reader = ProtobufReader(bytes)
         while let field = try reader.next() {
             switch field {
-            case 1: snapshot.data = try reader.bytes()
-            case 2: snapshot.metadata = try SnapshotMetadata(decoding: try reader.bytes())
+            case 1: data = try reader.bytes()
+            case 2: metadata = try SnapshotMetadata(decoding: try reader.bytes())
             default: try reader.skip()
             }
         }
-        self = snapshot
+        self.init(metadata: metadata, data: data)
     }
 }

@@ -74,15 +74,22 @@ package struct SnapshotMetadata: Sendable, Hashable {
     }
 }
 
-/// The state machine up to `metadata.index`; `data` is opaque to this module.
-package struct Snapshot: Sendable, Hashable {
-    package var metadata: SnapshotMetadata
-    package var data: Bytes
+/// The state machine up to `metadata.index`; `data` is opaque to this module. A class, because
+/// every message and every `Ready` has room for one, and is copied with it.
+package final class Snapshot: Sendable, Hashable {
+    package let metadata: SnapshotMetadata
+    package let data: Bytes
 
     package init(metadata: SnapshotMetadata, data: Bytes = .empty) {
         self.metadata = metadata
         self.data = data
     }
+
+    package static func == (left: Snapshot, right: Snapshot) -> Bool {
+        left.metadata == right.metadata && left.data == right.data
+    }
+
+    package func hash(into hasher: inout Hasher) { hasher.combine(metadata) }
 }
 
 /// A message between members, or from a member to itself.

@@ -240,7 +240,7 @@ struct ProgressTracker: Sendable {
 
     /// The largest index that a quorum has made durable.
     var committedIndex: LogIndex {
-        configuration.committedIndex { id in
+        configuration.committedIndex { [members] id in
             for member in members where member.id == id { return member.match }
             return 0
         }

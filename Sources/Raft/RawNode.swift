@@ -196,6 +196,7 @@ package struct RawNode: ~Copyable {
     // Single values, for callers that read them often.
     package var id: MemberID { core.id }
     package var raftState: RaftState { core.raftState }
+    package var isLeader: Bool { core.raftState == .leader }
     package var leader: MemberID { core.leader }
     package var term: Term { core.term }
     package var commit: LogIndex { core.log.committed }
@@ -206,6 +207,8 @@ package struct RawNode: ~Copyable {
     package var firstIndex: LogIndex { core.log.firstIndex }
     /// Leader only: possible successors of a leader whose disk is slow, best first.
     package var transferCandidates: [MemberID] { core.transferCandidates }
+    /// False without a leader, and while this member transfers its leadership.
+    package var takesProposals: Bool { core.leader != .none && core.leadTransferee == .none }
     /// The target of a leadership transfer in progress, or `.none`.
     package var leadTransferee: MemberID { core.leadTransferee }
 

@@ -16,7 +16,8 @@ struct Bench {
         preVote: Bool = false, checkQuorum: Bool = false, electionTicks: Int = 10
     ) {
         var disk = TestDisk()
-        disk.snapshot.metadata.confState = ConfState(voters: voters, learners: learners)
+        let members = ConfState(voters: voters, learners: learners)
+        disk.snapshot = Snapshot(metadata: SnapshotMetadata(confState: members, index: 0, term: 0))
         disk.entries = terms.enumerated().map {
             Entry(
                 term: Term($0.element), index: LogIndex(UInt64($0.offset + 1)),

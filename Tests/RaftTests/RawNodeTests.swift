@@ -11,7 +11,8 @@ struct RawNodeTests {
         committedBytes: Int = 1 << 20, uncommittedBytes: Int = 1 << 20
     ) -> Bench {
         var disk = TestDisk()
-        disk.snapshot.metadata.confState = ConfState(voters: [1])
+        let members = ConfState(voters: [1])
+        disk.snapshot = Snapshot(metadata: SnapshotMetadata(confState: members, index: 0, term: 0))
         let configuration = RaftConfiguration(
             id: 1, maxCommittedBytesPerReady: committedBytes,
             maxUncommittedBytes: uncommittedBytes)

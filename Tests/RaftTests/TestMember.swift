@@ -101,8 +101,8 @@ final class TestMember {
         seed: UInt64 = 1
     ) {
         var disk = TestDisk()
-        disk.snapshot.metadata = SnapshotMetadata(
-            confState: ConfState(voters: voters, learners: learners), index: 1, term: 1)
+        let members = ConfState(voters: voters, learners: learners)
+        disk.snapshot = Snapshot(metadata: SnapshotMetadata(confState: members, index: 1, term: 1))
         disk.hardState = HardState(term: 1, vote: .none, commit: 1)
         self.init(configuration, disk: disk, seed: seed)
     }

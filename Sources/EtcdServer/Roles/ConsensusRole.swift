@@ -24,6 +24,8 @@ package struct ConsensusRole: Role, ~Copyable {
     private var confChangeAwaited: LogIndex?
     /// Proposals that wait for a leader, oldest first; at most `Limits.proposalQueueMax`.
     private var held: Deque<Proposal> = []
+    /// Consecutive normal proposals of this run, which the core receives in one call.
+    private var batch: (data: [Bytes], ids: [UInt64]) = ([], [])
     private var large = LargeProposals()
     private var reads: ReadIndexRounds
     private var transfers = SnapshotTransfers()
@@ -67,33 +69,18 @@ package struct ConsensusRole: Role, ~Copyable {
     package mutating func run(
         _ inputs: [ConsensusInput], now: ClockReading, outputs: inout [ConsensusOutput]
     ) {
-        var proposals: [Bytes] = []
-        var ids: [UInt64] = []
         for input in inputs {
             if case .propose(let proposal) = input, case .normal(let data) = proposal.payload {
-                if letsOthersPass(proposal, &outputs) { continue }
-                large.othersArrived()
-                proposals.append(data)
-                ids.append(proposal.id)
-                if held.isEmpty, takesProposals,
-                    proposal.forwarding == .allowed || node.raftState == .leader
-                {
-                    continue
-                }
-                proposals.removeLast()
-                ids.removeLast()
-                hold(proposal, &outputs)
-                continue
+                take(proposal, data, &outputs)
+            } else {
+                // All other inputs keep their order relative to the proposals before them.
+                proposeBatch(&outputs)
+                take(input, now: now.monotonic, &outputs)
             }
-            // All other inputs keep their order relative to the proposals before them.
-            propose(&proposals, &ids, &outputs)
-            take(input, now: now.monotonic, &outputs)
         }
-        propose(&proposals, &ids, &outputs)
+        proposeBatch(&outputs)
         proposeLarge(now.monotonic, &outputs)
-        if now.monotonic >= nextTick {
-            tick(now.monotonic, &outputs)
-        }
+        if now.monotonic >= nextTick { tick(now.monotonic, &outputs) }
         _ = releaseWaiting(now.monotonic, &outputs)
         drain(now.monotonic, &outputs)
         // This may have found the leader that held proposals need, or confirmed the round that the
@@ -103,11 +90,16 @@ package struct ConsensusRole: Role, ~Copyable {
 
     // MARK: inputs
 
-    private var hasLeader: Bool { status.leader != .none }
-
-    /// False without a leader, and while this member transfers its leadership: proposals then wait
-    /// for the next leader.
-    private var takesProposals: Bool { node.leader != .none && node.leadTransferee == .none }
+    private mutating func take(
+        _ proposal: Proposal, _ data: Bytes, _ outputs: inout [ConsensusOutput]
+    ) {
+        if letsOthersPass(proposal, &outputs) { return }
+        large.othersArrived()
+        guard held.isEmpty, node.takesProposals, node.isLeader || proposal.forwarding == .allowed
+        else { return hold(proposal, &outputs) }
+        batch.data.append(data)
+        batch.ids.append(proposal.id)
+    }
 
     private mutating func take(
         _ input: ConsensusInput, now: Instant, _ outputs: inout [ConsensusOutput]
@@ -161,7 +153,7 @@ package struct ConsensusRole: Role, ~Copyable {
         confChangeAwaited = nil
         // If `nil`, the apply role receives the configuration with a snapshot.
         guard let state = node.applyConfChange(change, at: index) else { return }
-        if node.raftState == .leader {
+        if node.isLeader {
             metrics.promotions.add(UInt64(learners.intersection(state.voters).count))
         }
         adopt(state)
@@ -182,23 +174,15 @@ package struct ConsensusRole: Role, ~Copyable {
         _ outputs: inout [ConsensusOutput]
     ) {
         let raft = node.status
-        guard raft.raftState == .leader else {
-            outputs.append(.failed([proposal.id], .notLeader))
-            return
-        }
+        guard node.isLeader else { return outputs.append(.failed([proposal.id], .notLeader)) }
         let leaderMatch = raft.progress.first { $0.id == raft.id }?.match ?? raft.lastIndex
         let match = raft.progress.first { $0.id == learner }?.match ?? 0
-        guard Double(match.rawValue) >= Double(leaderMatch.rawValue) * 0.9 else {
-            metrics.promotionRejected(ServerError.learnerNotReady.text)
-            outputs.append(.failed([proposal.id], .learnerNotReady))
-            return
+        let isReady = Double(match.rawValue) >= Double(leaderMatch.rawValue) * 0.9
+        guard let error = isReady ? rejection : .learnerNotReady else {
+            return hold(proposal, &outputs)
         }
-        if let rejection {
-            metrics.promotionRejected(rejection.text)
-            outputs.append(.failed([proposal.id], rejection))
-            return
-        }
-        hold(proposal, &outputs)
+        metrics.promotionRejected(error.text)
+        outputs.append(.failed([proposal.id], error))
     }
 
     private mutating func tick(_ now: Instant, _ outputs: inout [ConsensusOutput]) {
@@ -206,7 +190,7 @@ package struct ConsensusRole: Role, ~Copyable {
         status.publishTick(at: now)
         node.tick()
         transferLeadershipIfStorageFull()
-        if let instant = pulse.tick(now, leads: node.raftState == .leader) {
+        if let instant = pulse.tick(now, leads: node.isLeader) {
             status.publish(leadsUntil: instant)
         }
         // After a pause of the process, missed ticks are skipped. A burst of ticks would look like
@@ -226,7 +210,7 @@ package struct ConsensusRole: Role, ~Copyable {
     /// although the followers acknowledge its entries. A member that can commit without it should
     /// lead. An attempt lasts one election timeout; then the next candidate is tried.
     private mutating func transferLeadershipIfStorageFull() {
-        guard isStorageFull, node.raftState == .leader, node.leadTransferee == .none else { return }
+        guard isStorageFull, node.isLeader, node.leadTransferee == .none else { return }
         let transferCandidates = node.transferCandidates
         guard let best = transferCandidates.first else { return }
         if attemptedTransferees.isSuperset(of: transferCandidates) { attemptedTransferees = [] }
@@ -252,29 +236,15 @@ package struct ConsensusRole: Role, ~Copyable {
             bytesMax: isAlone ? Limits.loneCatchUpBytesMax : Limits.catchUpBytesMax)
     }
 
-    /// Passes consecutive normal proposals to the core in one call.
-    private mutating func propose(
-        _ proposals: inout [Bytes], _ ids: inout [UInt64], _ outputs: inout [ConsensusOutput]
-    ) {
-        guard !proposals.isEmpty else { return }
+    private mutating func proposeBatch(_ outputs: inout [ConsensusOutput]) {
+        if batch.ids.isEmpty { return }
         do throws(ProposalError) {
-            try node.propose(proposals)
+            try node.propose(batch.data)
         } catch {
-            reject(ids, error, &outputs)
+            outputs.append(.failed(batch.ids, ServerError(error)))
         }
-        proposals.removeAll(keepingCapacity: true)
-        ids.removeAll(keepingCapacity: true)
-    }
-
-    private func reject(
-        _ ids: [UInt64], _ error: ProposalError, _ outputs: inout [ConsensusOutput]
-    ) {
-        let reason: ServerError =
-            switch error {
-            case .uncommittedBytesExceeded: .tooManyRequests
-            default: .noLeader
-            }
-        outputs.append(.failed(ids, reason))
+        batch.data.removeAll(keepingCapacity: true)
+        batch.ids.removeAll(keepingCapacity: true)
     }
 
     /// Without a leader, a request waits until there is one or the client's timeout has passed, as
@@ -295,7 +265,7 @@ package struct ConsensusRole: Role, ~Copyable {
     ) {
         let expires = now.advanced(byMilliseconds: Limits.requestTimeoutMilliseconds)
         let proposal = Proposal(id: 0, payload: .forwarded(message), expires: expires)
-        if !takesProposals {
+        if !node.takesProposals {
             hold(proposal, &outputs)
         } else if !letsOthersPass(proposal, &outputs) {
             node.step(message)
@@ -306,7 +276,7 @@ package struct ConsensusRole: Role, ~Copyable {
     private mutating func letsOthersPass(
         _ proposal: Proposal, _ outputs: inout [ConsensusOutput]
     ) -> Bool {
-        guard LargeProposals.contains(proposal), node.raftState == .leader else { return false }
+        guard LargeProposals.contains(proposal), node.isLeader else { return false }
         if !large.add(proposal) { outputs.append(.failed([proposal.id], .tooManyRequests)) }
         return true
     }
@@ -314,7 +284,7 @@ package struct ConsensusRole: Role, ~Copyable {
     /// Begins a turn of large proposals when the log has written everything before it.
     private mutating func proposeLarge(_ now: Instant, _ outputs: inout [ConsensusOutput]) {
         defer { large.endRun(now) }
-        guard node.raftState == .leader, takesProposals else {
+        guard node.isLeader, node.takesProposals else {
             while let proposal = large.removeFirst() { hold(proposal, &outputs) }
             return
         }
@@ -328,7 +298,8 @@ package struct ConsensusRole: Role, ~Copyable {
         -> Bool
     {
         let releasesProposals = releaseHeld(now, &outputs)
-        guard let context = reads.contextToRequest(now: now, hasLeader: hasLeader) else {
+        guard let context = reads.contextToRequest(now: now, hasLeader: status.leader != .none)
+        else {
             return releasesProposals
         }
         if reads.wasLate { noteLateRead(context) }
@@ -339,7 +310,7 @@ package struct ConsensusRole: Role, ~Copyable {
     /// Returns true if any proposal was passed to the core, even if the core rejected it.
     private mutating func releaseHeld(_ now: Instant, _ outputs: inout [ConsensusOutput]) -> Bool {
         while let first = held.first, first.expires <= now { held.removeFirst() }
-        guard !held.isEmpty, takesProposals else { return false }
+        guard !held.isEmpty, node.takesProposals else { return false }
         while let proposal = held.popFirst() { pass(proposal, &outputs) }
         return true
     }
@@ -355,7 +326,7 @@ package struct ConsensusRole: Role, ~Copyable {
                 node.step(message)
             }
         } catch {
-            reject([proposal.id], error, &outputs)
+            outputs.append(.failed([proposal.id], ServerError(error)))
         }
     }
 
@@ -370,7 +341,7 @@ package struct ConsensusRole: Role, ~Copyable {
         // The messages of this run are sent after it ends, so that a vote for another member cannot
         // have an effect while this is still set.
         status.publish(
-            leadsUndisputed: isSingleVoter && confChangeAwaited == nil && node.raftState == .leader
+            leadsUndisputed: isSingleVoter && confChangeAwaited == nil && node.isLeader
                 && node.hasAppliedInTerm)
     }
 
@@ -466,7 +437,7 @@ package struct ConsensusRole: Role, ~Copyable {
 
     /// Heartbeats are sent with ticks: a leader whose ticks are late may lose its followers.
     private mutating func noteLateHeartbeats(_ now: Instant) {
-        guard node.raftState == .leader, !isSingleVoter else {
+        guard node.isLeader, !isSingleVoter else {
             heartbeatAt = nil
             return
         }
@@ -496,5 +467,11 @@ package struct ConsensusRole: Role, ~Copyable {
                 "sent-request-id": "\(id)",
                 "retry-timeout": "\(settings.readRetryMilliseconds)ms",
             ])
+    }
+}
+
+extension ServerError {
+    fileprivate init(_ error: ProposalError) {
+        self = if case .uncommittedBytesExceeded = error { .tooManyRequests } else { .noLeader }
     }
 }

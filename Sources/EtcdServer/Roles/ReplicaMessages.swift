@@ -66,7 +66,7 @@ package enum ConsensusInput: Sendable {
     /// From the apply role: the change committed at `index`, or one without effect.
     indirect case confChangeApplied(ConfChangeV2, index: LogIndex)
     /// From the apply role, in response to `.snapshotWanted`.
-    indirect case snapshotReady(Snapshot, peer: MemberID)
+    case snapshotReady(Snapshot, peer: MemberID)
     case peerUnreachable(MemberID)
     /// A transfer has ended; or, from the apply role, it cannot begin, because the disk has no room
     /// for the snapshot.
@@ -82,7 +82,7 @@ package enum ConsensusOutput: Sendable {
     case send([Message])
     case apply([Entry])
     /// The received snapshot is durable: replace the state by it.
-    indirect case restore(Snapshot)
+    case restore(Snapshot)
     indirect case confState(ConfState)
     case snapshotWanted(MemberID)
     /// Reads that may be served once `index` is applied.
@@ -102,7 +102,7 @@ package struct LogRequest: Sendable {
 package enum LogInput: Sendable {
     case append(LogRequest)
     /// From the apply role: a snapshot of the local state.
-    indirect case saveSnapshot(Snapshot)
+    case saveSnapshot(Snapshot)
     /// Write what is waiting, and release the files.
     case close
 }
@@ -120,7 +120,7 @@ package enum LogOutput: Sendable {
 
 package enum ApplyInput: Sendable {
     case entries([Entry])
-    indirect case restore(Snapshot)
+    case restore(Snapshot)
     indirect case confState(ConfState)
     case snapshotWanted(MemberID)
     case readConfirmed(index: LogIndex, ids: [UInt64])
