@@ -1,5 +1,6 @@
 //  Applies committed log entries and replies to the clients that wait for them.
 
+import EtcdAuth
 import EtcdMembership
 import EtcdProto
 import EtcdV2Store
@@ -110,28 +111,36 @@ struct Applier {
         let id = request.id
         let isOwn = id >> 48 == members.localID.rawValue & 0xFFFF
         let address = isOwn ? registry.take(id) : nil
-        var applier = V3Applier(
+        let sender = AuthInfo(
+            username: request.header?.username ?? "", revision: request.header?.authRevision ?? 0)
+        let applier = V3Applier(
             v3State: v3, members: members, status: status, now: now.monotonic, index: index,
-            hasWaiter: address != nil, isInternal: isOwn && address == nil)
-        let outcome = applier.apply(request)
-        guard let outcome, applier.damage == nil else {
-            if let address { replies.add(address, .failed(.stopped)) }
-            return .failed("log entry \(index): \(applier.damage ?? "a request of no kind")")
-        }
-        note(request, outcome)
-        switch outcome {
+            sender: sender, maxResponseBytes: address == nil ? 0 : Limits.maxResponseBytes,
+            isInternal: isOwn && address == nil)
+        switch applier.apply(request.kind) {
         case .now(let result):
+            if case .failure(let error) = result {
+                note(request, error)
+            } else {
+                note(request, nil)
+            }
             if let address { replies.add(address, .v3(result)) }
-            return applier.outgrewQuota ? .outgrewQuota : .none
+            return .none
+        case .outgrewQuota:
+            note(request, .databaseSpaceExceeded)
+            if let address { replies.add(address, .v3(.failure(.databaseSpaceExceeded))) }
+            return .outgrewQuota
         case .afterCompaction(let response):
+            note(request, nil)
             return address.map { .compacting($0, response) } ?? .none
+        case .failed(let reason):
+            if let address { replies.add(address, .failed(.stopped)) }
+            return .failed("log entry \(index): \(reason)")
         }
     }
 
     /// Records metrics of a request, and logs changes of alarms.
-    private func note(_ request: InternalRaftRequest, _ outcome: V3Applier.Response) {
-        var error: ServerError?
-        if case .now(.failure(let rejection)) = outcome { error = rejection }
+    private func note(_ request: InternalRaftRequest, _ error: ServerError?) {
         if let operation = AppliedOperation(request.kind) {
             timer?.applied(operation, rejection: error, request: RequestText.applied(request))
         }

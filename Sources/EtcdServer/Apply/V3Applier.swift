@@ -16,6 +16,10 @@ struct V3Applier {
         case now(Result<V3Result, ServerError>)
         /// Respond when the compaction in progress is finished and committed.
         case afterCompaction(CompactionResponse)
+        /// Executed, but the database has outgrown its quota: this member must raise the alarm.
+        case outgrewQuota
+        /// The request is unknown or the state corrupt; continuing would make members differ.
+        case failed(String)
     }
 
     let v3State: V3State
@@ -23,103 +27,95 @@ struct V3Applier {
     let status: ReplicaStatus
     let now: Instant
     let index: LogIndex
+    /// The user in the header of the log entry.
+    let sender: AuthInfo
     /// 0 if no client of this member waits: the response then omits keys and values.
     let maxResponseBytes: Int
-    /// The user in the header of the log entry.
-    var sender = AuthInfo()
-    /// Set if the database has outgrown its quota; this member must then raise the alarm.
-    var outgrewQuota = false
     /// This member has proposed the request itself, and not for a client.
-    private let isInternal: Bool
-    /// Set if the state is corrupt; continuing would make members differ.
-    var damage: String?
+    let isInternal: Bool
 
-    init(
-        v3State: V3State, members: MemberDirectory, status: ReplicaStatus, now: Instant,
-        index: LogIndex, hasWaiter: Bool, isInternal: Bool
-    ) {
-        self.index = index
-        self.isInternal = isInternal
-        maxResponseBytes = hasWaiter ? Limits.maxResponseBytes : 0
-        self.v3State = v3State
-        self.members = members
-        self.status = status
-        self.now = now
+    func apply(_ kind: InternalRaftRequest.Kind) -> Response {
+        if let rejection = rejection(of: kind) { return .now(.failure(rejection)) }
+        return switch kind {
+        case .put(let request): perform(cost: BackendQuota.cost(request)) { try put(request) }
+        case .txn(let request): perform(cost: BackendQuota.cost(request)) { try txn(request) }
+        case .deleteRange(let request): perform { try deleteRange(request) }
+        case .range(let request): perform { try range(request) }
+        case .compaction(let request): compact(request)
+        case .leaseGrant(let request):
+            perform(cost: BackendQuota.costOfLease) { try grant(request) }
+        case .leaseRevoke(let request): perform { try revoke(request) }
+        case .leaseCheckpoint(let request): .now(leaseCheckpoint(request))
+        case .alarm(let request): .now(alarm(request))
+        case .downgradeInfoSet(let request): .now(downgrade(request))
+        default: applyAuth(kind).map { .now($0) } ?? .failed("a request of no kind")
+        }
     }
 
-    /// Returns `nil` if this is not a request of the v3 API.
-    mutating func apply(_ request: InternalRaftRequest) -> Response? {
-        if let header = request.header {
-            sender = AuthInfo(username: header.username, revision: header.authRevision)
+    /// Executes a request for keys or leases, unless an alarm forbids it. One that exceeds the
+    /// quota is executed as well, since other members may have room for it.
+    ///
+    /// - Parameter cost: the bytes that it adds; `nil` if the quota does not apply.
+    @inline(__always)
+    private func perform(cost: Int? = nil, _ body: () throws -> V3Result) -> Response {
+        if v3State.alarms.isCorrupt { return .now(.failure(.corrupt)) }
+        if cost ?? 0 > 0, v3State.alarms.isOutOfSpace {
+            return .now(.failure(.databaseSpaceExceeded))
         }
-        if let rejection = rejection(of: request.kind) { return .now(.failure(rejection)) }
-        return switch request.kind {
-        case .put(let put): .now(self.put(put))
-        case .txn(let txn): .now(self.txn(txn))
-        case .deleteRange(let delete): .now(deleteRange(delete))
-        case .range(let range): .now(self.range(range))
-        case .compaction(let compaction): compact(compaction)
-        case .leaseGrant(let grant): .now(leaseGrant(grant))
-        case .leaseRevoke(let revoke): .now(leaseRevoke(revoke))
-        case .leaseCheckpoint(let checkpoint): .now(leaseCheckpoint(checkpoint))
-        case .alarm(let alarm): .now(self.alarm(alarm))
-        case .downgradeInfoSet(let info): .now(downgrade(info))
-        default: applyAuth(request.kind).map { .now($0) }
+        let inUse = v3State.views.backend.inUseBytes
+        let fits = cost.map { v3State.views.quota.admits(cost: $0, inUse: inUse) } ?? true
+        defer { v3State.publishEvents() }
+        do {
+            let result = try body()
+            return fits ? .now(.success(result)) : .outgrewQuota
+        } catch {
+            return response(to: error, fits: fits)
+        }
+    }
+
+    private func response(to error: any Error, fits: Bool) -> Response {
+        switch error {
+        case MVCCError.corrupt, MVCCError.unavailable: .failed("\(error)")
+        case MVCCError.responseTooLarge where !fits: .outgrewQuota
+        case let error as MVCCError: .now(.failure(ServerError(error)))
+        case let error as LeaseError: .now(.failure(ServerError(error)))
+        default: .failed("\(error)")
         }
     }
 
     // MARK: keys
 
-    private mutating func put(_ request: PutRequest) -> Result<V3Result, ServerError> {
-        if let rejection = writeError { return .failure(rejection) }
-        let fits = admits(BackendQuota.cost(request))
-        return respond(fits: fits) { (own: V3Applier) throws(MVCCError) in
-            own.v3State.views.metrics.count(request)
-            var response = try own.v3State.store.put(
-                request, leases: own.v3State.attachments, maxResponseBytes: own.maxResponseBytes)
-            own.complete(&response.header)
-            return .put(response)
-        }
+    private func put(_ request: PutRequest) throws -> V3Result {
+        v3State.views.metrics.count(request)
+        var response = try v3State.store.put(
+            request, leases: v3State.attachments, maxResponseBytes: maxResponseBytes)
+        complete(&response.header)
+        return .put(response)
     }
 
-    private mutating func txn(_ request: TxnRequest) -> Result<V3Result, ServerError> {
-        if v3State.alarms.isCorrupt { return .failure(.corrupt) }
-        let cost = BackendQuota.cost(request)
-        if v3State.alarms.isOutOfSpace, cost > 0 { return .failure(.databaseSpaceExceeded) }
-        let fits = admits(cost)
-        return respond(fits: fits) { (own: V3Applier) throws(MVCCError) in
-            var response = try own.v3State.store.txn(
-                request, leases: own.v3State.attachments, maxResponseBytes: own.maxResponseBytes)
-            own.v3State.views.metrics.count(request, succeeded: response.succeeded)
-            own.complete(&response.header)
-            return .txn(response)
-        }
+    private func txn(_ request: TxnRequest) throws -> V3Result {
+        var response = try v3State.store.txn(
+            request, leases: v3State.attachments, maxResponseBytes: maxResponseBytes)
+        v3State.views.metrics.count(request, succeeded: response.succeeded)
+        complete(&response.header)
+        return .txn(response)
     }
 
-    private mutating func deleteRange(_ request: DeleteRangeRequest) -> Result<
-        V3Result, ServerError
-    > {
-        if v3State.alarms.isCorrupt { return .failure(.corrupt) }
-        return perform { (own: V3Applier) throws(MVCCError) in
-            own.v3State.views.metrics.deletes.add()
-            var response = try own.v3State.store.deleteRange(
-                request, leases: own.v3State.attachments, maxResponseBytes: own.maxResponseBytes)
-            own.complete(&response.header)
-            return .deleteRange(response)
-        }
+    private func deleteRange(_ request: DeleteRangeRequest) throws -> V3Result {
+        v3State.views.metrics.deletes.add()
+        var response = try v3State.store.deleteRange(
+            request, leases: v3State.attachments, maxResponseBytes: maxResponseBytes)
+        complete(&response.header)
+        return .deleteRange(response)
     }
 
     /// Old servers sent reads through the log.
-    private mutating func range(_ request: RangeRequest) -> Result<V3Result, ServerError> {
-        if v3State.alarms.isCorrupt { return .failure(.corrupt) }
+    private func range(_ request: RangeRequest) throws -> V3Result {
         // No client waits here, and a read changes nothing.
-        if maxResponseBytes == 0 { return .success(.range(RangeResponse())) }
-        return perform { (own: V3Applier) throws(MVCCError) in
-            var response = try own.v3State.store.reader.range(
-                request, maxResponseBytes: own.maxResponseBytes)
-            own.complete(&response.header)
-            return .range(response)
-        }
+        if maxResponseBytes == 0 { return .range(RangeResponse()) }
+        var response = try v3State.store.reader.range(request, maxResponseBytes: maxResponseBytes)
+        complete(&response.header)
+        return .range(response)
     }
 
     private func compact(_ request: CompactionRequest) -> Response {
@@ -136,48 +132,25 @@ struct V3Applier {
 
     // MARK: leases
 
-    private mutating func leaseGrant(_ request: LeaseGrantRequest)
-        -> Result<V3Result, ServerError>
-    {
-        if let rejection = writeError { return .failure(rejection) }
-        let fits = admits(BackendQuota.costOfLease)
-        do throws(LeaseError) {
-            let ttl = try v3State.lessor.grant(
-                id: request.id, ttl: request.ttl, to: v3State.backend, now: now)
-            if !fits {
-                outgrewQuota = true
-                return .failure(.databaseSpaceExceeded)
-            }
-            v3State.views.metrics.leasesGranted.add()
-            v3State.views.metrics.leaseTTL.observe(Double(ttl))
-            var response = LeaseGrantResponse()
-            complete(&response.header)
-            response.id = request.id
-            response.ttl = ttl
-            return .success(.leaseGrant(response))
-        } catch {
-            return .failure(ServerError(error))
-        }
+    private func grant(_ request: LeaseGrantRequest) throws -> V3Result {
+        var response = LeaseGrantResponse()
+        response.id = request.id
+        response.ttl = try v3State.lessor.grant(
+            id: request.id, ttl: request.ttl, to: v3State.backend, now: now)
+        v3State.views.metrics.leasesGranted.add()
+        v3State.views.metrics.leaseTTL.observe(Double(response.ttl))
+        complete(&response.header)
+        return .leaseGrant(response)
     }
 
-    private mutating func leaseRevoke(_ request: LeaseRevokeRequest) -> Result<
-        V3Result, ServerError
-    > {
-        if v3State.alarms.isCorrupt { return .failure(.corrupt) }
-        let keys: [Bytes]
-        do throws(LeaseError) {
-            keys = try v3State.lessor.keys(of: request.id)
-        } catch {
-            return .failure(ServerError(error))
-        }
-        return perform { (own: V3Applier) throws(MVCCError) in
-            try own.v3State.store.deleteKeys(keys, leases: own.v3State.attachments)
-            own.v3State.lessor.remove(request.id, from: own.v3State.backend)
-            own.v3State.views.metrics.leasesRevoked.add()
-            var response = LeaseRevokeResponse()
-            own.complete(&response.header)
-            return .leaseRevoke(response)
-        }
+    private func revoke(_ request: LeaseRevokeRequest) throws -> V3Result {
+        let keys = try v3State.lessor.keys(of: request.id)
+        try v3State.store.deleteKeys(keys, leases: v3State.attachments)
+        v3State.lessor.remove(request.id, from: v3State.backend)
+        v3State.views.metrics.leasesRevoked.add()
+        var response = LeaseRevokeResponse()
+        complete(&response.header)
+        return .leaseRevoke(response)
     }
 
     private func leaseCheckpoint(_ request: LeaseCheckpointRequest)
@@ -226,50 +199,6 @@ struct V3Applier {
         complete(&response.header)
         response.version = members.clusterVersion ?? ""
         return .success(.downgrade(response))
-    }
-
-    // MARK: private steps
-
-    /// The error for requests that add data while an alarm is active.
-    private var writeError: ServerError? {
-        if v3State.alarms.isCorrupt { return .corrupt }
-        return v3State.alarms.isOutOfSpace ? .databaseSpaceExceeded : nil
-    }
-
-    private func admits(_ cost: Int) -> Bool {
-        v3State.views.quota.admits(cost: cost, inUse: v3State.views.backend.inUseBytes)
-    }
-
-    /// Executes a write. One that exceeds the quota is executed as well, since other members may
-    /// have room for it, but the client receives the quota error.
-    private mutating func respond(
-        fits: Bool, _ body: (V3Applier) throws(MVCCError) -> V3Result
-    ) -> Result<V3Result, ServerError> {
-        let result = perform(body)
-        if fits { return result }
-        switch result {
-        case .success, .failure(.responseTooLarge):
-            outgrewQuota = true
-            return .failure(.databaseSpaceExceeded)
-        case .failure: return result
-        }
-    }
-
-    private mutating func perform(_ body: (V3Applier) throws(MVCCError) -> V3Result)
-        -> Result<V3Result, ServerError>
-    {
-        do throws(MVCCError) {
-            let result = try body(self)
-            v3State.publishEvents()
-            return .success(result)
-        } catch {
-            switch error {
-            case .corrupt, .unavailable: damage = "\(error)"
-            case .responseTooLarge: v3State.publishEvents()
-            default: break
-            }
-            return .failure(ServerError(error))
-        }
     }
 
     /// Sets the ids and the term, and the revision unless the store has set it.
