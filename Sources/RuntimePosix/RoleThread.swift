@@ -13,9 +13,19 @@ package protocol RoleHost: Sendable {
     func offer(_ run: @escaping @Sendable () -> Void) -> Bool
 }
 
-/// A mailbox that its reader checks before it sleeps.
-package protocol MailSource: AnyObject, Sendable {
-    var isEmpty: Bool { get }
+/// A type-erased role with its mailbox. The closures are created where the role's types are known,
+/// so that they are specialised for them.
+package struct RoleDriver {
+    /// Runs the role if it has messages or, with `onTime`, if its `wakeAt` has passed. Returns
+    /// false if it did not run.
+    let run: (ClockReading, _ onTime: Bool) -> Bool
+    /// Nanoseconds of the monotonic clock: 0 if the role has messages, `UInt64.max` for never.
+    let nextRun: () -> UInt64
+
+    package init(run: @escaping (ClockReading, Bool) -> Bool, nextRun: @escaping () -> UInt64) {
+        self.run = run
+        self.nextRun = nextRun
+    }
 }
 
 /// Runs its roles when they have messages or their `wakeAt` has passed.
@@ -28,7 +38,6 @@ package final class RoleThread: Sendable {
 
     private struct Content {
         var builders: [@Sendable () -> RoleDriver] = []
-        var mailboxes: [any MailSource] = []
         var thread: pthread_t?
     }
 
@@ -37,33 +46,13 @@ package final class RoleThread: Sendable {
         var all: [RoleDriver] = []
 
         /// Runs every role that has work once. Returns false if none had.
-        ///
-        /// - Parameter onTime: whether to run roles without messages whose `wakeAt` has passed.
-        func round(_ clock: any Clock, onTime: Bool) -> Bool {
-            let now = clock.now()
+        func round(_ now: ClockReading, onTime: Bool) -> Bool {
             var worked = false
-            for driver in all {
-                if driver.mailbox.isEmpty {
-                    guard onTime, let wakeAt = driver.wakeAt(), wakeAt <= now.monotonic else {
-                        continue
-                    }
-                }
-                driver.run(now)
-                worked = true
-            }
+            for driver in all where driver.run(now, onTime) { worked = true }
             return worked
         }
 
-        var hasMail: Bool { all.contains { !$0.mailbox.isEmpty } }
-
-        /// `UInt64.max` for never.
-        var wakeAt: UInt64 {
-            var first = UInt64.max
-            for driver in all {
-                if let wakeAt = driver.wakeAt() { first = min(first, wakeAt.nanoseconds) }
-            }
-            return first
-        }
+        var nextRun: UInt64 { all.reduce(.max) { min($0, $1.nextRun()) } }
     }
 
     private let name: String
@@ -87,30 +76,26 @@ package final class RoleThread: Sendable {
         self.host = host
     }
 
-    /// Adds a role; before `start` only. The mailbox must call `mailArrived` after each post into
+    /// Adds a role; before `start` only. Its mailbox must call `mailArrived` after each post into
     /// an empty queue.
     ///
     /// - Parameter build: called on the thread, so that the role need not be Sendable.
-    package func add(_ mailbox: any MailSource, build: @escaping @Sendable () -> RoleDriver) {
+    package func add(build: @escaping @Sendable () -> RoleDriver) {
         content.withLock { content in
             precondition(content.thread == nil, "the thread runs already")
-            content.mailboxes.append(mailbox)
             content.builders.append(build)
         }
     }
 
     package func start() {
-        let body = ThreadBody { [self] in run() }
         content.withLock { content in
             var thread = pthread_t()
-            let argument = Unmanaged.passRetained(body).toOpaque()
             let code = pthread_create(
                 &thread, nil,
                 { argument in
-                    let body = Unmanaged<ThreadBody>.fromOpaque(argument!).takeRetainedValue()
-                    body.run()
+                    Unmanaged<RoleThread>.fromOpaque(argument!).takeRetainedValue().run()
                     return nil
-                }, argument)
+                }, Unmanaged.passRetained(self).toOpaque())
             precondition(code == 0, "pthread_create failed with \(code)")
             pthread_setname_np(thread, String(name.prefix(15)))
             content.thread = thread
@@ -122,39 +107,31 @@ package final class RoleThread: Sendable {
     package func stop() {
         isStopping.store(true, ordering: .sequentiallyConsistent)
         waker.wake()
-        let thread = content.withLock { content in
-            let thread = content.thread
-            content.thread = nil
-            // They refer to this object.
-            content.mailboxes = []
-            return thread
-        }
-        if let thread { pthread_join(thread, nil) }
+        if let thread = content.withLock({ $0.thread.take() }) { pthread_join(thread, nil) }
     }
 
     // MARK: the thread
 
     private func run() {
-        let mailboxes = content.withLock { $0.mailboxes }
         build()
         while !mustStop {
             let wake = turn.withLock { drivers in
                 isDriven.store(true, ordering: .sequentiallyConsistent)
-                while !mustStop, drivers.round(clock, onTime: true) {}
-                isDriven.store(false, ordering: .sequentiallyConsistent)
-                let wake = drivers.wakeAt
-                // Before `turn` is released: a thread that then computes an earlier time must be
-                // able to wake this one.
-                sleepsUntil.store(wake, ordering: .sequentiallyConsistent)
+                while !mustStop, drivers.round(clock.now(), onTime: true) {}
+                // From here on, every post that `nextRun` misses wakes this thread.
+                sleepsUntil.store(.max, ordering: .sequentiallyConsistent)
                 waker.prepare()
+                isDriven.store(false, ordering: .sequentiallyConsistent)
+                let wake = drivers.nextRun
+                sleepsUntil.store(wake, ordering: .sequentiallyConsistent)
                 return wake
             }
-            if mustStop || mailboxes.contains(where: { !$0.isEmpty }) {
-                waker.cancel()
-                continue
-            }
             let now = clock.monotonic().nanoseconds
-            waker.sleep(nanoseconds: wake == .max ? nil : wake - min(wake, now))
+            if mustStop || wake <= now {
+                waker.cancel()
+            } else {
+                waker.sleep(nanoseconds: wake == .max ? nil : wake - now)
+            }
         }
         // Roles are destroyed on the thread that created them.
         turn.withLock { drivers in drivers.all = [] }
@@ -184,42 +161,13 @@ package final class RoleThread: Sendable {
     private func driveOther() {
         let wake: UInt64? = turn.withLockIfAvailable { drivers in
             isDriven.store(true, ordering: .sequentiallyConsistent)
-            var rounds = 0
-            while rounds < RoleThread.otherRounds, !mustStop,
-                drivers.round(clock, onTime: false)
-            {
-                rounds += 1
+            for _ in 0..<RoleThread.otherRounds {
+                guard !mustStop, drivers.round(clock.now(), onTime: false) else { break }
             }
             isDriven.store(false, ordering: .sequentiallyConsistent)
-            // 0 if messages are left or have arrived after the last round.
-            return drivers.hasMail ? 0 : drivers.wakeAt
+            return drivers.nextRun
         }
         // `nil` if `turn` was taken: its holder may have checked the mailboxes already.
         if (wake ?? 0) < sleepsUntil.load(ordering: .sequentiallyConsistent) { waker.wake() }
-    }
-}
-
-/// A closure as an object that a C callback can receive.
-private final class ThreadBody: Sendable {
-    let run: @Sendable () -> Void
-
-    init(run: @escaping @Sendable () -> Void) { self.run = run }
-}
-
-/// A type-erased role. The closures are created where the role's types are known, so that they are
-/// specialised for them.
-package final class RoleDriver {
-    let mailbox: any MailSource
-    let wakeAt: () -> Instant?
-    /// Runs the role with the messages of its mailbox, if any.
-    let run: (ClockReading) -> Void
-
-    package init(
-        mailbox: any MailSource, wakeAt: @escaping () -> Instant?,
-        run: @escaping (ClockReading) -> Void
-    ) {
-        self.mailbox = mailbox
-        self.wakeAt = wakeAt
-        self.run = run
     }
 }

@@ -8,45 +8,36 @@ import Synchronization
 ///
 /// Defined here and not beside `RoleThread`, so that the compiler specialises it for its message
 /// types: across modules every `post` would use unspecialised generic code.
-final class Mailbox<Message: Sendable>: Port, MailSource {
+final class Mailbox<Message: Sendable>: Port {
     private struct Content {
         var messages: [Message] = []
         var reader: RoleThread?
     }
 
     private let capacity: Int
-    private let content: Mutex<Content>
+    private let content = Mutex(Content())
     /// Whether `content` has messages; written under its lock, read without.
-    private let hasMail: Atomic<Bool>
+    private let hasMail = Atomic(false)
 
     /// - Parameter capacity: the limit for `post`; `postReserved` may exceed it.
-    init(capacity: Int) {
-        self.capacity = capacity
-        content = Mutex(Content())
-        hasMail = Atomic(false)
-    }
+    init(capacity: Int) { self.capacity = capacity }
 
     func post(_ message: Message) -> Bool { add(message, limit: capacity) }
 
     /// Posts a message of another role of the same member. Such messages are limited by that role's
     /// work in flight, so there is always room for them, regardless of client requests.
     func postReserved(_ message: Message) {
-        precondition(
-            add(message, limit: capacity + Limits.roleQueueMax), "a role's queue is full")
+        precondition(add(message, limit: capacity + Limits.roleQueueMax), "a role's queue is full")
     }
 
     private func add(_ message: Message, limit: Int) -> Bool {
-        var isTaken = true
-        let reader: RoleThread? = content.withLock { content in
-            guard content.messages.count < limit else {
-                isTaken = false
-                return nil
-            }
+        let (isTaken, reader): (Bool, RoleThread?) = content.withLock { content in
+            guard content.messages.count < limit else { return (false, nil) }
             content.messages.append(message)
             // The reader takes all messages, so only the first one must wake it.
-            guard content.messages.count == 1 else { return nil }
+            guard content.messages.count == 1 else { return (true, nil) }
             hasMail.store(true, ordering: .sequentiallyConsistent)
-            return content.reader
+            return (true, content.reader)
         }
         reader?.mailArrived()
         return isTaken
@@ -77,15 +68,20 @@ extension RoleThread {
         _ mailbox: Mailbox<R.Input>, build: @escaping @Sendable () -> R,
         route: @escaping @Sendable ([R.Output]) -> Void
     ) {
-        add(mailbox) {
+        add {
             let hosted = HostedRole(build())
-            return RoleDriver(mailbox: mailbox, wakeAt: { hosted.role.wakeAt }) { now in
+            return RoleDriver { now, onTime in
+                if mailbox.isEmpty, !onTime || hosted.wakeAt > now.monotonic.nanoseconds {
+                    return false
+                }
                 mailbox.drain(into: &hosted.inputs)
                 hosted.role.run(hosted.inputs, now: now, outputs: &hosted.outputs)
                 hosted.inputs.removeAll(keepingCapacity: true)
-                if hosted.outputs.isEmpty { return }
-                route(hosted.outputs)
+                if !hosted.outputs.isEmpty { route(hosted.outputs) }
                 hosted.outputs.removeAll(keepingCapacity: true)
+                return true
+            } nextRun: {
+                mailbox.isEmpty ? hosted.wakeAt : 0
             }
         }
         mailbox.attach(self)
@@ -97,6 +93,7 @@ private final class HostedRole<R: Role & ~Copyable> {
     var role: R
     var inputs: [R.Input] = []
     var outputs: [R.Output] = []
+    var wakeAt: UInt64 { role.wakeAt?.nanoseconds ?? .max }
 
     init(_ role: consuming R) { self.role = role }
 }

@@ -1,4 +1,4 @@
-//  The threads of the roles, and the routing of their outputs to mailboxes and listeners.
+//  The thread of the roles, and the routing of their outputs to mailboxes and listeners.
 
 import EtcdBackend
 import EtcdMembership
@@ -39,7 +39,7 @@ struct RoleMailboxes: Sendable {
 /// whose messages are sent after its write. With a fast disk, event loops run the roles themselves
 /// after reading from their connections, which saves two thread switches.
 final class RoleWiring: Sendable {
-    /// Receivers of the roles' outputs. Called on role threads; must not block.
+    /// Receivers of the roles' outputs. Called on the thread that runs them; must not block.
     struct Listeners: Sendable {
         var loops: EventLoops
         var send: @Sendable ([Message]) -> Void
@@ -50,7 +50,7 @@ final class RoleWiring: Sendable {
     }
 
     private let mailboxes: RoleMailboxes
-    private let threads: [RoleThread]
+    private let thread: RoleThread
     private let logClosed = Latch()
 
     init(
@@ -58,19 +58,17 @@ final class RoleWiring: Sendable {
         database: sending V3State, clock: any Clock, seed: UInt64, listeners: Listeners
     ) {
         self.mailboxes = mailboxes
-        let consensus = mailboxes.consensus
-        let log = mailboxes.log
-        let apply = mailboxes.apply
+        let (consensus, log, apply) = (mailboxes.consensus, mailboxes.log, mailboxes.apply)
         let start = Replica.ConsensusStart(opened)
         let v3State = TransferBox(database)
         let files = TransferBox((wal: opened.wal, snapshotter: opened.snapshotter))
         let closed = logClosed
         let held = HeldReplies()
 
-        let main = RoleThread(
+        thread = RoleThread(
             name: "replica", clock: clock,
             host: EventLoopHost(loops: listeners.loops, status: replica.status))
-        main.host(consensus) {
+        thread.host(consensus) {
             replica.makeConsensusRole(start, random: RandomSource(seed: seed))
         } route: { outputs in
             for output in outputs {
@@ -87,7 +85,7 @@ final class RoleWiring: Sendable {
                 }
             }
         }
-        main.host(apply) {
+        thread.host(apply) {
             replica.makeApplyRole(v3: v3State.take())
         } route: { outputs in
             for output in outputs {
@@ -108,7 +106,7 @@ final class RoleWiring: Sendable {
                 }
             }
         }
-        main.host(log) {
+        thread.host(log) {
             let (wal, snapshotter) = files.take()
             return replica.makeLogRole(wal: wal, snapshotter: snapshotter) { held.deliver() }
         } route: { outputs in
@@ -123,18 +121,17 @@ final class RoleWiring: Sendable {
                 }
             }
         }
-        threads = [main]
     }
 
-    func start() { for thread in threads { thread.start() } }
+    func start() { thread.start() }
 
-    /// Replies to all waiting requests, closes the log, and ends the threads. Blocks, so do not
+    /// Replies to all waiting requests, closes the log, and ends the thread. Blocks, so do not
     /// call it on an event loop.
     func stop() {
         mailboxes.apply.postReserved(.stop)
         mailboxes.log.postReserved(.close)
         logClosed.wait()
-        for thread in threads { thread.stop() }
+        thread.stop()
     }
 }
 
@@ -172,11 +169,5 @@ private final class TransferBox<Value>: Sendable {
 
     init(_ value: sending Value) { content = Mutex(value) }
 
-    func take() -> sending Value {
-        content.withLock { content in
-            let value = content
-            content = nil
-            return value!
-        }
-    }
+    func take() -> sending Value { content.withLock { $0.take()! } }
 }
