@@ -97,12 +97,6 @@ package struct InternalRaftRequest: Sendable, Hashable {
         self.ownID = ownID
     }
 
-    private var encodedSize: Int {
-        var sizer = MessageSizer()
-        visit(&sizer)
-        return sizer.size
-    }
-
     package func encode(into output: inout [UInt8]) {
         if case .v2Keys(let entry) = kind {
             // Encodes the entry once, and not for the size as well.
@@ -111,7 +105,9 @@ package struct InternalRaftRequest: Sendable, Hashable {
             let encoded = Kind.other(field: Self.v2KeysField, Bytes(content))
             return InternalRaftRequest(header: header, kind: encoded).encode(into: &output)
         }
-        MessageWriter.append(count: encodedSize, to: &output) { visit(&$0) }
+        var sizer = MessageSizer()
+        visit(&sizer)
+        MessageWriter.append(count: sizer.size, to: &output) { visit(&$0) }
     }
 
     private func visit<V: FieldVisitor>(_ visitor: inout V) {
@@ -179,10 +175,9 @@ extension InternalRaftRequest.Kind {
         case .downgradeInfoSet(let request):
             visitor.message(1302, "downgrade_info_set", request)
         case .clusterVersionSet(let version):
-            let request = ClusterVersionSetRequest(version)
-            visitor.message(1300, "cluster_version_set", request)
+            visitor.message(1300, "cluster_version_set", ClusterVersionSetRequest(ver: version))
         case .clusterMemberAttributesSet(let id, let attributes):
-            let request = ClusterMemberAttributesSetRequest(id, attributes)
+            let request = MemberAttributesSetRequest(memberID: id, attributes: attributes)
             visitor.message(1301, "cluster_member_attr_set", request)
         case .other(let field, let content):
             if field > 100 { visitor.choice(field, "other", content) { _ in } }
@@ -203,21 +198,6 @@ extension InternalRaftRequest.Kind {
         case 9: self = .leaseRevoke(reader.takeMessage(LeaseRevokeRequest.self))
         case 10: self = .alarm(reader.takeMessage(AlarmRequest.self))
         case 11: self = .leaseCheckpoint(reader.takeMessage(LeaseCheckpointRequest.self))
-        case 1000...1299: self = Self(readingAuthentication: &reader)
-        case 1300: self = .clusterVersionSet(reader.takeMessage(ClusterVersionSetRequest.self).ver)
-        case 1301:
-            let request = reader.takeMessage(ClusterMemberAttributesSetRequest.self)
-            self = .clusterMemberAttributesSet(
-                id: request.memberID, request.memberAttributes ?? MemberAttributes())
-        case 1302: self = .downgradeInfoSet(reader.takeMessage(DowngradeInfoSetRequest.self))
-        case InternalRaftRequest.v2KeysField:
-            self = .v2Keys(try V2KeysEntry(decoding: reader.takeBytes()))
-        default: self = .other(field: reader.number, reader.takeBytes())
-        }
-    }
-
-    private init(readingAuthentication reader: inout MessageReader) {
-        switch reader.number {
         case 1000: self = .authEnable(reader.takeMessage(AuthEnableRequest.self))
         case 1011: self = .authDisable(reader.takeMessage(AuthDisableRequest.self))
         case 1012: self = .authenticate(reader.takeMessage(InternalAuthenticateRequest.self))
@@ -241,6 +221,14 @@ extension InternalRaftRequest.Kind {
         case 1204:
             self = .authRoleRevokePermission(
                 reader.takeMessage(AuthRoleRevokePermissionRequest.self))
+        case 1300: self = .clusterVersionSet(reader.takeMessage(ClusterVersionSetRequest.self).ver)
+        case 1301:
+            let request = reader.takeMessage(MemberAttributesSetRequest.self)
+            self = .clusterMemberAttributesSet(
+                id: request.memberID, request.attributes ?? MemberAttributes())
+        case 1302: self = .downgradeInfoSet(reader.takeMessage(DowngradeInfoSetRequest.self))
+        case InternalRaftRequest.v2KeysField:
+            self = .v2Keys(try V2KeysEntry(decoding: reader.takeBytes()))
         default: self = .other(field: reader.number, reader.takeBytes())
         }
     }
@@ -252,32 +240,21 @@ struct ClusterVersionSetRequest: ProtobufMessage {
 
     var ver = ""
 
-    init() {}
-
-    init(_ version: String) { ver = version }
-
     mutating func visit<V: FieldVisitor>(_ visitor: inout V) {
         visitor.field(1, "ver", &ver)
     }
 }
 
 /// Publishes a member's attributes, when it starts.
-struct ClusterMemberAttributesSetRequest: ProtobufMessage {
+struct MemberAttributesSetRequest: ProtobufMessage {
     static let messageName = "membershippb.ClusterMemberAttrSetRequest"
 
     var memberID: UInt64 = 0
-    var memberAttributes: MemberAttributes?
-
-    init() {}
-
-    init(_ id: UInt64, _ attributes: MemberAttributes) {
-        memberID = id
-        memberAttributes = attributes
-    }
+    var attributes: MemberAttributes?
 
     mutating func visit<V: FieldVisitor>(_ visitor: inout V) {
         visitor.field(1, "member_ID", &memberID)
-        visitor.field(2, "member_attributes", &memberAttributes)
+        visitor.field(2, "member_attributes", &attributes)
     }
 }
 

@@ -16,7 +16,7 @@ final class CallInterceptor: Sendable {
     let memberStatus: any MemberStatusSource
     /// Encodes long responses; `nil` to encode them on the event loop.
     let background: (any BackgroundPool)?
-    private let traffic: ClientTraffic
+    let traffic: ClientTraffic
     private let monitors: [(dispatcher: ReplyDispatcher, box: NIOLoopBoundBox<LeaderLossMonitor>)]
 
     init(

@@ -98,7 +98,7 @@ package struct MethodDescriptor: Sendable {
                 let call = ServerCall<Response>(incoming, audit: audit)
                 call.log(request)
                 incoming.trace?.request = request
-                if incoming.endpoint.slowCalls != nil { call.request = (payload, Request.self) }
+                if kind == .unary { call.request = (payload, Request.self) }
                 guard let token = incoming.metadata.token,
                     case let memberStatus = incoming.interceptor.memberStatus,
                     memberStatus.mayBecomeValid(token: token)
@@ -135,6 +135,11 @@ struct IncomingCall {
     var leaderLossMonitor: LeaderLossMonitor? {
         metadata.requiresLeader && endpoint.method.isStreaming
             ? endpoint.interceptor.leaderLossMonitor(of: dispatcher) : nil
+    }
+
+    func reject(_ status: GRPCStatus) {
+        trace?.end(status)
+        transport.fail(status)
     }
 }
 

@@ -57,8 +57,6 @@ package final class RegisteredMethod: Sendable {
     package let method: MethodDescriptor
     package let counters: CallCounters
     let interceptor: CallInterceptor
-    /// `nil` for streaming methods, or if slow calls are not logged.
-    let slowCalls: SlowCallLog?
     /// `nil` for methods that etcd does not measure.
     let requests: RequestDurations?
     /// The transactions that change nothing.
@@ -73,7 +71,6 @@ package final class RegisteredMethod: Sendable {
         self.method = method
         counters = CallCounters(measuresDurations: measuresDurations)
         self.interceptor = interceptor
-        slowCalls = method.isStreaming ? nil : interceptor.slowCalls
         requests = RequestDurations(of: method)
         reads = method.name == "Txn" ? RequestDurations(type: "ReadonlyTxn") : nil
     }
@@ -86,21 +83,14 @@ package final class RegisteredMethod: Sendable {
         _ payload: RequestPayload, on transport: any CallTransport, metadata: CallMetadata,
         dispatcher: ReplyDispatcher
     ) {
-        let incoming = IncomingCall(
-            transport: transport, metadata: metadata, dispatcher: dispatcher, endpoint: self,
-            trace: trace(metadata))
-        do throws(GRPCStatus) {
-            switch method.entry {
-            case .single(let body): try body(payload, incoming)
-            case .stream(let open):
-                let requestStream = try open(incoming)
-                requestStream.receive(payload)
-                requestStream.requestsEnded()
-            }
-        } catch {
-            incoming.trace?.end(error)
-            transport.fail(error)
+        guard case .single(let body) = method.entry else {
+            let requestStream = open(on: transport, metadata: metadata, dispatcher: dispatcher)
+            requestStream?.receive(payload)
+            requestStream?.requestsEnded()
+            return
         }
+        let incoming = incoming(transport, metadata, dispatcher)
+        do throws(GRPCStatus) { try body(payload, incoming) } catch { incoming.reject(error) }
     }
 
     /// Starts a call with a stream of requests. Returns `nil` if the call was rejected, or if the
@@ -109,16 +99,16 @@ package final class RegisteredMethod: Sendable {
         on transport: any CallTransport, metadata: CallMetadata, dispatcher: ReplyDispatcher
     ) -> (any RequestStream)? {
         guard case .stream(let open) = method.entry else { return nil }
-        let trace = trace(metadata)
-        do throws(GRPCStatus) {
-            return try open(
-                IncomingCall(
-                    transport: transport, metadata: metadata, dispatcher: dispatcher,
-                    endpoint: self, trace: trace))
-        } catch {
-            trace?.end(error)
-            transport.fail(error)
-            return nil
-        }
+        let incoming = incoming(transport, metadata, dispatcher)
+        do throws(GRPCStatus) { return try open(incoming) } catch { incoming.reject(error) }
+        return nil
+    }
+
+    private func incoming(
+        _ transport: any CallTransport, _ metadata: CallMetadata, _ dispatcher: ReplyDispatcher
+    ) -> IncomingCall {
+        IncomingCall(
+            transport: transport, metadata: metadata, dispatcher: dispatcher, endpoint: self,
+            trace: trace(metadata))
     }
 }

@@ -70,7 +70,7 @@ package final class ServerCall<Response: ProtobufMessage>: CallTransportDelegate
 
     /// Sends the response of a unary call and ends it.
     package func respond(_ message: Response) {
-        noteDuration(message)
+        noteDuration(succeeded: true, message)
         send(message)
         finish()
     }
@@ -118,26 +118,25 @@ package final class ServerCall<Response: ProtobufMessage>: CallTransportDelegate
     }
 
     package func fail(_ status: GRPCStatus) {
-        noteDuration(nil)
+        noteDuration(succeeded: false, nil)
         guard end(status) else { return }
         transport.fail(status)
     }
 
     /// Measures a call with a single response, and logs it if it was slow.
-    ///
-    /// - Parameter response: `nil` when the call fails.
-    private func noteDuration(_ response: Response?) {
+    private func noteDuration(succeeded: Bool, _ response: @autoclosure () -> Response?) {
         guard !isFinished, !endpoint.method.isStreaming else { return }
         let spent = NIODeadline.now() - start
         let durations = changesNothing ? endpoint.reads : endpoint.requests
-        durations?.observe(spent, succeeded: response != nil)
-        guard let slowCalls = endpoint.slowCalls, slowCalls.isWorthANote(spent), let request,
+        durations?.observe(spent, succeeded: succeeded)
+        guard let slowCalls = endpoint.interceptor.slowCalls, slowCalls.isWorthANote(spent),
+            let request,
             let request = try? request.payload.decoded(as: request.type)
         else { return }
         self.request = nil
         slowCalls.note(
-            endpoint.method, spent: spent, from: metadata.connection.remoteAddress,
-            request: request, response: response)
+            endpoint.method, spent: spent, from: remoteAddress,
+            request: request, response: response())
     }
 
     package func fail(_ error: ServerError) {

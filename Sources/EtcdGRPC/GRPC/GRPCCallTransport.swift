@@ -15,7 +15,7 @@ final class GRPCCallTransport: CallTransport, GRPCServerStreamDelegate {
     private let encoding: CallEncoding
     private let metadata: CallMetadata
     private let dispatcher: ReplyDispatcher
-    private let traffic: ClientTraffic
+    private var traffic: ClientTraffic { endpoint.interceptor.traffic }
     var client: (any CallTransportDelegate)?
 
     /// Receives the requests of a streaming call.
@@ -25,14 +25,13 @@ final class GRPCCallTransport: CallTransport, GRPCServerStreamDelegate {
 
     init(
         stream: GRPCServerStream, endpoint: RegisteredMethod, encoding: CallEncoding,
-        metadata: CallMetadata, dispatcher: ReplyDispatcher, traffic: ClientTraffic
+        metadata: CallMetadata, dispatcher: ReplyDispatcher
     ) {
         self.stream = stream
         self.endpoint = endpoint
         self.encoding = encoding
         self.metadata = metadata
         self.dispatcher = dispatcher
-        self.traffic = traffic
     }
 
     func begin() {
@@ -130,11 +129,7 @@ final class GRPCCallTransport: CallTransport, GRPCServerStreamDelegate {
     ) throws(GRPCStatus) {
         guard let stream, stream.isOpen else { return }
         try GRPCStatus.check(responseBytes: size)
-        stream.send(size: size) { output in
-            let start = output.count
-            write(&output)
-            precondition(output.count - start == size, "a message of another size than stated")
-        }
+        stream.send(size: size, write)
         traffic.messageSent(bytes: size)
     }
 

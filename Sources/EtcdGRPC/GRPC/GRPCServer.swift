@@ -43,7 +43,7 @@ package final class GRPCServer: GRPCServerHandler {
             stream.messageBytesMax = settings.messageBytesMax
             let call = GRPCCallTransport(
                 stream: stream, endpoint: endpoint, encoding: encoding, metadata: metadata,
-                dispatcher: dispatchers.dispatcher(of: stream.eventLoop), traffic: table.traffic)
+                dispatcher: dispatchers.dispatcher(of: stream.eventLoop))
             stream.receiver = call
             call.begin()
         } catch {
@@ -185,7 +185,7 @@ enum CallTimeout {
         if bytes.count < 2 { throw malformed("timeout string is too short", text) }
         if bytes.count > 9 { throw malformed("timeout string is too long", text) }
         let perUnit: (multiplier: UInt64, divisor: UInt64)
-        switch text.last {
+        switch bytes.last.map(Unicode.Scalar.init) {
         case "H": perUnit = (3_600_000, 1)
         case "M": perUnit = (60_000, 1)
         case "S": perUnit = (1_000, 1)
@@ -194,7 +194,7 @@ enum CallTimeout {
         case "n": perUnit = (1, 1_000_000)
         default: throw malformed("timeout unit is not recognized", text)
         }
-        let digits = text.dropLast()
+        let digits = Substring(bytes.dropLast())
         guard digits.utf8.allSatisfy({ $0 >= 0x30 && $0 <= 0x39 }), let number = UInt64(digits)
         else {
             throw CallRejection(

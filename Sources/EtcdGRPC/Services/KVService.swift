@@ -69,19 +69,15 @@ package final class KVService: Sendable {
     // MARK: reads
 
     @Sendable private func range(_ request: RangeRequest, _ call: ServerCall<RangeResponse>) {
-        call.waitToRead(
-            on: handler, handler.range(request),
-            read: { self.readRange(request, call) })
+        let start = handler.range(request)
+        // Saves the closure, which has a copy of the request.
+        if case .success(.now) = start, call.trace == nil { return readRange(request, call) }
+        call.waitToRead(on: handler, start) { self.readRange(request, call) }
     }
 
     private func readRange(_ request: RangeRequest, _ call: ServerCall<RangeResponse>) {
         if let executor = executor(keysVisited(by: request)) {
-            let handler = handler
-            readElsewhere(call, on: executor) {
-                handler.readRange(request, context: $0)
-            } then: {
-                call.finish($0)
-            }
+            respond(to: call, on: executor) { self.handler.readRange(request, context: $0) }
         } else {
             call.finish(handler.readRange(request, context: call.context))
         }
@@ -121,12 +117,7 @@ package final class KVService: Sendable {
 
     private func readTxn(_ request: TxnRequest, _ call: ServerCall<TxnResponse>) {
         if let executor = executor(keysVisited(by: request)) {
-            let handler = handler
-            readElsewhere(call, on: executor) {
-                handler.readTxn(request, context: $0)
-            } then: {
-                call.finish($0)
-            }
+            respond(to: call, on: executor) { self.handler.readTxn(request, context: $0) }
         } else {
             call.finish(handler.readTxn(request, context: call.context))
         }
@@ -156,6 +147,13 @@ package final class KVService: Sendable {
             }
         }
         return keys
+    }
+
+    private func respond<Response>(
+        to call: ServerCall<Response>, on executor: BoundedExecutor,
+        _ read: @escaping @Sendable (CallContext) -> Result<Response, ServerError>
+    ) {
+        readElsewhere(call, on: executor, read) { call.finish($0) }
     }
 
     /// Reads in the background, and passes the result to `body` on the event loop unless the call
@@ -189,8 +187,8 @@ private final class Interest: Sendable {
 }
 
 extension ServerCall {
-    func finish(_ outcome: Result<Response, ServerError>) {
-        switch outcome {
+    func finish(_ outcome: consuming Result<Response, ServerError>) {
+        switch consume outcome {
         case .success(let response): respond(response)
         case .failure(let error): fail(error)
         }

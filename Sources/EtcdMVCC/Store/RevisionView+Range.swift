@@ -14,7 +14,8 @@ extension RevisionView {
     {
         let main = try resolve(request.revision)
         let range = KeyRange(key: request.key, rangeEnd: request.rangeEnd)
-        var response = RangeResponse(header: ResponseHeader(revision: revision))
+        var response = RangeResponse()
+        response.header = ResponseHeader(revision: revision)
         if request.countOnly {
             response.count = Int64(try count(range, at: main))
             return response

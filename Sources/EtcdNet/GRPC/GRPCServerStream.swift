@@ -60,37 +60,29 @@ package final class GRPCServerStream: HTTP2Stream {
 
     // MARK: Sending
 
-    /// Sends the message that `write` appends: less than 4 GiB.
-    ///
-    /// - Parameter size: the expected size of the message, to reserve memory.
+    /// Sends the message that `write` appends: exactly `size` bytes, less than 4 GiB.
     package func send(size: Int, _ write: (inout [UInt8]) -> Void) {
-        guard session != nil, !isFinished else { return }
-        if let longMessage {
-            Self.append(to: &longMessage.followers, size: size, write)
-        } else {
-            Self.append(to: &output, size: size, write)
-            messageAdded()
-        }
+        guard isOpen else { return }
+        if let longMessage { return Self.append(to: &longMessage.followers, size: size, write) }
+        Self.append(to: &output, size: size, write)
+        messageAdded()
     }
 
-    @inline(__always)
     private static func append(
         to output: inout [UInt8], size: Int, _ write: (inout [UInt8]) -> Void
     ) {
-        let start = output.count
-        if start == 0 { output.reserveCapacity(LengthPrefixedMessageReader.headBytes + size) }
-        for _ in 0..<LengthPrefixedMessageReader.headBytes { output.append(0) }
+        let end = output.count + LengthPrefixedMessageReader.headBytes + size
+        if output.isEmpty { output.reserveCapacity(end) }
+        appendHead(size: size, to: &output)
         write(&output)
-        let length = output.count - start - LengthPrefixedMessageReader.headBytes
-        setLength(length, at: start, of: &output)
+        precondition(output.count == end, "a message of another size than stated")
     }
 
-    private static func setLength(_ length: Int, at start: Int, of output: inout [UInt8]) {
-        let length = UInt32(length)
-        output[start + 1] = UInt8(truncatingIfNeeded: length >> 24)
-        output[start + 2] = UInt8(truncatingIfNeeded: length >> 16)
-        output[start + 3] = UInt8(truncatingIfNeeded: length >> 8)
-        output[start + 4] = UInt8(truncatingIfNeeded: length)
+    private static func appendHead(size: Int, to output: inout [UInt8]) {
+        output.append(addingCapacity: LengthPrefixedMessageReader.headBytes) { head in
+            head.append(0)
+            withUnsafeBytes(of: UInt32(size).bigEndian) { for byte in $0 { head.append(byte) } }
+        }
     }
 
     private func messageAdded() {
@@ -105,16 +97,14 @@ package final class GRPCServerStream: HTTP2Stream {
     /// Sends a message of `size` bytes, less than 4 GiB, that `pool` produces while the client
     /// receives it. Meanwhile, the stream is not writable, and further messages stay in memory.
     package func send(size: Int, _ parts: any MessageParts, on pool: any BackgroundPool) {
-        guard session != nil, !isFinished else { return }
+        guard isOpen else { return }
         if let longMessage {
             var parts = parts
             return Self.append(to: &longMessage.followers, size: size) { output in
                 while case let part = parts.next(), !part.isEmpty { output += part }
             }
         }
-        let start = output.count
-        output += [0, 0, 0, 0, 0]
-        Self.setLength(size, at: start, of: &output)
+        Self.appendHead(size: size, to: &output)
         longMessage = LongMessage(parts, size: size, to: self, on: pool)
         messageAdded()
     }
@@ -288,12 +278,9 @@ package final class GRPCServerStream: HTTP2Stream {
             isRejected = true
             session.reset(self)
         }
-        if isHeld, !isFinished {
-            heldInput.append(contentsOf: rest)
-            session.consume(bytes.count - rest.count, id)
-        } else {
-            session.consume(bytes.count, id)
-        }
+        let holdsRest = isHeld && !isFinished
+        if holdsRest { heldInput.append(contentsOf: rest) }
+        session.consume(holdsRest ? bytes.count - rest.count : bytes.count, id)
     }
 
     private func malformed(_ error: GRPCFramingError) {

@@ -107,22 +107,18 @@ enum HTTP2Library {
     private static func install(_ callbacks: OpaquePointer?) {
         nghttp2_session_callbacks_set_on_begin_headers_callback(callbacks) { _, frame, owner in
             guard let frame else { return 0 }
-            let isRequest = frame.pointee.isRequest
             return HTTP2Session.with(owner) { owner in
-                owner.fieldCheck.begin(isTrailers: !isRequest)
+                owner.fieldCheck.begin(isTrailers: !frame.pointee.isRequest)
                 owner.fieldAllowance.beginBlock()
-                if isRequest { owner.fields.removeAll() }
+                owner.fields.removeAll()
                 return 0
             }
         }
-        nghttp2_session_callbacks_set_on_header_callback(callbacks) {
-            _, frame, name, nameCount, value, valueCount, _, owner in
+        nghttp2_session_callbacks_set_on_header_callback2(callbacks) {
+            _, frame, name, value, _, owner in
             guard let frame else { return 0 }
             return HTTP2Session.with(owner) { owner in
-                owner.fieldReceived(
-                    name: UnsafeRawBufferPointer(start: name, count: nameCount),
-                    value: UnsafeRawBufferPointer(start: value, count: valueCount),
-                    isRequest: frame.pointee.isRequest)
+                owner.fieldReceived(.init(name), .init(value), isRequest: frame.pointee.isRequest)
                 return 0
             }
         }

@@ -3,13 +3,11 @@
 import CNGHTTP2
 
 extension HTTP2Session {
-    func fieldReceived(
-        name: UnsafeRawBufferPointer, value: UnsafeRawBufferPointer, isRequest: Bool
-    ) {
-        guard fieldAllowance.admits(name.count + value.count, now: now) else {
+    func fieldReceived(_ name: RequestFields.Text, _ value: RequestFields.Text, isRequest: Bool) {
+        guard fieldAllowance.admits(name.bytes.count + value.bytes.count, now: now) else {
             return isRequest ? fields.stop() : fieldCheck.stop()
         }
-        fieldCheck.add(name: name, value: value)
+        fieldCheck.add(name: name.bytes, value: value.bytes)
         if isRequest { fields.add(name: name, value: value) }
     }
 

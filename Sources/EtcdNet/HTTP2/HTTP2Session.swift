@@ -97,6 +97,9 @@ final class HTTP2Session: ChannelDuplexHandler, ServerConnection {
         flushSoon()
     }
 
+    /// No later handler needs this event.
+    func channelReadComplete(context: ChannelHandlerContext) {}
+
     /// Passes input to libnghttp2 until a rate limit is reached.
     func processInput() {
         guard input.readableBytes > 0 else { return }
@@ -194,7 +197,7 @@ final class HTTP2Session: ChannelDuplexHandler, ServerConnection {
 
     /// Collects libnghttp2's output while the channel is writable. Sends all but the last part.
     func prepareOutput() {
-        while channelIsWritable, !isClosing {
+        while channelIsWritable, !isClosing, nghttp2_session_want_write(session) != 0 {
             var bytes: UnsafePointer<UInt8>?
             let count = nghttp2_session_mem_send(session, &bytes)
             guard count > 0 else {

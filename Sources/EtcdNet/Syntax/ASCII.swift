@@ -105,10 +105,12 @@ enum ASCII {
 
 extension UnsafeRawBufferPointer {
     /// Whether the bytes are exactly those of `text`.
+    @inline(__always)
     package func equals(_ text: StaticString) -> Bool {
         count == text.utf8CodeUnitCount && begins(with: text)
     }
 
+    @inline(__always)
     package func begins(with text: StaticString) -> Bool {
         guard count >= text.utf8CodeUnitCount, let start = baseAddress else {
             return text.utf8CodeUnitCount == 0

@@ -175,7 +175,7 @@ struct RemoteCallTests {
         try client.call("/a", stream: 1, ["question"])
         #expect(client.script.log == ["/a t", "question", "end"])
         let stream = client.script.streams[0]
-        stream.send(size: 6) { $0 += Array("response".utf8) }
+        stream.send(size: 8) { $0 += Array("response".utf8) }
         stream.finish()
         #expect(!stream.isOpen)
         #expect(
