@@ -237,11 +237,15 @@ let package = Package(
         .executableTarget(
             name: "etcd-swift",
             dependencies: [
-                "EtcdCtl", "EtcdDaemon", "EtcdDiagnosis", "EtcdDiscovery", "EtcdTools",
+                "CAllocator", "EtcdCtl", "EtcdDaemon", "EtcdDiagnosis", "EtcdDiscovery",
+                "EtcdTools",
                 "RuntimePosix",
             ],
             swiftSettings: settings, linkerSettings: portable),
         // Linux, and Debian's C libraries.
+        .target(
+            name: "CAllocator", publicHeadersPath: ".",
+            linkerSettings: [.linkedLibrary("jemalloc_pic", .when(configuration: .release))]),
         .systemLibrary(name: "CChecksum"),
         .systemLibrary(name: "CLinux"),
         .systemLibrary(name: "CResolver"),

@@ -4,7 +4,7 @@
 set -euo pipefail
 cd "$(dirname "$0")/.."
 product=${1:-etcd-swift}
-scripts/install.sh libcrypt-dev libnghttp2-dev libyaml-dev pkg-config zlib1g-dev >&2
+scripts/install.sh libcrypt-dev libjemalloc-dev libnghttp2-dev libyaml-dev pkg-config zlib1g-dev >&2
 # One executable with everything inside: it runs on any Linux of this architecture (Package.swift). A
 # path to libraries would stop it before its first instruction.
 build=(-c release --product "$product" --disable-local-rpath)

@@ -19,7 +19,7 @@ prepare_integration() {
         Tests/IntegrationTests/packages/debian_root.py
 }
 
-scripts/install.sh libcrypt-dev libnghttp2-dev libyaml-dev pkg-config zlib1g-dev
+scripts/install.sh libcrypt-dev libjemalloc-dev libnghttp2-dev libyaml-dev pkg-config zlib1g-dev
 
 if wants threads; then
     # The tests in which threads share something; the simulator has only one. Models and fuzzing of

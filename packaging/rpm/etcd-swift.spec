@@ -8,7 +8,7 @@ Name:           etcd-swift
 Version:        %{package_version}
 Release:        %{package_revision}
 Summary:        Replicated key-value store that takes etcd's place
-License:        LicenseRef-not-stated AND Apache-2.0 AND LGPL-2.1-or-later AND MIT
+License:        LicenseRef-not-stated AND Apache-2.0 AND BSD-2-Clause AND LGPL-2.1-or-later AND MIT
 URL:            https://etcd.io
 Group:          System Environment/Daemons
 Packager:       etcd-swift maintainers <maintainers@users.noreply.github.com>

@@ -183,3 +183,10 @@ def test_snapshot_and_restore(members, tls):
     fourth.begin([fourth])
     fourth.wait_healthy()
     assert "in the snapshot" in etcdctl(fourth.reachable, "get", "kept", **tls).stdout
+
+
+def test_allocator():
+    """The linker silently takes the C library's allocator, or jemalloc's defaults, if it finds them first."""
+    report = subprocess.run([harness.OURS, "--version"], env={"MALLOC_CONF": "stats_print:true"},
+                            capture_output=True, text=True, check=True).stderr
+    assert "opt.narenas: 1\n" in report
