@@ -24,11 +24,17 @@ package enum ProtobufSize {
 
 extension [UInt8] {
     package mutating func appendVarint(_ value: UInt64) {
-        append(addingCapacity: ProtobufSize.varint(value)) { $0.appendVarint(value) }
+        var rest = value
+        while rest >= 0x80 {
+            append(UInt8(truncatingIfNeeded: rest) | 0x80)
+            rest >>= 7
+        }
+        append(UInt8(truncatingIfNeeded: rest))
     }
 
     package mutating func appendField(_ number: Int, _ value: UInt64) {
-        append(tag: UInt64(number) << 3, value)
+        appendVarint(UInt64(number) << 3)
+        appendVarint(value)
     }
 
     package mutating func appendField(_ number: Int, signed value: Int64) {
@@ -51,29 +57,11 @@ extension [UInt8] {
 
     /// Appends tag and length of a field. The caller appends its `count` bytes next.
     package mutating func appendHeader(_ number: Int, count: Int) {
-        append(tag: UInt64(number) << 3 | 2, UInt64(count))
-    }
-
-    private mutating func append(tag: UInt64, _ value: UInt64) {
-        append(addingCapacity: ProtobufSize.varint(tag) + ProtobufSize.varint(value)) {
-            $0.appendVarint(tag)
-            $0.appendVarint(value)
-        }
+        appendVarint(UInt64(number) << 3 | 2)
+        appendVarint(UInt64(count))
     }
 
     package mutating func append(contentsOf bytes: Bytes) {
         bytes.withUnsafeBytes { append(contentsOf: $0) }
-    }
-}
-
-extension OutputSpan<UInt8> {
-    @inline(__always)
-    fileprivate mutating func appendVarint(_ value: UInt64) {
-        var rest = value
-        while rest >= 0x80 {
-            append(UInt8(truncatingIfNeeded: rest) | 0x80)
-            rest >>= 7
-        }
-        append(UInt8(truncatingIfNeeded: rest))
     }
 }
