@@ -18,18 +18,21 @@ struct PastRevision: Equatable {
 /// generation.
 struct KeyIndex {
     /// All but the newest of the list; most keys have none, and need no allocation.
-    ///
-    /// Invariant: ascending by (main, sub); the first `start` have been compacted.
-    private var older: ContiguousArray<PastRevision> = []
+    private var older = PackedRevisions()
     private var newest: PastRevision?
-    private var start = 0
 
     var isEmpty: Bool { newest == nil }
-    var count: Int { older.count - start + (newest == nil ? 0 : 1) }
+
+    /// Takes linear time.
+    var count: Int {
+        var count = 0
+        forEach { _ in count += 1 }
+        return count
+    }
 
     /// Calls `body` with all revisions, oldest first.
     func forEach(_ body: (PastRevision) -> Void) {
-        for position in start..<older.count { body(older[position]) }
+        older.forEach(body)
         if let newest { body(newest) }
     }
 
@@ -44,8 +47,7 @@ struct KeyIndex {
     /// The newest revision with a main revision of at most `main`.
     func newest(at main: Int64) -> PastRevision? {
         if let newest, newest.main <= main { return newest }
-        let end = upperBound(main)
-        return end == start ? nil : older[end - 1]
+        return older.newest(at: main)
     }
 
     /// Removes revisions that no read at `main` or later needs, oldest first, at most `limit` of
@@ -58,39 +60,16 @@ struct KeyIndex {
     mutating func compact(
         at main: Int64, isReplaced: Bool, limit: Int, into removed: inout [RevisionKey]
     ) -> Bool {
-        var end = upperBound(main)
-        let includesNewest = newest.map { $0.main <= main } ?? false
-        var removesNewest = includesNewest
-        if !isReplaced, let last = newest(at: main), !last.isTombstone || last.main == main {
-            if includesNewest { removesNewest = false } else { end -= 1 }
+        var kept = isReplaced ? nil : newest(at: main)
+        if let last = kept, last.isTombstone, last.main < main { kept = nil }
+        var left = limit
+        while let oldest = older.first ?? newest, oldest.main <= main, oldest != kept {
+            guard left > 0 else { return false }
+            left -= 1
+            removed.append(oldest.key)
+            if older.isEmpty { newest = nil } else { older.removeFirst() }
         }
-        let stop = min(end, start + max(limit, 0))
-        for position in start..<stop { removed.append(older[position].key) }
-        let left = limit - (stop - start)
-        start = stop
-        // Moves the remaining revisions only occasionally, so that compacting a long list takes
-        // linear time.
-        if start > 16, start > older.count / 2 {
-            older.removeFirst(start)
-            start = 0
-        }
-        guard stop == end else { return false }
-        guard removesNewest, let newest else { return true }
-        if left <= 0 { return false }
-        removed.append(newest.key)
-        self = KeyIndex()
         return true
-    }
-
-    /// The index of the first of the older revisions above `main`.
-    private func upperBound(_ main: Int64) -> Int {
-        var low = start
-        var high = older.count
-        while low < high {
-            let middle = (low + high) / 2
-            if older[middle].main <= main { low = middle + 1 } else { high = middle }
-        }
-        return low
     }
 }
 
