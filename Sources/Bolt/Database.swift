@@ -288,6 +288,10 @@ package final class Database {
     func makeRoom(for highWater: UInt64) throws(BoltError) {
         let needed = Int(highWater) * current.meta.pageSize
         if needed > fileBytes {
+            // Each commit reads pages of the previous one, and the system maps those around them,
+            // too. They would stay resident, although few records are ever read again.
+            let recent = min(fileBytes, 2 * Database.growthBytes)
+            mapping.releaseResidentPages(at: fileBytes - recent, count: recent)
             let size = Database.grownSize(for: needed)
             do throws(FileError) {
                 try file.preallocate(to: size)

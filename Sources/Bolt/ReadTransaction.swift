@@ -149,5 +149,7 @@ package final class ReadTransaction: Sendable {
     }
 
     /// Releases resident memory that reads through the mapping have used.
-    package func releaseResidentPages() { mapping.releaseResidentPages() }
+    package func releaseResidentPages() {
+        mapping.releaseResidentPages(at: 0, count: mapping.capacity)
+    }
 }

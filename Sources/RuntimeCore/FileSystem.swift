@@ -100,8 +100,8 @@ package protocol FileMapping: AnyObject, Sendable {
     /// Starts to read a part of the file from the device, without waiting for it. Otherwise the
     /// system reads one page at a time, when it is accessed.
     func prefetch(at offset: Int, count: Int)
-    /// Releases the mapping's resident pages; the content stays readable.
-    func releaseResidentPages()
+    /// Removes a part of the file from this process's resident memory; it stays readable.
+    func releaseResidentPages(at offset: Int, count: Int)
 }
 
 /// Operations on paths. A directory's entries are durable only after `syncDirectory`.

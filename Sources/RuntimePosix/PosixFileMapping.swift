@@ -65,7 +65,9 @@ final class PosixFileMapping: FileMapping {
         }
     }
 
-    func releaseResidentPages() {
-        madvise(UnsafeMutableRawPointer(bitPattern: address), capacity, MADV_DONTNEED)
+    func releaseResidentPages(at offset: Int, count: Int) {
+        let start = offset - offset % Int(getpagesize())
+        let end = min(offset + count, capacity)
+        if start < end { madvise(.init(mutating: base + start), end - start, MADV_DONTNEED) }
     }
 }

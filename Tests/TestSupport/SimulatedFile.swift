@@ -133,5 +133,5 @@ final class SimulatedMapping: FileMapping {
         if count > 0 { prefetched.withLock { $0.append(offset..<offset + count) } }
     }
 
-    func releaseResidentPages() {}
+    func releaseResidentPages(at offset: Int, count: Int) {}
 }
