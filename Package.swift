@@ -18,6 +18,8 @@ let settings: [SwiftSetting] = [
     .unsafeFlags(["-cross-module-optimization"], .when(configuration: .release)),
 ]
 
+let profile = Context.packageDirectory + "/scripts/profile"
+
 /// Links the program with everything inside: no interpreter and no library of the host, so that it runs
 /// on every Linux of its architecture and in every container.
 let portable: [LinkerSetting] = [
@@ -36,6 +38,9 @@ let portable: [LinkerSetting] = [
             // 1.2 MB less: an index for C++ exceptions. No code in the program catches one, and
             // debuggers do not need it.
             "-Xlinker", "--no-eh-frame-hdr",
+            // 5 MB less resident: the functions that members run are adjacent (scripts/profile.sh).
+            "-Xlinker", "--symbol-ordering-file=\(profile)/functions.txt",
+            "-Xlinker", "--no-warn-symbol-ordering", "-Xlinker", "--script=\(profile)/helpers.ld",
         ], .when(configuration: .release)),
 ]
 
