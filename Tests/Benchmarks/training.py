@@ -1,5 +1,5 @@
 """The work of typical members, from which the build learns which code runs often. Started by
-scripts/profile.sh. Code that does not run here works all the same, but is not optimised for its use.
+scripts/profile.sh. Code that does not run here is not optimised for its use.
 
 Usage: training.py counts PROGRAM   (of an instrumented program, which writes them when it exits)
        training.py order PROGRAM    (prints the functions that run, in the order for the linker)"""
