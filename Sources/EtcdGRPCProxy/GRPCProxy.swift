@@ -19,6 +19,8 @@ package final class GRPCProxy: Sendable {
         package var namespace = ""
         /// The longest request that is forwarded.
         package var requestBytesMax = 3 << 19
+        /// How long the response to a serializable range is repeated.
+        package var cacheAgeMax = Duration.seconds(10)
         /// Whether revisions of serializable reads never decrease.
         package var isOrdered = false
         /// The prefix of leasing keys; empty if the proxy owns no keys.
@@ -68,8 +70,8 @@ package final class GRPCProxy: Sendable {
             ? nil
             : LeasingKV(client, prefix: Bytes(settings.leasingPrefix), namespace: namespace)
         let keys = ForwardedKV(
-            forwarder, namespace: namespace, isOrdered: settings.isOrdered, leasing: leasing,
-            metrics: counters)
+            forwarder, namespace: namespace, cache: RangeCache(ageMax: settings.cacheAgeMax),
+            isOrdered: settings.isOrdered, leasing: leasing, metrics: counters)
         self.keys = keys
         directory = ProxyDirectory(
             settings.directory, namespace: namespace, client: client, logger: logger)

@@ -47,6 +47,8 @@ struct ProxyFixture {
         let cluster = ClientSettings(endpoints: [member.endpoint])
         var settings = GRPCProxy.Settings(
             directory: ProxyDirectory.Settings(address: "proxy:1", prefix: "", seconds: 0))
+        // Other tests can delay this one for longer than the usual limit.
+        settings.cacheAgeMax = .seconds(3_600)
         change(&settings)
         proxy = GRPCProxy(
             settings, cluster: cluster, tls: try cluster.makeTLS(),

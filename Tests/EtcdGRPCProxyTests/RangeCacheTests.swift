@@ -9,7 +9,7 @@ import Testing
 
 @Suite("Range cache")
 struct RangeCacheTests {
-    private let cache = RangeCache()
+    private let cache = RangeCache(ageMax: .seconds(10))
     private let one = RangeRequest(key: Bytes("b"), serializable: true)
     private let some = RangeRequest(key: Bytes("a"), rangeEnd: Bytes("c"), serializable: true)
     private let all = RangeRequest(key: Bytes("x"), rangeEnd: [0], serializable: true)
@@ -58,7 +58,7 @@ struct RangeCacheTests {
         other.keysOnly = true
         #expect(cache.response(to: other, now: now) == nil)
         #expect(cache.response(to: one, now: now)?.count == 1)
-        #expect(cache.response(to: one, now: now + RangeCache.ageMax) == nil)
+        #expect(cache.response(to: one, now: now + .seconds(10)) == nil)
     }
 
     @Test("a full cache starts over")

@@ -12,7 +12,7 @@ final class ForwardedKV: Sendable {
     private let forwarder: Forwarder
     private let namespace: KeyNamespace
     private let metrics: ProxyCounters
-    let cache = RangeCache()
+    let cache: RangeCache
     /// Serves linearizable reads without a member (--experimental-leasing-prefix).
     private let leasing: LeasingKV?
     /// Whether responses to serializable reads must not have lower revisions than earlier responses
@@ -22,11 +22,12 @@ final class ForwardedKV: Sendable {
     private let latest = Atomic<Int64>(0)
 
     init(
-        _ forwarder: Forwarder, namespace: KeyNamespace, isOrdered: Bool, leasing: LeasingKV?,
-        metrics: ProxyCounters
+        _ forwarder: Forwarder, namespace: KeyNamespace, cache: RangeCache, isOrdered: Bool,
+        leasing: LeasingKV?, metrics: ProxyCounters
     ) {
         self.forwarder = forwarder
         self.namespace = namespace
+        self.cache = cache
         self.isOrdered = isOrdered
         self.leasing = leasing
         self.metrics = metrics

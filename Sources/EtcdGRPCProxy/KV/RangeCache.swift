@@ -8,7 +8,6 @@ import Synchronization
 /// Writes through the proxy remove the responses that they affect. Other writes become visible
 /// after `ageMax`, which etcd does not guarantee. Callable from any thread.
 final class RangeCache: Sendable {
-    static let ageMax = TimeAmount.seconds(10)
     /// When the cache is full, it starts over. etcd's value.
     static let entriesMax = 2_048
     static let bytesMax = 64 << 20
@@ -30,7 +29,10 @@ final class RangeCache: Sendable {
         var written: Int64 = 0
     }
 
+    private let ageMax: TimeAmount
     private let content = Mutex(Content())
+
+    init(ageMax: Duration) { self.ageMax = TimeAmount(ageMax) }
 
     /// The number of cached responses.
     var count: Int {
@@ -44,7 +46,7 @@ final class RangeCache: Sendable {
             let entry =
                 request.rangeEnd.isEmpty
                 ? content.single[request.key]?[request] : content.ranges[request]
-            guard let entry, now - entry.added < RangeCache.ageMax else { return nil }
+            guard let entry, now - entry.added < ageMax else { return nil }
             return entry.response
         }
     }
