@@ -1,5 +1,7 @@
 //  A compact list of revisions.
 
+import Protobuf
+
 /// Ascending revisions in two to four bytes each, which are appended at the end and removed at the
 /// start.
 ///
@@ -12,7 +14,7 @@ struct PackedRevisions {
     private static let tombstoneFlag: UInt64 = 1
     private static let subFlag: UInt64 = 2
 
-    private(set) var bytes: ContiguousArray<UInt8> = []
+    private(set) var bytes: [UInt8] = []
     /// The offset of the first entry that has not been removed, or of its block.
     private var start = 0
 
@@ -61,7 +63,7 @@ struct PackedRevisions {
             bytes.removeLast(bytes.count - end)
         }
         bytes += repeatElement(0, count: room)
-        append(UInt64(revision.main))
+        bytes.appendVarint(UInt64(revision.main))
         append(revision, distance: 0)
     }
 
@@ -72,22 +74,15 @@ struct PackedRevisions {
         guard start > bytes.count / 2 else { return }
         let removed = start == bytes.count ? start : start - start % Self.blockBytes
         guard removed > 0 else { return }
-        bytes = ContiguousArray(bytes[removed...])
+        bytes = Array(bytes[removed...])
         start -= removed
     }
 
     private mutating func append(_ revision: PastRevision, distance: UInt32) {
         var flags = revision.isTombstone ? Self.tombstoneFlag : 0
         if revision.sub != 0 { flags |= Self.subFlag }
-        append((UInt64(distance) << 2 | flags) + 1)
-        if revision.sub != 0 { append(UInt64(revision.sub)) }
-    }
-
-    private mutating func append(_ number: UInt64) {
-        withUnsafeTemporaryAllocation(byteCount: 10, alignment: 1) { buffer in
-            let first = buffer.baseAddress!
-            bytes += buffer.prefix(Varint.write(number, to: first) - first)
-        }
+        bytes.appendVarint((UInt64(distance) << 2 | flags) + 1)
+        if revision.sub != 0 { bytes.appendVarint(UInt64(revision.sub)) }
     }
 
     /// The base of the block that contains `offset`.

@@ -1,5 +1,6 @@
 //  The file of a saved key index.
 
+import Protobuf
 import RuntimeCore
 
 /// Why a saved index cannot be used.
@@ -33,32 +34,24 @@ struct IndexBlockEncoder {
         let node = leaf.node
         if node.count == 0 { return }
         let memory = UnsafeRawBufferPointer(start: node.base, count: IndexNode.byteCount)
-        append(UInt64(node.slotsEnd))
-        append(UInt64(node.entriesStart))
+        bytes.appendVarint(UInt64(node.slotsEnd))
+        bytes.appendVarint(UInt64(node.entriesStart))
         bytes += UnsafeRawBufferPointer(rebasing: memory[..<node.slotsEnd])
         bytes += UnsafeRawBufferPointer(rebasing: memory[node.entriesStart...])
         for slot in 0..<node.count {
             if leaf.isExternal(slot) {
-                append(UInt64(leaf.keyLength(slot)))
+                bytes.appendVarint(UInt64(leaf.keyLength(slot)))
                 leaf.withKey(slot) { bytes += $0 }
             }
             guard leaf.flags(slot).contains(.past) else { continue }
             let past = pasts[leaf.state(slot).past]
-            append(UInt64(past.count))
+            bytes.appendVarint(UInt64(past.count))
             past.forEach { revision in
-                append(UInt64(revision.main))
-                append(UInt64(revision.sub) << 1 | (revision.isTombstone ? 1 : 0))
+                bytes.appendVarint(UInt64(revision.main))
+                bytes.appendVarint(UInt64(revision.sub) << 1 | (revision.isTombstone ? 1 : 0))
             }
         }
         keys += UInt64(node.count)
-    }
-
-    private mutating func append(_ value: UInt64) {
-        withUnsafeTemporaryAllocation(byteCount: 10, alignment: 1) { buffer in
-            let start = buffer.baseAddress!
-            let end = Varint.write(value, to: start)
-            bytes.append(contentsOf: buffer.prefix(end - start))
-        }
     }
 
     /// Returns the block with its head, and continues the checksum `crc`.
