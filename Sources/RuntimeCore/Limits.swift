@@ -37,7 +37,7 @@ package enum Limits {
     package static let catchUpBytesMax = 64 << 20
     /// The same for a cluster of one member: enough that a second one, added early, needs no
     /// snapshot.
-    package static let loneCatchUpBytesMax = 4 << 20
+    package static let loneCatchUpBytesMax = 256 << 10
     /// Size at which a log segment is finished (etcd's value).
     package static let walSegmentBytes = 64_000_000
     /// Entry bytes after which a snapshot is saved, however few the entries are. A start reads the
