@@ -8,6 +8,7 @@ import collections
 import contextlib
 import pathlib
 import re
+import shutil
 import subprocess
 import sys
 import tempfile
@@ -101,6 +102,26 @@ def serve_clients(members):
         monitor(member)
 
 
+def maintain(member):
+    """What operators do with a large database. Ends with a stopped member."""
+    binary, snapshot = member.binary, f"{member.directory}/snapshot"
+    v3load.save(member, snapshot)
+    with Client(member.client) as client:
+        for method, fields in [
+                ("Range", {"key": "key/", "range_end": "key0", "limit": 10, "sort_target": "MOD"}),
+                ("DeleteRange", {"key": "many/", "range_end": "many0"}),
+                ("HashKV", {}), ("Defragment", {})]:
+            assert client.call(method, fields, timeout=v3load.LONG_SECONDS).ok, method
+    assert member.terminate() == 0
+    for words in (["check", "--data-dir", member.data_dir], ["snapshot", "status", snapshot]):
+        harness.run([binary, *words], check=True)
+    shutil.rmtree(member.data_dir)
+    v3load.restore(member, snapshot)
+    # Reads all records, since there is no saved index.
+    v3load.start(member)
+    assert member.terminate() == 0
+
+
 def counts(binary):
     for size in (1, 3):
         with cluster(size, binary) as members:
@@ -109,8 +130,11 @@ def counts(binary):
             for member in members.members:
                 assert member.terminate() == 0
                 v3load.start(member)
-            for member in members.members:
-                assert member.terminate() == 0
+            if size == 1:
+                maintain(members.leader())
+            else:
+                for member in members.members:
+                    assert member.terminate() == 0
 
 
 def order(binary):

@@ -4,13 +4,12 @@ a client that writes meanwhile. Started by scripts/bench.sh large."""
 
 import contextlib
 import os
-import subprocess
 import tempfile
 import time
 
 import v3bench
 import v3load
-from v3bench import Client, harness, v3_reference
+from v3bench import Client, harness
 
 KEYS = int(os.environ.get("BENCH_KEYS", "1000000"))
 PROGRAMS = os.environ.get("BENCH_PROGRAMS", "etcd ours").split()
@@ -39,19 +38,12 @@ def call(member, method, **fields):
 def backup_and_restore(side, member):
     restored = harness.Member("restored", member.binary, f"{side.directory}/restored",
                               flags=v3load.FLAGS)
-    tool = v3_reference.ETCDUTL35 if harness.is_go(member.binary) else member.binary
     with contextlib.closing(restored), \
             tempfile.TemporaryDirectory(dir=v3bench.PLACES["memory"]) as place:
         with step("backup", member, member):
             v3load.save(member, f"{place}/db")
         with step("restore", restored, member):
-            restored.process = subprocess.Popen(
-                [tool, "snapshot", "restore", f"{place}/db", "--name", restored.name, "--data-dir",
-                 restored.data_dir, "--initial-cluster", restored.initial_cluster,
-                 "--initial-advertise-peer-urls", restored.peer],
-                stdout=subprocess.DEVNULL, stderr=subprocess.PIPE)
-            errors = restored.process.communicate()[1]
-            assert restored.process.returncode == 0, errors
+            v3load.restore(restored, f"{place}/db")
         with step("start after the restore", restored, member):
             v3load.start(restored)
 

@@ -74,6 +74,17 @@ def save(member, path=None):
         return time.monotonic() - begin
 
 
+def restore(member, path):
+    """Creates the data directory of `member` from a snapshot. Meanwhile, the tool is its process."""
+    tool = v3_reference.ETCDUTL35 if harness.is_go(member.binary) else member.binary
+    member.process = subprocess.Popen(
+        [tool, "snapshot", "restore", path, "--name", member.name, "--data-dir", member.data_dir,
+         "--initial-cluster", member.initial_cluster, "--initial-advertise-peer-urls", member.peer],
+        stdout=subprocess.DEVNULL, stderr=subprocess.PIPE)
+    errors = member.process.communicate()[1]
+    assert member.process.returncode == 0, errors
+
+
 @contextlib.contextmanager
 def peak_memory(member):
     """Samples the memory of `member` during a `with` block, without pages of files, which the kernel
