@@ -45,7 +45,8 @@ swift build "${build[@]}" --build-tests
 bin=$(swift build "${build[@]}" --show-bin-path)
 
 if wants swift; then
-    swift test "${build[@]}" --skip-build
+    # Side by side, long computations occupy all threads, and tests with timeouts wait for a minute.
+    swift test "${build[@]}" --skip-build --no-parallel
     # The example of Sources/README.md: its second start must find what the first one wrote.
     example=$(mktemp -d)
     "$bin/EmbeddedReplica" "$example"
