@@ -1,6 +1,6 @@
 #!/bin/bash
 # Records which code typical members run, into scripts/profile, and builds the release program
-# with that. Takes about 40 minutes on two cores; commit the result.
+# with that. Takes 20 to 40 minutes on two cores; commit the result.
 # Usage: scripts/profile.sh
 set -euo pipefail
 cd "$(dirname "$0")/.."
