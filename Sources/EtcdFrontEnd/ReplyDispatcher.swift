@@ -79,8 +79,7 @@ package final class ReplyDispatcher: ReplyPort {
         made.join(waiter)
         gathering.value = made
         eventLoop.execute {
-            let gathered = self.gathering.value
-            self.gathering.value = nil
+            let gathered = self.gathering.value.take()
             gathered?.submit()
         }
         return made
@@ -102,8 +101,7 @@ package final class ReplyDispatcher: ReplyPort {
     }
 
     fileprivate func endResponses() {
-        let open = endless.value ?? [:]
-        endless.value = nil
+        let open = endless.value.take() ?? [:]
         for response in open.values { response.memberStops() }
     }
 

@@ -80,22 +80,16 @@ struct FrameEncoder {
 
     mutating func append(metadata: Bytes) { append(.metadata, metadata) }
 
-    mutating func append(_ entry: Entry) {
-        scratch.removeAll(keepingCapacity: true)
-        entry.encode(into: &scratch)
-        append(.entry, Bytes(scratch))
-    }
+    mutating func append(_ entry: Entry) { append(.entry) { entry.encode(into: &$0) } }
 
-    mutating func append(_ state: HardState) {
-        scratch.removeAll(keepingCapacity: true)
-        state.encode(into: &scratch)
-        append(.state, Bytes(scratch))
-    }
+    mutating func append(_ state: HardState) { append(.state) { state.encode(into: &$0) } }
 
-    mutating func append(_ snapshot: WALSnapshot) {
+    mutating func append(_ record: WALSnapshot) { append(.snapshot) { record.encode(into: &$0) } }
+
+    private mutating func append(_ kind: WALRecord.Kind, encode: (inout [UInt8]) -> Void) {
         scratch.removeAll(keepingCapacity: true)
-        snapshot.encode(into: &scratch)
-        append(.snapshot, Bytes(scratch))
+        encode(&scratch)
+        append(kind, Bytes(scratch))
     }
 
     private mutating func append(_ kind: WALRecord.Kind, _ data: Bytes) {

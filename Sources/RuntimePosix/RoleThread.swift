@@ -139,10 +139,7 @@ package final class RoleThread: Sendable {
 
     /// Releases the builders, which may retain much: the log that was read at the start.
     private func build() {
-        let builders = content.withLock { content in
-            defer { content.builders = [] }
-            return content.builders
-        }
+        let builders = content.withLock { exchange(&$0.builders, with: []) }
         turn.withLock { drivers in drivers.all = builders.map { $0() } }
     }
 

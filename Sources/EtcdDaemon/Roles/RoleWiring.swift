@@ -145,10 +145,7 @@ private final class HeldReplies: Sendable {
     }
 
     func deliver() {
-        let held = replies.withLock { replies in
-            defer { replies = [] }
-            return replies
-        }
+        let held = replies.withLock { exchange(&$0, with: []) }
         for each in held { each.port.deliver(each.replies) }
     }
 }

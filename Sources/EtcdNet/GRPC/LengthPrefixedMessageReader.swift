@@ -59,8 +59,7 @@ package struct LengthPrefixedMessageReader {
             message = Array(rest)
         } else {
             body.append(contentsOf: rest)
-            message = body
-            body = []
+            message = exchange(&body, with: [])
         }
         headCount = 0
         length = 0
