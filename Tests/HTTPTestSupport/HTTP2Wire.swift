@@ -95,7 +95,19 @@ extension EmbeddedChannel {
     }
 
     /// Runs the event loop and returns the bytes sent since the last call.
+    /// Lets the pauses pass that follow long output.
     package func sentBytes() throws -> [UInt8] {
+        var bytes: [UInt8] = []
+        while true {
+            let turn = try bytesOfTurn()
+            bytes += turn
+            if turn.count < 64 << 10 { return bytes }
+            embeddedEventLoop.advanceTime(by: .microseconds(50))
+        }
+    }
+
+    /// Like `sentBytes`, but no time passes.
+    package func bytesOfTurn() throws -> [UInt8] {
         embeddedEventLoop.run()
         var bytes: [UInt8] = []
         while let part = try readOutbound(as: ByteBuffer.self) {

@@ -236,8 +236,7 @@ package final class GRPCServerStream: HTTP2Stream {
         isHeld = false
         // If `feed` is running, it continues with the rest and its caller reports the end.
         guard let session, !isFinished, !isFeeding else { return }
-        let input = heldInput
-        heldInput = []
+        let input = exchange(&heldInput, with: [])
         if !input.isEmpty {
             input.withUnsafeBytes { feed($0) }
             session.flushSoon()
@@ -268,6 +267,7 @@ package final class GRPCServerStream: HTTP2Stream {
                 rest = UnsafeRawBufferPointer(rebasing: rest[rest.endIndex...])
             case .message(let message, let flags, let used):
                 rest = UnsafeRawBufferPointer(rebasing: rest[used...])
+                session.work += 1
                 receiver?.received(message, flags: flags)
             case .tooLarge(let size):
                 malformed(.tooLarge(size))
@@ -315,8 +315,7 @@ package final class GRPCServerStream: HTTP2Stream {
     override var abandonedBytes: Int { heldInput.count }
 
     override func closed() {
-        let interrupted = receiver
-        receiver = nil
+        let interrupted = receiver.take()
         isFinished = true
         executionEnded()
         output = []

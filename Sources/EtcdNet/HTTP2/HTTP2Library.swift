@@ -20,8 +20,9 @@ enum HTTP2Limits {
     /// them the client's input is read more slowly, against rapid reset attacks.
     static let resetBurst = 500
     static let resetsPerSecond = 500
-    /// Input bytes that libnghttp2 processes between two checks of the connection's rate limits.
-    static let sliceBytes = 16 << 10
+    /// Input bytes that libnghttp2 processes between two checks of the connection's turn and rate
+    /// limits: about 80 of the shortest gRPC messages that clients send.
+    static let sliceBytes = 2 << 10
     /// Pause after each slice while too many bytes of a connection's requests are being executed.
     /// Reading never stops, because the client may acknowledge responses or cancel requests.
     static let requestMemoryWait = TimeAmount.milliseconds(10)
@@ -29,9 +30,14 @@ enum HTTP2Limits {
     /// that `ListenerLoop` keeps. Larger ones would grow by copying for each write: a quarter of
     /// the CPU time of long responses.
     static let writtenBytes = 96 << 10
-    /// How often a client that receives as fast as its streams send can empty them before other
-    /// connections have their turn: a few milliseconds of work with small messages.
-    static let roundsPerTurn = 2
+    /// The work after which other connections have their turn, in received gRPC messages: about a
+    /// fifth of a millisecond.
+    static let turnWork = 128
+    /// The work of sending `writtenBytes`, or of letting emptied streams add more output.
+    static let outputWork = 64
+    /// The same while no other connection has work. Short turns would slow long responses by half.
+    static let loneOutputWork = 8
+    /// The pause after a turn. The event loop sleeps, so that other threads get a processor.
     static let turnPause = TimeAmount.microseconds(50)
     /// Body parts that wait for a slow handler are joined up to this size.
     static let joinedPartBytes = 16 << 10

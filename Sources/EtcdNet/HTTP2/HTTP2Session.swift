@@ -50,6 +50,11 @@ final class HTTP2Session: ChannelDuplexHandler, ServerConnection {
     private var holdsRead = false
     /// Ends a pause because of a rate limit.
     private var pause: Scheduled<Void>?
+    /// The work of the current turn, which ends with `flush` (`HTTP2Limits.turnWork`).
+    var work = 0
+    private var isTurnOver: Bool { work >= HTTP2Limits.turnWork }
+    /// Whether a part of the input had to wait, so that no more is read.
+    private var hasBacklog = false
     /// Streams that have become writable.
     private var writableStreams: [HTTP2Stream] = []
 
@@ -100,14 +105,14 @@ final class HTTP2Session: ChannelDuplexHandler, ServerConnection {
     /// No later handler needs this event.
     func channelReadComplete(context: ChannelHandlerContext) {}
 
-    /// Passes input to libnghttp2 until a rate limit is reached.
+    /// Passes input to libnghttp2 until a rate limit is reached or the turn is over.
     func processInput() {
         guard input.readableBytes > 0 else { return }
         // NIO can reuse its receive buffer only if there is no other reference to it.
-        var received = ByteBuffer()
-        swap(&received, &input)
+        var received = exchange(&input, with: ByteBuffer())
         while received.readableBytes > 0, !isClosing, !hasFailed {
-            if pause != nil { return swap(&received, &input) }
+            hasBacklog = pause != nil || isTurnOver
+            if hasBacklog { return swap(&received, &input) }
             let taken = received.readWithUnsafeReadableBytes { bytes in
                 let count = min(bytes.count, HTTP2Limits.sliceBytes)
                 let result = nghttp2_session_mem_recv(
@@ -137,7 +142,6 @@ final class HTTP2Session: ChannelDuplexHandler, ServerConnection {
         pause = loop.eventLoop.assumeIsolated().scheduleTask(in: wait) {
             self.pause = nil
             self.flush()
-            if self.holdsRead, let context = self.context { self.read(context: context) }
         }
     }
 
@@ -148,7 +152,7 @@ final class HTTP2Session: ChannelDuplexHandler, ServerConnection {
             if isDraining { context.read() }
             return
         }
-        holdsRead = !channelIsWritable || pause != nil
+        holdsRead = !channelIsWritable || pause != nil || hasBacklog
         if !holdsRead { context.read() }
     }
 
@@ -175,29 +179,29 @@ final class HTTP2Session: ChannelDuplexHandler, ServerConnection {
         isQueuedForFlush = false
         guard !isClosing, let context else { return }
         isFlushing = true
-        var rounds = 0
-        while rounds < HTTP2Limits.roundsPerTurn, pump() { rounds += 1 }
+        while pump(), !isTurnOver {}
         isFlushing = false
         guard !isClosing, self.context != nil else { return }
-        if rounds == HTTP2Limits.roundsPerTurn { return flushAfterOthers() }
+        if holdsRead { read(context: context) }
+        defer { work = 0 }
+        if isTurnOver, hasBacklog || nghttp2_session_want_write(session) != 0 {
+            isQueuedForFlush = true
+            return loop.flushAfterPause(self)
+        }
         if isQueuedForFlush { loop.flushLater(self) }
         if hasFailed || wantsNothing { closeAfterLastWrite(context) }
-    }
-
-    /// Continues when the event loop has read from other connections. It does so only when no task
-    /// is due.
-    private func flushAfterOthers() {
-        isQueuedForFlush = true
-        loop.eventLoop.assumeIsolated().scheduleTask(in: HTTP2Limits.turnPause) { self.flush() }
     }
 
     private var wantsNothing: Bool {
         nghttp2_session_want_read(session) == 0 && nghttp2_session_want_write(session) == 0
     }
 
-    /// Collects libnghttp2's output while the channel is writable. Sends all but the last part.
+    /// Collects libnghttp2's output while the channel is writable and the turn lasts. Sends all but
+    /// the last part.
     func prepareOutput() {
-        while channelIsWritable, !isClosing, nghttp2_session_want_write(session) != 0 {
+        while channelIsWritable, !isClosing, output.readableBytes < HTTP2Limits.writtenBytes,
+            nghttp2_session_want_write(session) != 0
+        {
             var bytes: UnsafePointer<UInt8>?
             let count = nghttp2_session_mem_send(session, &bytes)
             guard count > 0 else {
@@ -206,7 +210,9 @@ final class HTTP2Session: ChannelDuplexHandler, ServerConnection {
             }
             if output.capacity == 0 { output = loop.takeBuffer() }
             output.writeBytes(UnsafeRawBufferPointer(start: bytes, count: count))
-            if output.readableBytes >= HTTP2Limits.writtenBytes { send() }
+            guard output.readableBytes >= HTTP2Limits.writtenBytes else { continue }
+            work += loop.outputWork
+            if !isTurnOver { send() }
         }
     }
 
@@ -216,16 +222,14 @@ final class HTTP2Session: ChannelDuplexHandler, ServerConnection {
         prepareOutput()
         send()
         guard !writableStreams.isEmpty else { return false }
-        let streams = writableStreams
-        writableStreams = []
-        for stream in streams { stream.clientTookEnough() }
+        work += loop.outputWork
+        for stream in exchange(&writableStreams, with: []) { stream.clientTookEnough() }
         return true
     }
 
     private func send() {
         guard output.readableBytes > 0, let context else { return }
-        var buffer = ByteBuffer()
-        swap(&buffer, &output)
+        let buffer = exchange(&output, with: ByteBuffer())
         if let writer {
             writer.write(buffer, orQueueIn: context)
         } else {

@@ -45,6 +45,11 @@ final class ListenerLoop {
     private(set) var isDraining = false
     private var dates = DateCache()
     private var waitingForFlush: [any ServerConnection] = []
+    private var pausing: [any ServerConnection] = []
+    /// The connection of the last flush, and how many in a row were only for it.
+    private var streak: (connection: ObjectIdentifier?, count: Int) = (nil, 0)
+    /// What output counts towards the turn of a connection (`HTTP2Limits.turnWork`).
+    private(set) var outputWork = HTTP2Limits.outputWork
     private var spareBuffers: [ByteBuffer] = []
     private var connections: [ObjectIdentifier: any ServerConnection] = [:]
 
@@ -56,6 +61,8 @@ final class ListenerLoop {
     private static let lingerTime = TimeAmount.milliseconds(250)
     /// Connections that are flushed together; each needs a buffer meanwhile.
     private static let groupSize = 16
+    /// After so many flushes in a row, a connection has the event loop to itself.
+    private static let loneFlushes = 32
     private static let bufferBytes = 4_096
     private static let spareBufferBytesMax = 128 << 10
 
@@ -79,11 +86,28 @@ final class ListenerLoop {
         eventLoop.assumeIsolated().execute { self.flushAll() }
     }
 
+    /// Schedules `connection.flush()` for a time when the event loop has read from other
+    /// connections. It reads only when no task is due, so all connections share one pause, which
+    /// begins when they have had their turns.
+    func flushAfterPause(_ connection: any ServerConnection) {
+        pausing.append(connection)
+        guard pausing.count == 1 else { return }
+        let loop = eventLoop.assumeIsolated()
+        loop.execute {
+            loop.scheduleTask(in: HTTP2Limits.turnPause) {
+                for connection in exchange(&self.pausing, with: []) { self.flushLater(connection) }
+            }
+        }
+    }
+
     /// Takes each step for a group of connections before the next step. A system call evicts the
     /// code from the processor's caches; between two of them, a request would take a fifth longer.
     private func flushAll() {
-        var batch: [any ServerConnection] = []
-        swap(&batch, &waitingForFlush)
+        var batch = exchange(&waitingForFlush, with: [])
+        let only = batch.count == 1 ? ObjectIdentifier(batch[0]) : nil
+        streak = (only, only != nil && only == streak.connection ? streak.count + 1 : 0)
+        outputWork =
+            streak.count < Self.loneFlushes ? HTTP2Limits.outputWork : HTTP2Limits.loneOutputWork
         for start in stride(from: 0, to: batch.count, by: Self.groupSize) {
             let group = batch[start...].prefix(Self.groupSize)
             for connection in group { connection.processInput() }

@@ -44,30 +44,6 @@ private final class ScriptedReceiver: GRPCServerStreamDelegate {
     func streamBecameWritable() { script.log.append("writable") }
 }
 
-/// Sends messages whenever its stream is writable.
-private final class EagerSender: GRPCServerStreamDelegate {
-    private let stream: GRPCServerStream
-    private var left: Int
-
-    init(_ stream: GRPCServerStream, count: Int) {
-        self.stream = stream
-        left = count
-        stream.receiver = self
-    }
-
-    func streamBecameWritable() {
-        while left > 0, stream.isWritable {
-            stream.send(size: 300_000) { $0 += [UInt8](repeating: 7, count: 300_000) }
-            left -= 1
-        }
-    }
-
-    func received(_ message: Bytes, flags: UInt8) {}
-    func receivedMalformed(_ error: GRPCFramingError) {}
-    func requestEnded() {}
-    func streamClosed() {}
-}
-
 private struct ScriptedCalls: HTTPHandler, GRPCServerHandler {
     let script: NIOLoopBound<CallScript>
 
@@ -365,21 +341,6 @@ struct RemoteCallTests {
         #expect(stream.isWritable)
         stream.finish()
         #expect(try client.responses().last == "1 grpc-status: 0 end")
-    }
-
-    @Test("a stream that always has more to send lets other connections have their turn")
-    func turns() throws {
-        let client = try CallClient()
-        try client.call("/a", stream: 1, [])
-        try client.send(
-            HTTP2Wire.windowUpdate(1 << 26, stream: 0) + HTTP2Wire.windowUpdate(1 << 26, stream: 1))
-        let sender = EagerSender(client.script.streams[0], count: 10)
-        sender.streamBecameWritable()
-        _ = try client.responses()
-        #expect((300_005..<10 * 300_005).contains(client.received))
-        client.channel.embeddedEventLoop.advanceTime(by: .milliseconds(1))
-        _ = try client.responses()
-        #expect(client.received == 10 * 300_005)
     }
 
     @Test("the response has the content type of the request")

@@ -154,9 +154,9 @@ struct HTTP2ServerTests {
     func resetBesideBusySink() throws {
         let client = try connect()
         _ = try client.writes()
-        let part = String(repeating: "x", count: 8_000)
+        let part = String(repeating: "x", count: 1_500)
         // More than half of the connection's window, which triggers an update.
-        let count = UInt32(HTTP2Limits.window) / 2 / 8_000 + 1
+        let count = UInt32(HTTP2Limits.window) / 2 / 1_500 + 1
         for number in 0..<count {
             let stream = 2 * number + 1
             try client.send(
