@@ -174,8 +174,18 @@ struct WatchTableTests {
         }
         for stream: UInt64 in 1...5 { fixture.close(stream) }
         #expect(fixture.hub.counts.watchers == 30)
-        fixture.settle()
-        #expect(fixture.hub.counts.watchers == 0)
+        var now = at(0)
+        for left in [20, 10] {
+            fixture.hub.run(now: now)
+            #expect(fixture.hub.counts.watchers == left)
+            now = now.advanced(byNanoseconds: WatchHub.Settings.removalPauseNanoseconds)
+            #expect(fixture.hub.wakeAt == now)
+        }
+        // Each new watcher replaces a closed one.
+        fixture.open(6)
+        for key in 0..<10 { fixture.create(6, WatchCreateRequest("\(key)")) }
+        #expect(fixture.hub.counts.watchers == 10)
+        #expect(fixture.hub.wakeAt == nil)
     }
 
     @Test("a stream without watches has no response to progress requests")

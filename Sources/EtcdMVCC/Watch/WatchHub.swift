@@ -45,6 +45,7 @@ package final class WatchHub {
     /// Watchers removed since the last `run`. All streams share the limit, because a client that
     /// disconnects closes many at once.
     private var removals = 0
+    private var nextRemovals = Instant(nanoseconds: 0)
 
     /// Watchers that wait to read history, longest wait first; may include removed ones.
     var queue: Deque<WatcherReference> = []
@@ -141,6 +142,11 @@ package final class WatchHub {
         guard let id = takeID(request.watchID, in: number) else {
             return reject(number, WatchCancelReason.duplicateID)
         }
+        // Otherwise clients could close watchers faster than `run` removes them.
+        if !closing.isEmpty {
+            removals -= 1
+            removeClosed()
+        }
         let next = request.startRevision == 0 ? revision + 1 : request.startRevision
         let watcher = add(id, to: number, at: range, next: next, Watcher.Options(request))
         streams[number].outbox.append(.created(id: id, revision: revision))
@@ -226,6 +232,7 @@ package final class WatchHub {
         precondition(history.currentRevision == revision, "the hub was not notified of a write")
         removals = 0
         removeClosed()
+        nextRemovals = now.advanced(byNanoseconds: Settings.removalPauseNanoseconds)
         catchUp()
         while let timer = timers.min, timer.due <= now {
             timers.removeMin()
@@ -235,7 +242,8 @@ package final class WatchHub {
 
     /// When to call `run` next; a time in the past means at once.
     package var wakeAt: Instant? {
-        queue.isEmpty && closing.isEmpty ? timers.min?.due : Instant(nanoseconds: 0)
+        guard queue.isEmpty else { return Instant(nanoseconds: 0) }
+        return closing.isEmpty ? timers.min?.due : nextRemovals
     }
 
     private func startTimer(of number: Int32, now: Instant) {

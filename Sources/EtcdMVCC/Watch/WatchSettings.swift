@@ -5,6 +5,9 @@ extension WatchHub {
     package struct Settings: Sendable {
         /// Minimum interval of progress notifications (etcd's value).
         package static let progressMillisecondsMin: UInt64 = 100
+        /// Interval of the runs that remove watchers of closed streams. A thread that never sleeps
+        /// loses its priority with Linux's scheduler, and then writes wait for a processor.
+        package static let removalPauseNanoseconds: UInt64 = 500_000
 
         /// Interval of progress notifications to an idle watcher, before jitter (etcd's value).
         package var progressMilliseconds: UInt64
