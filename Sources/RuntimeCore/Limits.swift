@@ -130,6 +130,9 @@ package enum Limits {
     /// Large proposals that enter the log together while other clients write: their share of the
     /// disk's time.
     package static let largeProposalsTurnBytes = 1 << 20
+    /// What a client can write in large proposals, one at a time, while other clients write. That
+    /// fills the default quota in two minutes, and takes less than a tenth of the log's time.
+    package static let largeProposalBytesPerSecond = 16 << 20
     /// Large proposals that wait. Beyond it clients receive "too many requests".
     package static let largeProposalsWaitingMax = 512 << 20
     /// Queued hashes of the whole database.

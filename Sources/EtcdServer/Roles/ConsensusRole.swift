@@ -64,7 +64,7 @@ package struct ConsensusRole: Role, ~Copyable {
         }
     }
 
-    package var wakeAt: Instant? { nextTick }
+    package var wakeAt: Instant? { min(nextTick, large.wakeAt ?? nextTick) }
 
     package mutating func run(
         _ inputs: [ConsensusInput], now: ClockReading, outputs: inout [ConsensusOutput]

@@ -129,11 +129,26 @@ struct ConsensusRoleTests {
         #expect(sizes(bench.settle([.persisted(try #require(fourth.numbers.last))])) == [[600_000]])
     }
 
+    @Test("a client with large proposals has to pause while others write")
+    func pause() {
+        let bench = ConsensusBench()
+        bench.lead()
+        let small = ConsensusInput.propose(ConsensusBench.proposal())
+        #expect(sizes(bench.settle(large(1) + [small])) == [[1], [600_000]])
+        #expect(sizes(bench.settle(large(3))) == [])
+        #expect(sizes(bench.settle([small])) == [[1]])
+        #expect(bench.sleep() == 600_000 * 1_000 / Limits.largeProposalBytesPerSecond)
+        // Proposals that have waited for one pause do not wait for another.
+        #expect(sizes(bench.settle([])) == [[600_000, 600_000], [600_000]])
+    }
+
     @Test("large proposals enter the log together when no other client writes")
     func noOthers() {
         let bench = ConsensusBench()
         bench.lead()
-        #expect(sizes(bench.run(large(5))) == [[Int](repeating: 600_000, count: 5)])
+        for _ in 0..<2 {
+            #expect(sizes(bench.settle(large(5))) == [[Int](repeating: 600_000, count: 5)])
+        }
     }
 
     @Test("a member that no longer leads forwards the large proposals that wait")

@@ -47,6 +47,13 @@ final class ConsensusBench {
         return outputs
     }
 
+    /// Lets time pass until the role wants to run, and returns how much in milliseconds.
+    func sleep() -> UInt64 {
+        let nanoseconds = role.wakeAt?.nanoseconds(since: now.monotonic) ?? 0
+        now = now.advanced(byNanoseconds: nanoseconds)
+        return nanoseconds / 1_000_000
+    }
+
     /// Runs the role until the log and the state machine are idle.
     @discardableResult
     func settle(_ inputs: [ConsensusInput]) -> [ConsensusOutput] {
