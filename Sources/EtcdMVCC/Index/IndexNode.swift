@@ -31,6 +31,8 @@ struct IndexNode: Equatable {
     static let headerBytes = 40
     static let slotBytes = 8
     static let headBytes = 6
+    /// A search begins with one of so many slots.
+    static let sampleSlots = 16
     static let capacity = byteCount - headerBytes
     /// Longer keys are stored in a block of their own, so that half a node always has room for an
     /// entry.
@@ -150,8 +152,16 @@ struct IndexNode: Equatable {
     /// `order` compares the key of a slot, whose head is `wanted`, with the wanted key.
     @inline(__always)
     func search(_ wanted: UInt64, _ order: (Int) -> Int) -> (slot: Int, isFound: Bool) {
+        // In a large index, the node is not in the processor's caches. A processor loads these
+        // samples in parallel, but the slots of a binary search one after the other.
         var low = 0
-        var high = count
+        var high = Self.sampleSlots - 1
+        for slot in stride(from: high, to: count, by: Self.sampleSlots) {
+            let head = slotWord(slot) >> 16
+            low &+= head < wanted ? Self.sampleSlots : 0
+            high &+= head <= wanted ? Self.sampleSlots : 0
+        }
+        high = min(high, count)
         while low < high {
             let middle = (low + high) / 2
             let head = slotWord(middle) >> 16

@@ -82,7 +82,12 @@ extension MVCCStore {
         return IndexSave(reader, id: id, changes: saving.changes, in: saving.files)
     }
 
-    /// A start takes as long for one change as for 30 saved keys.
+    /// Whether the changes would take most of the time of a start, as during a bulk load.
+    package var isSavedIndexFarBehind: Bool {
+        (saving?.changes ?? 0) >= max(4 * settings.savedChangesMin, 2 * changesMax)
+    }
+
+    /// A start takes as long for one change as for about 30 saved keys.
     private var changesMax: Int { max(settings.savedChangesMin, reader.keyCount / 32) }
 
     /// Lets the next start use a complete file. Returns false if it is obsolete.

@@ -253,7 +253,7 @@ package struct ApplyRole: Role {
         case .pagesFound(let moves):
             if !hasFailed { shrinking.take(moves) }
         case .indexSaved(let outcome):
-            if !hasFailed { indexSaving.take(outcome, now.monotonic) }
+            if !hasFailed { indexSaving.take(outcome, now.monotonic, &outputs) }
         case .compactionHashed(let hash):
             compaction.finishHash(hash)
         case .databaseSynced(let sync):

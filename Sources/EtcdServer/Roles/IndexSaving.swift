@@ -6,15 +6,14 @@ import Logging
 import RuntimeCore
 
 struct IndexSaving {
-    /// By then, the database has committed which file is valid.
-    private static let commitMilliseconds: UInt64 = 10_000
-
     private let v3State: V3State
     private let logger: Logger
     /// The save in progress, between two steps.
     private var save: IndexSave?
     private var isRunning = false
-    private var nextStep: Instant?
+    /// The end of the pause after a save, and its end if the saved index is far behind. By then,
+    /// the database has committed which file is valid.
+    private var pause: (end: Instant, urgentEnd: Instant)?
 
     init(of v3State: V3State, logger: Logger) {
         self.v3State = v3State
@@ -35,32 +34,38 @@ struct IndexSaving {
     }
 
     /// Begins the next step if one is due. The apply role calls this ten times a second, which
-    /// limits the rate of the writes to 40 MB/s.
+    /// limits the rate of the writes to 40 MB/s, unless the saved index is far behind.
     mutating func check(_ now: Instant, _ outputs: inout [ApplyOutput]) {
         if isRunning { return }
-        if let nextStep, now < nextStep { return }
+        if let pause, now < (isUrgent ? pause.urgentEnd : pause.end) { return }
         guard let save = save.take() ?? v3State.store.beginIndexSave() else { return }
         isRunning = true
         outputs.append(.background { .indexSaved(save.next()) })
     }
 
-    mutating func take(_ outcome: IndexSave.Outcome, _ now: Instant) {
+    private var isUrgent: Bool { v3State.store.isSavedIndexFarBehind }
+
+    mutating func take(_ outcome: IndexSave.Outcome, _ now: Instant, _ outputs: inout [ApplyOutput])
+    {
         isRunning = false
-        let pause = v3State.settings.indexSaveMilliseconds
-        nextStep = now.advanced(byMilliseconds: pause)
+        let interval = v3State.settings.indexSaveMilliseconds
+        let end = now.advanced(byMilliseconds: interval)
         switch outcome {
         case .partial(let next):
             save = next
-            nextStep = nil
+            pause = nil
+            if isUrgent { check(now, &outputs) }
         case .complete(let complete):
+            pause = (end, now.advanced(byMilliseconds: interval / 10))
             guard v3State.store.accept(complete) else { return }
             save = complete
-            nextStep = now.advanced(byMilliseconds: min(pause, IndexSaving.commitMilliseconds))
             logger.info(
                 "saved key index",
                 metadata: ["keys": "\(complete.keys)", "size-bytes": "\(complete.bytes)"])
-        case .finished, .obsolete: break
+        case .finished: pause = nil
+        case .obsolete: pause = (end, end)
         case .failed(let error):
+            pause = (end, end)
             logger.warning("cannot save the key index", metadata: ["error": "\(error)"])
         }
     }
