@@ -38,6 +38,8 @@ def use_v3(member):
         v3bench.stream(member, scenario, lambda: 0)
     v3load.fill(member, KEYS, 256)
     v3load.fill(member, 20, 100_000)
+    v3bench.drive(member, [("Range", {"key": "key/", "range_end": "key0"}, 1, 1)], lambda: 0)
+    v3load.finish(v3load.generator(member, "watches", KEYS))
     with Client(member.client) as client:
         v3_content.fill(client)
         assert client.prefix("key/", limit=KEYS // 2).more
