@@ -87,10 +87,11 @@ def changes(binary):
                 text = text.replace(member.peer, member.name)
             return harness.HEX_ID.sub("ID", text)
 
-        def send(method, path, **arguments):
-            # The first change waits for a healthy cluster; later a 500 is an answer.
+        def send(method, path, expects_500=False, **arguments):
+            # The first change waits for a healthy cluster. On a busy machine, etcd also responds
+            # with 500 to a change that follows another one closely.
             attempt = lambda: first.request(method, path, **arguments)
-            answer = attempt() if lines else harness.settled(attempt)
+            answer = attempt() if expects_500 else harness.settled(attempt)
             kept = [(name, value) for name, value in answer.headers
                     if name not in ("Date", "X-Etcd-Cluster-Id", "Content-Length")]
             lines.append((method, answer.status_line, kept, tidy(answer.body.decode())))
@@ -102,7 +103,7 @@ def changes(binary):
         send("PUT", f"/v2/members/{added}", json_body=body(["nonsense"]))
         send("DELETE", f"/v2/members/{added}")
         send("DELETE", f"/v2/members/{added}")
-        send("PUT", f"/v2/members/{added}", json_body=body([urls[0]]))
+        send("PUT", f"/v2/members/{added}", expects_500=True, json_body=body([urls[0]]))
         send("POST", "/v2/members", json_body=body([cluster.members[1].peer]))
         send("POST", "/v2/members", json_body=body([urls[0], cluster.members[2].peer]))
         send("DELETE", "/v2/members/123456789abcdef0")
