@@ -124,6 +124,8 @@ def test_unit_by_version(tmp_path):
     # Without the first line, the others only forbid.
     calls = [line for line in hardening(237) if line.startswith("SystemCallFilter")]
     assert calls[0].startswith("SystemCallFilter=~")
+    # @resources, which they forbid, contains it.
+    assert calls[-1] == "SystemCallFilter=setpriority"
     assert "SystemCallFilter=@system-service" in hardening(239)
     # The data directory is writable only by way of StateDirectory then.
     for version in (232, 234, 235):
