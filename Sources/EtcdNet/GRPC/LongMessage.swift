@@ -19,6 +19,10 @@ final class LongMessage {
     /// How long a client may read from storage, such as pages of the database, which cannot be
     /// reused meanwhile. The rest of the message is copied then.
     static let storageTime = TimeAmount.seconds(10)
+    /// The pause before each further part while other connections of the event loop have work,
+    /// which leaves 500 MB/s. Linux gives a busy processor to a thread that has slept, and lets a
+    /// thread that never sleeps wait, with all its clients.
+    static let sharingPause = TimeAmount.microseconds(500)
 
     private let stream: GRPCServerStream
     private let pool: any BackgroundPool
@@ -27,6 +31,7 @@ final class LongMessage {
     private var bytesLeft: Int
     /// The next part.
     private var ready: [UInt8] = []
+    /// Whether a background thread reads a part, or a pause lasts.
     private var isBusy = false
     private var mustDetach = false
     private var timer: Scheduled<Void>?
@@ -52,8 +57,18 @@ final class LongMessage {
     func take() -> [UInt8] {
         let part = ready
         ready = []
+        if !part.isEmpty, stream.session?.loop.isShared == true { pause() }
         proceed()
         return part
+    }
+
+    private func pause() {
+        guard !isBusy, bytesLeft > 0 else { return }
+        isBusy = true
+        stream.eventLoop.assumeIsolated().scheduleTask(in: LongMessage.sharingPause) {
+            self.isBusy = false
+            self.proceed()
+        }
     }
 
     var isComplete: Bool { bytesLeft == 0 && ready.isEmpty }
@@ -96,5 +111,6 @@ final class LongMessage {
     func cancel() {
         timer?.cancel()
         bytesLeft = 0
+        mustDetach = false
     }
 }

@@ -100,6 +100,9 @@ final class ListenerLoop {
         }
     }
 
+    /// Whether the last eight flushes were for more than one connection.
+    var isShared: Bool { streak.count < 8 && connections.count > 1 }
+
     /// Takes each step for a group of connections before the next step. A system call evicts the
     /// code from the processor's caches; between two of them, a request would take a fifth longer.
     private func flushAll() {

@@ -4,6 +4,7 @@ import HTTPTestSupport
 import NIOCore
 import NIOEmbedded
 import RuntimeCore
+import TestSupport
 import Testing
 
 @testable import EtcdNet
@@ -30,6 +31,13 @@ private final class EagerSender: GRPCServerStreamDelegate {
     func receivedMalformed(_ error: GRPCFramingError) {}
     func requestEnded() {}
     func streamClosed() {}
+}
+
+private struct Parts: MessageParts {
+    static let bytes = 20_000
+
+    func next() -> [UInt8] { [UInt8](repeating: 7, count: Parts.bytes) }
+    func detach() {}
 }
 
 /// Has work for ten turns.
@@ -100,6 +108,23 @@ struct HTTP2TurnTests {
         client.loop.flushLater(BusyConnection(client.loop))
         _ = try nextTurn()
         #expect((1..<300_000).contains(try nextTurn()))
+    }
+
+    @Test(
+        "the parts of a long message are read with pauses while another connection has work",
+        arguments: [false, true])
+    func parts(isShared: Bool) throws {
+        if isShared {
+            let other = BusyConnection(client.loop)
+            client.loop.add(other)
+            client.loop.flushLater(other)
+        }
+        client.script.streams[0].send(size: 3 * Parts.bytes, Parts(), on: ImmediatePool())
+        let counts = try (0..<3).map { _ in
+            defer { eventLoop.advanceTime(by: LongMessage.sharingPause) }
+            return try client.channel.bytesOfTurn().count / Parts.bytes
+        }
+        #expect(counts == (isShared ? [1, 1, 1] : [3, 0, 0]))
     }
 
     @Test("many short messages are received in several turns, and in order")
