@@ -131,6 +131,26 @@ struct WatchServiceTests {
         #expect(fixture.member.openStreams == 0)
     }
 
+    @Test("very many requests of a connection are read at a limited rate, over all its streams")
+    func rate() throws {
+        let fixture = try ServiceFixture()
+        let streams = try (0..<20).map { _ in try open(fixture) }
+        let request = WatchRequest(request: .create(WatchCreateRequest(key: Bytes("one of many"))))
+        try fixture.client.sendTogether {
+            for stream in streams {
+                try fixture.client.allow(100_000, stream: stream)
+                for _ in 0..<50 { try fixture.send(request, stream: stream) }
+            }
+        }
+        func created(inMilliseconds milliseconds: Int64) throws -> Int {
+            fixture.member.loop.advanceTime(by: .milliseconds(milliseconds))
+            return try streams.map { try take(fixture, $0).count }.reduce(0, +)
+        }
+        let early = try created(inMilliseconds: 4)
+        #expect((500..<650).contains(early))
+        #expect(try early + created(inMilliseconds: 4) == 1_000)
+    }
+
     @Test("a slow client receives everything in order")
     func slow() throws {
         let fixture = try ServiceFixture()

@@ -78,7 +78,7 @@ package final class LoneMember {
         while true {
             var inputs = consensus.takeAll().compactMap(applyInput)
             inputs += applyPort.takeAll()
-            guard !inputs.isEmpty else { return }
+            guard !inputs.isEmpty || apply.wakeAt == Instant(nanoseconds: 0) else { return }
             for case .watch(let command) in inputs {
                 if case .open = command { openStreams += 1 }
                 if case .close = command { openStreams -= 1 }

@@ -29,6 +29,13 @@ package protocol CallTransport: AnyObject {
     /// client. For calls with a stream of requests.
     func holdRequests()
     func resumeRequests()
+    /// See `GRPCServerStream.countExpensiveRequest`.
+    func countExpensiveRequest()
+}
+
+extension CallTransport {
+    /// Only gRPC connections have this limit.
+    package func countExpensiveRequest() {}
 }
 
 /// Receives the events of a transport.

@@ -166,6 +166,7 @@ package final class ServerCall<Response: ProtobufMessage>: CallTransportDelegate
 
     package func holdRequests() { if !isFinished { transport.holdRequests() } }
     package func resumeRequests() { if !isFinished { transport.resumeRequests() } }
+    func countExpensiveRequest() { transport.countExpensiveRequest() }
 
     // MARK: CallTransportDelegate
 

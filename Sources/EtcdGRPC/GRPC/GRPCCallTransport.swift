@@ -147,6 +147,7 @@ final class GRPCCallTransport: CallTransport, GRPCServerStreamDelegate {
 
     func holdRequests() { stream?.holdInput() }
     func resumeRequests() { stream?.resumeInput() }
+    func countExpensiveRequest() { stream?.countExpensiveRequest() }
 
     /// Breaks the reference cycles between stream, call and service.
     private func release() {

@@ -66,6 +66,7 @@ private final class ServerWatchStream: RequestStreamHandler, ReplyReceiver {
 
     func receive(_ request: WatchRequest) {
         guard let handle, let request = request.request else { return }
+        call.countExpensiveRequest()
         var rejection: ServerError?
         if case .create(let create) = request {
             rejection = handler.watchPermissionError(create, call.context)

@@ -227,6 +227,13 @@ package final class GRPCServerStream: HTTP2Stream {
 
     // MARK: Receiving
 
+    /// Counts the current message towards a rate limit of the connection, beyond which it is read
+    /// with pauses. For requests that occupy threads which all clients need.
+    package func countExpensiveRequest() {
+        guard let session else { return }
+        session.expensiveRequests.use(1, now: session.now)
+    }
+
     /// Holds further messages until `resumeInput`. The client's flow-control window is not extended
     /// meanwhile.
     package func holdInput() { isHeld = true }

@@ -20,6 +20,8 @@ final class HTTP2Session: ChannelDuplexHandler, ServerConnection {
     var fieldAllowance = HeaderBlockLimiter()
     var resets = TokenBucket(
         burst: HTTP2Limits.resetBurst, perSecond: HTTP2Limits.resetsPerSecond)
+    var expensiveRequests = TokenBucket(
+        burst: HTTP2Limits.expensiveRequestBurst, perSecond: HTTP2Limits.expensiveRequestsPerSecond)
     private(set) var context: ChannelHandlerContext?
     /// The libnghttp2 session; freed with this object, never inside one of its callbacks.
     private(set) var session: OpaquePointer?
@@ -123,7 +125,7 @@ final class HTTP2Session: ChannelDuplexHandler, ServerConnection {
                 // libnghttp2 has queued a GOAWAY, unless the client does not speak HTTP/2 at all.
                 hasFailed = true
             } else if resets.isExhausted || fieldAllowance.excess.isExhausted
-                || info.memory.isExceeded(.requests)
+                || expensiveRequests.isExhausted || info.memory.isExceeded(.requests)
             {
                 pauseIfNeeded()
             }
@@ -135,7 +137,7 @@ final class HTTP2Session: ChannelDuplexHandler, ServerConnection {
     private func pauseIfNeeded() {
         let now = now
         let waits = [
-            resets.wait(now: now), fieldAllowance.wait(now: now),
+            resets.wait(now: now), fieldAllowance.wait(now: now), expensiveRequests.wait(now: now),
             info.memory.isExceeded(.requests) ? HTTP2Limits.requestMemoryWait : nil,
         ].compactMap(\.self)
         guard let wait = waits.max() else { return }

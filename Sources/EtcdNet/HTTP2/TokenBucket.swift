@@ -1,6 +1,6 @@
-//  Rate limits for input that is cheap to send but expensive to process: stream resets, and header
-//  blocks that HPACK expands from a few bytes to a megabyte. Input of a client that exceeds them is
-//  read more slowly, so that others on the same event loop are served in time.
+//  Rate limits for input that is cheap to send but expensive to process: stream resets, watch
+//  requests, and header blocks that HPACK expands from a few bytes to a megabyte. Input of a client
+//  that exceeds them is read more slowly, so that others are served in time.
 
 import NIOCore
 
