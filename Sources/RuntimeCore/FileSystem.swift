@@ -68,7 +68,7 @@ package protocol File: AnyObject {
     /// so; otherwise their sync would delay those of other files.
     func startWriting(from offset: Int, count: Int)
     func truncate(to size: Int) throws(FileError)
-    /// Reserves space up to `size` and extends the file to it; new bytes read as zero.
+    /// Extends a shorter file to `size`, and reserves space for the new bytes, which read as zero.
     func preallocate(to size: Int) throws(FileError)
     /// Maps the file from its start, with `capacity` bytes of address space. Data appended later
     /// becomes visible in the mapping, which stays valid after `close`.

@@ -169,14 +169,17 @@ private final class PosixFile: File {
     }
 
     func preallocate(to size: Int) throws(FileError) {
-        let code = whileInterrupted { fallocate(descriptor.rawValue, 0, 0, size) }
+        // The kernel visits all blocks of the range, also those that the file has.
+        let end = try self.size()
+        guard end < size else { return }
+        let code = whileInterrupted { fallocate(descriptor.rawValue, 0, end, size - end) }
         if code == 0 { return }
         // Some file systems cannot reserve space, and tmpfs gives up at every signal. A full disk
         // is then reported by the write.
         guard code == EOPNOTSUPP || code == ENOSYS || code == EINTR else {
             throw fileError(Errno(rawValue: code), "fallocate", path)
         }
-        if try self.size() < size { try truncate(to: size) }
+        try truncate(to: size)
     }
 
     func map(capacity: Int) throws(FileError) -> any FileMapping {

@@ -27,6 +27,17 @@ struct FileTests {
         file.close()
     }
 
+    @Test("preallocation leaves the existing part of a file alone, however long it is")
+    func preallocatesOnlyTheEnd() throws {
+        let file = try files.open("\(directory.path)/a", .readWriteCreate, permissions: 0o600)
+        try file.truncate(to: 64 << 20)
+        try file.preallocate(to: 65 << 20)
+        try file.preallocate(to: 1 << 20)
+        var status = stat()
+        #expect(stat(file.path, &status) == 0)
+        #expect(status.st_size == 65 << 20 && status.st_blocks * 512 < 8 << 20)
+    }
+
     @Test("missing files have their own error")
     func failures() throws {
         #expect(throws: FileError.self) {
