@@ -142,9 +142,10 @@ extension WAL {
     /// Removes the oldest released segments while there are more than `number` in total; 0 keeps
     /// all, as in etcd.
     ///
+    /// - Parameter limit: how many this call removes at most.
     /// - Returns: the paths of the removed segments. One of the files may be reused for the next
     ///   segment.
-    package func purge(keeping number: Int) throws(WALError) -> [String] {
+    package func purge(keeping number: Int, limit: Int = .max) throws(WALError) -> [String] {
         try checkUsable()
         guard number > 0 else { return [] }
         let oldestHeld = (finished.first ?? tail.segment).name
@@ -152,7 +153,7 @@ extension WAL {
             let names = try directory.segments()
             var purged: [String] = []
             // Oldest first, so that a crash leaves no gap.
-            for name in names.prefix(max(0, names.count - number)) where name < oldestHeld {
+            for name in names.dropLast(number).prefix(limit) where name < oldestHeld {
                 let path = directory.path(of: name)
                 if try !nextSegment.recycle(path, in: directory) {
                     try directory.fileSystem.remove(path)

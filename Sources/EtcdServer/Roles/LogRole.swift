@@ -51,6 +51,8 @@ package struct LogRole: Role {
     /// faster; between large ones they would take half of the disk's time.
     private static let largeWriteBytes = 512 << 10
     private static let largeWritePauseMilliseconds: UInt64 = 200
+    /// Between the removals of two segments, each of which delays all writes by about 10 ms.
+    static let purgePauseMilliseconds: UInt64 = 50
 
     /// - Parameter onWritten: called when all inputs are written, before the sync, and at the end
     ///   of every run (Ordering.md, *commit index before replies*).
@@ -84,7 +86,7 @@ package struct LogRole: Role {
             return
         }
         // Before any writes: old files may occupy the space that they need.
-        if now.monotonic >= nextPurge { purge(now.monotonic) }
+        if now.monotonic >= nextPurge { purge(now.monotonic, limit: nextRetry == nil ? 1 : .max) }
         waiting.append(contentsOf: inputs)
         if waiting.isEmpty {
             prepare(now.monotonic)
@@ -293,19 +295,20 @@ package struct LogRole: Role {
     /// room now.
     private mutating func makeRoom(_ now: Instant) throws(WALError) -> Bool {
         // Not with every attempt: after the first one, the log has no old files left to remove.
-        let hasPurged = nextRetry == nil ? purge(now) : false
+        let hasPurged = nextRetry == nil ? purge(now, limit: .max) : false
         // Old segments are recycled into the next one, which may therefore have the space.
         return try wal.cutToPrepared() || hasPurged
     }
 
-    /// Removes old segments and snapshot files. Returns true if there were any.
+    /// Removes up to `limit` old segments, and old snapshot files. Returns true if there were any.
     @discardableResult
-    private mutating func purge(_ now: Instant) -> Bool {
+    private mutating func purge(_ now: Instant, limit: Int) -> Bool {
         nextPurge = now.advanced(byMilliseconds: Limits.purgeMilliseconds)
         var hasPurged = false
         do throws(WALError) {
-            for name in try wal.purge(keeping: settings.maxWALs) {
+            for name in try wal.purge(keeping: settings.maxWALs, limit: limit) {
                 hasPurged = true
+                nextPurge = now.advanced(byMilliseconds: LogRole.purgePauseMilliseconds)
                 logger.info("purged file", metadata: ["path": "\(name)"])
             }
             // While the record of a snapshot waits for free space, its file does not count: a start

@@ -160,14 +160,17 @@ struct LogRoleTests {
         #expect(outputs == ["saved \(count)"])
     }
 
-    @Test("old segments are purged in time, also under constant load")
+    @Test("old segments are purged in time and one by one, also under constant load")
     func purgesUnderLoad() throws {
         let bench = try LogBench()
         fillSegments(bench, count: 8)
         #expect(try bench.segments() == Array(0...8))
         bench.milliseconds += Limits.purgeMilliseconds
-        #expect(bench.run([append(9, bytes: 10, commit: 8)]) == ["persisted 9"])
-        #expect(try bench.segments() == Array(4...8))
+        for (number, oldest) in zip(UInt64(9)..., [1, 2, 3, 4, 4] as [UInt64]) {
+            #expect(bench.run([append(number, bytes: 10, commit: 8)]) == ["persisted \(number)"])
+            #expect(try bench.segments() == Array(oldest...8))
+            bench.milliseconds += LogRole.purgePauseMilliseconds
+        }
     }
 
     @Test("old segments are purged before a write is delayed by a full disk")
