@@ -46,7 +46,9 @@ bin=$(swift build "${build[@]}" --show-bin-path)
 
 if wants swift; then
     # Side by side, long computations occupy all threads, and tests with timeouts wait for a minute.
-    swift test "${build[@]}" --skip-build --no-parallel
+    # Failures are repeated at the end, since CI may keep only the last lines of ten thousand.
+    swift test "${build[@]}" --skip-build --no-parallel 2>&1 | tee "$bin/tests.log" ||
+        { grep -A3 '^✘ Test .* recorded an issue' "$bin/tests.log"; exit 1; }
     # The example of Sources/README.md: its second start must find what the first one wrote.
     example=$(mktemp -d)
     "$bin/EmbeddedReplica" "$example"

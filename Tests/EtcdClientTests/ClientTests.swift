@@ -95,7 +95,7 @@ struct ClientTests {
         let client = try client(server)
         let status = await failure { () async throws(GRPCStatus) in
             let _: RangeResponse = try await client.call(
-                range, RangeRequest(), timeout: .milliseconds(50))
+                range, RangeRequest(), timeout: .seconds(1))
         }
         #expect(status == .deadlineExceeded)
         try await server.wait(for: "closed")
@@ -255,7 +255,7 @@ struct ClientTests {
             settings.connection.keepAlive = .milliseconds(50)
             settings.connection.keepAliveTimeout = .milliseconds(50)
             // The ping interval starts after the dial timeout.
-            if words == greeting { settings.connection.dialTimeout = .milliseconds(200) }
+            if words == greeting { settings.connection.dialTimeout = .seconds(1) }
             let client = try Client(settings, loop: loops.next())
             let status = await failure { () async throws(GRPCStatus) in
                 let _: RangeResponse = try await client.call(

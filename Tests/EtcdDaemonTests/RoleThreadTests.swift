@@ -82,7 +82,11 @@ struct ThreadTests {
         await withTaskGroup { group in
             for poster in 0..<posters {
                 group.addTask {
-                    for number in 0..<each { _ = mailbox.post(poster * each + number) }
+                    for number in 0..<each {
+                        _ = mailbox.post(poster * each + number)
+                        // A role thread that always has messages makes no offer.
+                        while host.taken == 0, !mailbox.isEmpty { await Task.yield() }
+                    }
                 }
             }
         }

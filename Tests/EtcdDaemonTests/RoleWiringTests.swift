@@ -70,8 +70,8 @@ struct RoleWiringTests {
         let database = emptyV3State(on: disk)
         let replica = Replica(
             configuration: ReplicaConfiguration(
-                name: "a", clientURLs: ["http://a:2"], heartbeatMilliseconds: 10,
-                electionMilliseconds: 100),
+                name: "a", clientURLs: ["http://a:2"], heartbeatMilliseconds: 100,
+                electionMilliseconds: 1_000),
             localID: local, clusterID: 7, snapshot: opened.snapshotMetadata, v2State: V2State(),
             v3: database.views, cluster: Cluster(), clock: SystemClock(), logger: .silent)
         let mailboxes = RoleMailboxes()

@@ -225,7 +225,9 @@ struct LeaseConcurrencyTests {
         let clock = Atomic<UInt64>(1_000_000_000)
         let isDone = Atomic<Bool>(false)
         let promises = Mutex<[Int64: UInt64]>([:])
+        /// Renewals that have been tried, and how many may be by now.
         let attempts = Atomic<Int>(0)
+        let attemptsMax = Atomic<Int>(0)
 
         var now: Instant { Instant(nanoseconds: clock.load(ordering: .sequentiallyConsistent)) }
 
@@ -246,6 +248,10 @@ struct LeaseConcurrencyTests {
                 group.addTask {
                     var random = RandomSource(seed: worker)
                     while !shared.isDone.load(ordering: .sequentiallyConsistent) {
+                        // There can be fewer threads than tasks.
+                        await Task.yield()
+                        let attemptsMax = shared.attemptsMax.load(ordering: .relaxed)
+                        if shared.attempts.load(ordering: .relaxed) >= attemptsMax { continue }
                         let id = Int64(random.below(400)) + 1
                         let now = shared.now
                         if case .renewed(let ttl) = lessor.renew(id, now: now) {
@@ -253,24 +259,21 @@ struct LeaseConcurrencyTests {
                                 id, until: now.nanoseconds + UInt64(ttl) * 1_000_000_000)
                         }
                         _ = lessor.timeToLive(id, withKeys: true, now: now)
-                        let attempts = shared.attempts.add(1, ordering: .relaxed).newValue
-                        // There can be fewer threads than tasks.
-                        if attempts % 16 == 0 { await Task.yield() }
+                        shared.attempts.add(1, ordering: .relaxed)
                     }
                 }
             }
             // Every id is used once.
             var next: Int64 = 1
-            var steps = 0
             while ends.count < 400 {
                 if next <= 400 {
                     try fixture.grant(next, Int64(2 + next % 5), at: shared.now)
                     lessor.attach(Bytes("k"), to: next)
                     next += 1
                 }
-                // Few renewals per step, so that some leases expire.
-                steps += 1
-                while shared.attempts.load(ordering: .relaxed) < steps * 40 { await Task.yield() }
+                // Few renewals per step, so that leases expire. The step waits for half of them.
+                let half = shared.attemptsMax.add(40, ordering: .relaxed).newValue - 20
+                while shared.attempts.load(ordering: .relaxed) < half { await Task.yield() }
                 shared.clock.add(200_000_000, ordering: .sequentiallyConsistent)
                 let now = shared.now
                 for id in lessor.takeExpired(now: now, max: 500) {

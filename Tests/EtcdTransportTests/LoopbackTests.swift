@@ -46,9 +46,12 @@ struct LoopbackTests {
             #expect(first.transport.program(of: 2)?.v2Keys == testV2Keys)
             #expect(second.transport.program(of: 1)?.v2Keys == testV2Keys)
 
-            let follower = try #require(first.transport.leaderStatistics.followers.first)
-            #expect(follower.id == 2 && follower.statistics.successes == 340)
-            #expect(first.transport.serverStatistics.sentAppends == 340)
+            // The sender counts a message after its write, when the receiver may have it already.
+            try await waitUntil {
+                let follower = first.transport.leaderStatistics.followers.first
+                return follower?.id == 2 && follower?.statistics.successes == 340
+                    && first.transport.serverStatistics.sentAppends == 340
+            }
             #expect(second.transport.serverStatistics.receivedAppends == 340)
             #expect(second.transport.serverStatistics.appendSource?.id == 1)
             let traffic = try #require(second.transport.traffic.first)

@@ -170,9 +170,10 @@ struct SnapshotTests {
             #expect(record.discarded == 1 && record.databases.isEmpty)
             try await channel.closeFuture.get()
             #expect(second.delegate.record.messages.isEmpty)
-            let counters = try #require(second.transport.traffic.first).counters
-            #expect(counters.snapshotsReceived.failures.total == 1)
-            #expect(counters.snapshotsReceived.inFlight == 0)
+            try await waitUntil {
+                let received = second.transport.traffic.first?.counters.snapshotsReceived
+                return received?.failures.total == 1 && received?.inFlight == 0
+            }
         }
     }
 
@@ -191,7 +192,7 @@ struct SnapshotTests {
 
     @Test("a slow receiver delays the sender instead of filling memory")
     func slowReceiver() async throws {
-        let bytes = 64 << 20
+        let bytes = 128 << 20
         let image = TestImage(bytes: bytes)
         let (appends, ahead) = (Atomic<Int>.Box(), Atomic<Int>.Box())
         let files = MemorySnapshots {
@@ -206,8 +207,8 @@ struct SnapshotTests {
             let sent = try await first.delegate.wait { !$0.snapshots.isEmpty }
             #expect(sent.snapshots == [true])
             #expect(files.record.databases[9]?.count == bytes)
-            // The kernel's buffers on both sides, and a few chunks.
-            #expect(ahead.value.load(ordering: .relaxed) < 24 << 20)
+            // The kernel's buffers on both sides (Linux allows 36 MiB), and a few chunks.
+            #expect(ahead.value.load(ordering: .relaxed) < 48 << 20)
         }
     }
 

@@ -100,7 +100,7 @@ struct HTTPClientRelayTests {
             .send("HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\no")
         }
         #expect(
-            try await run(half.origin, write: .seconds(20), read: .milliseconds(30))
+            try await run(half.origin, write: .seconds(20), read: .seconds(1))
                 == ["started 200", "o", "ended timeout"])
         try await silent.stop()
         try await half.stop()

@@ -143,11 +143,11 @@ struct TLSListenerTests {
         #expect(await line.failure(expired) != nil)
         // A client sees the rejection before the server has recorded it.
         try await waitUntil { line.rejections.withLock { $0.count } == 3 }
-        let seen = line.rejections.withLock { $0 }
+        let seen = line.rejections.withLock { $0.sorted() }
         let start = "tls: failed to verify certificate: "
-        #expect(seen.first == "tls: client didn't provide a certificate")
-        #expect(seen[1] == start + "x509: certificate signed by unknown authority")
-        #expect(seen[2].hasPrefix(start + "x509: certificate has expired or is not yet valid: "))
+        #expect(seen[0] == "tls: client didn't provide a certificate")
+        #expect(seen[1].hasPrefix(start + "x509: certificate has expired or is not yet valid: "))
+        #expect(seen[2] == start + "x509: certificate signed by unknown authority")
         try await line.stop()
     }
 
