@@ -10,14 +10,16 @@ static inline _Bool crc32c_is_supported(void) {
     return __get_cpuid(1, &eax, &ebx, &ecx, &edx) && (ecx & bit_SSE4_2);
 }
 
-// Advances the register `crc` over `count` words of eight bytes, which need not be aligned.
+// Advances the register `crc` over `count` bytes, which need not be aligned.
 __attribute__((target("sse4.2"), noinline)) static inline unsigned int
-crc32c_words(unsigned int crc, const void *words, long count) {
-    for (long index = 0; index < count; index++) {
+crc32c_advance(unsigned int crc, const void *start, long count) {
+    const unsigned char *bytes = start;
+    for (; count >= 8; bytes += 8, count -= 8) {
         unsigned long long word;
-        __builtin_memcpy(&word, (const char *)words + 8 * index, 8);
+        __builtin_memcpy(&word, bytes, 8);
         crc = (unsigned int)__builtin_ia32_crc32di(crc, word);
     }
+    for (; count > 0; bytes++, count--) crc = __builtin_ia32_crc32qi(crc, *bytes);
     return crc;
 }
 #endif

@@ -36,12 +36,7 @@ package enum CRC32C {
 
     package static func extend(_ crc: UInt32, with buffer: UnsafeRawBufferPointer) -> UInt32 {
         #if arch(x86_64)
-            if hasInstruction {
-                let words = buffer.count / 8
-                return extendByTables(
-                    ~crc32c_words(~crc, buffer.baseAddress, words),
-                    with: UnsafeRawBufferPointer(rebasing: buffer[(8 * words)...]))
-            }
+            if hasInstruction { return ~crc32c_advance(~crc, buffer.baseAddress, buffer.count) }
         #endif
         return extendByTables(crc, with: buffer)
     }
