@@ -265,13 +265,16 @@ package enum EntryPayload: Sendable, Hashable {
     case v2(V2Request)
     case internalRequest(InternalRaftRequest)
 
+    /// The first byte of a bare request. Requests of the v3 API have their id in the header.
+    private static let idTag: UInt8 = 0x08
+
     /// Decodes an `InternalRaftRequest` or a bare v2 request.
     ///
     /// - Throws: if the data is neither. Such an entry must not be skipped, because other members
     ///   may have applied it.
     package static func decode(_ data: Bytes) throws(ProtobufError) -> EntryPayload {
         if data.isEmpty { return .empty }
-        guard let method = methodOfBareRequest(data) else {
+        guard data[0] == idTag, let method = methodOfBareRequest(data) else {
             return .internalRequest(try InternalRaftRequest(decoding: data))
         }
         // The common case, without a failed attempt.

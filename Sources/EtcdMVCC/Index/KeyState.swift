@@ -1,5 +1,7 @@
 //  The state of a key in the index, and how a leaf stores it.
 
+import Protobuf
+
 /// The state of a key as of its newest revision.
 struct KeyState: Equatable {
     var revision: Revision
@@ -49,10 +51,10 @@ extension KeyState {
 
     var packedBytes: Int {
         let flags = flags
-        var bytes = Varint.byteCount(UInt64(revision.main))
-        if flags.contains(.sub) { bytes += Varint.byteCount(UInt64(revision.sub)) }
+        var bytes = ProtobufSize.varint(UInt64(revision.main))
+        if flags.contains(.sub) { bytes += ProtobufSize.varint(UInt64(revision.sub)) }
         if !flags.contains(.first) {
-            bytes += Varint.byteCount(age) + Varint.byteCount(UInt64(bitPattern: version))
+            bytes += ProtobufSize.varint(age) + ProtobufSize.varint(UInt64(bitPattern: version))
         }
         return bytes + (flags.contains(.past) ? 4 : 0) + (flags.contains(.lease) ? 8 : 0)
     }
@@ -98,9 +100,6 @@ extension KeyState {
 
 /// Numbers with seven bits in each byte, least significant first, as in Protobuf.
 enum Varint {
-    @inline(__always)
-    static func byteCount(_ value: UInt64) -> Int { (70 - (value | 1).leadingZeroBitCount) / 7 }
-
     /// Returns the end of the written bytes.
     @inline(__always)
     static func write(_ value: UInt64, to start: UnsafeMutableRawPointer)

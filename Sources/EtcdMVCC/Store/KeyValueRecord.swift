@@ -26,14 +26,15 @@ enum KeyValueRecord {
         var record: [UInt8] = []
         record.append(addingCapacity: bound) { span in
             span.withUnsafeMutableBufferPointer { buffer, count in
-                var writer = Writer(base: UnsafeMutableRawPointer(buffer.baseAddress!))
-                writer.append(tag: 0x0A, key)
-                writer.append(tag: 0x10, createRevision)
-                writer.append(tag: 0x18, modRevision)
-                writer.append(tag: 0x20, version)
-                writer.append(tag: 0x2A, value)
-                writer.append(tag: 0x30, lease)
-                count = writer.position
+                let start = UnsafeMutableRawPointer(buffer.baseAddress!)
+                var end = start
+                write(tag: 0x0A, key, to: &end)
+                write(tag: 0x10, createRevision, to: &end)
+                write(tag: 0x18, modRevision, to: &end)
+                write(tag: 0x20, version, to: &end)
+                write(tag: 0x2A, value, to: &end)
+                write(tag: 0x30, lease, to: &end)
+                count = end - start
             }
         }
         return Bytes(record)
@@ -45,41 +46,21 @@ enum KeyValueRecord {
             key: key, createRevision: 0, modRevision: 0, version: 0, value: .empty, lease: 0)
     }
 
-    private struct Writer {
-        let base: UnsafeMutableRawPointer
-        var position = 0
+    /// Writes a field unless it is zero, and moves `end` past it.
+    @inline(__always)
+    private static func write(tag: UInt64, _ number: Int64, to end: inout UnsafeMutableRawPointer) {
+        if number == 0 { return }
+        end = Varint.write(UInt64(bitPattern: number), to: Varint.write(tag, to: end))
+    }
 
-        @inline(__always)
-        mutating func append(tag: UInt8, _ value: Int64) {
-            if value == 0 { return }
-            append(tag)
-            append(varint: UInt64(bitPattern: value))
-        }
-
-        @inline(__always)
-        mutating func append(tag: UInt8, _ bytes: UnsafeRawBufferPointer) {
-            guard bytes.count > 0, let address = bytes.baseAddress else { return }
-            append(tag)
-            append(varint: UInt64(bytes.count))
-            (base + position).copyMemory(from: address, byteCount: bytes.count)
-            position += bytes.count
-        }
-
-        @inline(__always)
-        private mutating func append(_ byte: UInt8) {
-            base.storeBytes(of: byte, toByteOffset: position, as: UInt8.self)
-            position += 1
-        }
-
-        @inline(__always)
-        private mutating func append(varint value: UInt64) {
-            var rest = value
-            while rest >= 0x80 {
-                append(UInt8(truncatingIfNeeded: rest) | 0x80)
-                rest >>= 7
-            }
-            append(UInt8(rest))
-        }
+    @inline(__always)
+    private static func write(
+        tag: UInt64, _ bytes: UnsafeRawBufferPointer, to end: inout UnsafeMutableRawPointer
+    ) {
+        guard let address = bytes.baseAddress else { return }
+        write(tag: tag, Int64(bytes.count), to: &end)
+        end.copyMemory(from: address, byteCount: bytes.count)
+        end += bytes.count
     }
 }
 
