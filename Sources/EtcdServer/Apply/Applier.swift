@@ -30,7 +30,7 @@ struct Applier {
     /// The v3 state. Entries that its database already contained at the start are skipped.
     let v3: V3State
     let v2State: V2State
-    let now: ClockReading
+    var now: ClockReading
 
     let registry: ProposalRegistry
     let members: MemberDirectory
@@ -38,7 +38,7 @@ struct Applier {
     let logger: Logger
     let maxLearners: Int
     /// The id of the request that publishes this member's attributes after this start.
-    let announcementID: UInt64?
+    var announcementID: UInt64?
     /// `nil` while a tool applies entries.
     let timer: ApplyTimer?
 

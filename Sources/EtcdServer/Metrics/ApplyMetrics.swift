@@ -168,15 +168,17 @@ final class ApplyTimer {
     private let clock: any Clock
     private let slowMilliseconds: UInt64
     private let logger: Logger
-    private var last: Instant
+    private var last = Instant(nanoseconds: 0)
 
     init(metrics: ReplicaMetrics, clock: any Clock, slowMilliseconds: UInt64, logger: Logger) {
         self.metrics = metrics
         self.clock = clock
         self.slowMilliseconds = slowMilliseconds
         self.logger = logger
-        last = clock.monotonic()
     }
+
+    /// Call it before the first of consecutive entries.
+    func start() { last = clock.monotonic() }
 
     /// Records the time since the previous entry. Logs a warning if it was long or the request
     /// failed.

@@ -73,8 +73,8 @@ package struct ApplyRole: Role {
     let status: ReplicaStatus
     let metrics: ReplicaMetrics
     let logger: Logger
-    private let clock: any Clock
 
+    private var applier: Applier
     var appliedIndex: LogIndex
     var appliedTerm: Term
     var snapshots: SnapshotSchedule
@@ -116,8 +116,13 @@ package struct ApplyRole: Role {
         self.registry = registry
         self.status = status
         self.metrics = metrics
-        self.clock = clock
         self.logger = logger
+        applier = Applier(
+            v3: v3, v2State: v2State, now: now, registry: registry, members: members,
+            status: status, logger: logger, maxLearners: settings.maxLearners, announcementID: nil,
+            timer: ApplyTimer(
+                metrics: metrics, clock: clock, slowMilliseconds: settings.slowApplyMilliseconds,
+                logger: logger))
         appliedIndex = start.index
         appliedTerm = start.term
         snapshots = SnapshotSchedule(
@@ -278,14 +283,13 @@ package struct ApplyRole: Role {
     private mutating func apply(
         _ entries: [Entry], now: ClockReading, _ outputs: inout [ApplyOutput]
     ) {
-        let timer = ApplyTimer(
-            metrics: metrics, clock: clock, slowMilliseconds: settings.slowApplyMilliseconds,
-            logger: logger)
+        (applier.now, applier.announcementID) = (now, periodicProposals.announcementID)
+        applier.timer?.start()
         var position = 0
         while position < entries.count, !hasFailed {
             var end = min(position + ApplyRole.entriesPerReply, entries.count)
             if let last = v2ReplayEnd { end = min(end, position + (last - appliedIndex)) }
-            apply(entries[position..<end], timer, now: now, &outputs)
+            apply(entries[position..<end], now: now, &outputs)
             position = end
             if v2ReplayEnd == appliedIndex { finishV2Replay() }
         }
@@ -295,14 +299,9 @@ package struct ApplyRole: Role {
     }
 
     private mutating func apply(
-        _ entries: ArraySlice<Entry>, _ timer: ApplyTimer, now: ClockReading,
-        _ outputs: inout [ApplyOutput]
+        _ entries: ArraySlice<Entry>, now: ClockReading, _ outputs: inout [ApplyOutput]
     ) {
         var collected = ReplyBatches()
-        let applier = Applier(
-            v3: v3, v2State: v2State, now: now, registry: registry, members: members,
-            status: status, logger: logger, maxLearners: settings.maxLearners,
-            announcementID: periodicProposals.announcementID, timer: timer)
         let previousTerm = appliedTerm
         var outgrewQuota = false
         var failure: String?

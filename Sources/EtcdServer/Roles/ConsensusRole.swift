@@ -71,7 +71,7 @@ package struct ConsensusRole: Role, ~Copyable {
     ) {
         for input in inputs {
             if case .propose(let proposal) = input, case .normal(let data) = proposal.payload {
-                take(proposal, data, &outputs)
+                take(proposal, data, now: now.monotonic, &outputs)
             } else {
                 // All other inputs keep their order relative to the proposals before them.
                 proposeBatch(&outputs)
@@ -79,7 +79,8 @@ package struct ConsensusRole: Role, ~Copyable {
             }
         }
         proposeBatch(&outputs)
-        proposeLarge(now.monotonic, &outputs)
+        if !large.isEmpty { proposeLarge(now.monotonic, &outputs) }
+        large.endRun(now.monotonic)
         if now.monotonic >= nextTick { tick(now.monotonic, &outputs) }
         _ = releaseWaiting(now.monotonic, &outputs)
         drain(now.monotonic, &outputs)
@@ -91,10 +92,10 @@ package struct ConsensusRole: Role, ~Copyable {
     // MARK: inputs
 
     private mutating func take(
-        _ proposal: Proposal, _ data: Bytes, _ outputs: inout [ConsensusOutput]
+        _ proposal: Proposal, _ data: Bytes, now: Instant, _ outputs: inout [ConsensusOutput]
     ) {
         if letsOthersPass(proposal, &outputs) { return }
-        large.othersArrived()
+        large.othersArrived(now)
         guard held.isEmpty, node.takesProposals, node.isLeader || proposal.forwarding == .allowed
         else { return hold(proposal, &outputs) }
         batch.data.append(data)
@@ -283,7 +284,6 @@ package struct ConsensusRole: Role, ~Copyable {
 
     /// Begins a turn of large proposals when the log has written everything before it.
     private mutating func proposeLarge(_ now: Instant, _ outputs: inout [ConsensusOutput]) {
-        defer { large.endRun(now) }
         guard node.isLeader, node.takesProposals else {
             while let proposal = large.removeFirst() { hold(proposal, &outputs) }
             return
@@ -297,6 +297,7 @@ package struct ConsensusRole: Role, ~Copyable {
     private mutating func releaseWaiting(_ now: Instant, _ outputs: inout [ConsensusOutput])
         -> Bool
     {
+        if held.isEmpty, reads.isIdle { return false }
         let releasesProposals = releaseHeld(now, &outputs)
         guard let context = reads.contextToRequest(now: now, hasLeader: status.leader != .none)
         else {

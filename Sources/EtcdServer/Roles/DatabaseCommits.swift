@@ -48,7 +48,7 @@ struct DatabaseCommits {
 
     /// Begins a commit if one is due. Entries are applied during its syncs, which may take long.
     mutating func beginIfDue(_ now: Instant, _ outputs: inout [ApplyOutput]) throws(BackendError) {
-        if isPausing(now) { return }
+        guard let wakeAt, wakeAt <= now else { return }
         let hasReplies = outputs.contains { if case .reply = $0 { true } else { false } }
         let grace = hasReplies ? DatabaseCommits.graceMilliseconds : 0
         let sync = try attempt(now) { [v3State] () throws(BackendError) in

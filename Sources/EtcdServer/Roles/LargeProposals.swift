@@ -46,11 +46,12 @@ struct LargeProposals {
         return true
     }
 
+    var isEmpty: Bool { waiting.isEmpty }
+
     /// Small proposals have arrived.
-    mutating func othersArrived() { hasOthers = true }
+    mutating func othersArrived(_ now: Instant) { (hasOthers, othersAt) = (true, now) }
 
     mutating func endRun(_ now: Instant) {
-        if hasOthers { othersAt = now }
         hasOthers = false
         // If no turn has begun, the log is writing, and the role runs again after that.
         if let wakeAt, wakeAt <= now { self.wakeAt = nil }
@@ -69,9 +70,7 @@ struct LargeProposals {
             return []
         }
         hasYielded = false
-        let isAlone =
-            !hasOthers
-            && (othersAt.map { now.nanoseconds(since: $0) > Self.nanosecondsAlone } ?? true)
+        let isAlone = othersAt.map { now.nanoseconds(since: $0) > Self.nanosecondsAlone } ?? true
         let bytesMax = isAlone ? Limits.walGroupBytesMax : Limits.largeProposalsTurnBytes
         var bytes = 0
         var turn: [Proposal] = []

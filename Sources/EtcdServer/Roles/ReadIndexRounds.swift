@@ -33,6 +33,8 @@ struct ReadIndexRounds {
         nextContext = firstContext
     }
 
+    var isIdle: Bool { round == nil && waiting.isEmpty }
+
     mutating func wait(id: UInt64, expires: Instant) {
         waiting.append(Waiter(id: id, expires: expires))
     }
