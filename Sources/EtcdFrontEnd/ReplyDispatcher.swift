@@ -143,9 +143,10 @@ final class WaiterTable {
 
     private var slots: [Slot] = []
     private var free: [UInt32] = []
-    private(set) var count = 0
     private(set) var timedCount = 0
     var isTicking = false
+
+    var count: Int { slots.count - free.count }
 
     func insert(_ waiter: any ReplyReceiver, ticks: UInt32?) -> UInt64 {
         let position: Int
@@ -157,7 +158,6 @@ final class WaiterTable {
         }
         slots[position].waiter = waiter
         slots[position].ticks = ticks ?? 0
-        count += 1
         if ticks != nil { timedCount += 1 }
         return UInt64(slots[position].generation) << 32 | UInt64(position)
     }
@@ -170,11 +170,8 @@ final class WaiterTable {
     func remove(_ token: UInt64) {
         guard let position = position(of: token), slots[position].waiter != nil else { return }
         if slots[position].ticks > 0 { timedCount -= 1 }
-        slots[position].waiter = nil
-        slots[position].ticks = 0
-        slots[position].generation &+= 1
+        slots[position] = Slot(generation: slots[position].generation &+ 1)
         free.append(UInt32(position))
-        count -= 1
     }
 
     /// Counts one tick. Removes and returns the expired waiters.

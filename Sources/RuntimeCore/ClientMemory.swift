@@ -40,7 +40,7 @@ package final class ClientMemory: Sendable {
             case .requests: requests.add(bytes, ordering: .relaxed)
             case .events: events.add(bytes, ordering: .relaxed)
             }
-        guard bytes > 0, let monitor else { return }
+        guard bytes > 0, after >= ClientMemoryMonitor.recordedBytes, let monitor else { return }
         let hasExceeded = monitor.note(kind, before: before, after: after)
         if hasExceeded, !isReported.exchange(true, ordering: .relaxed) {
             monitor.report(client, kind)
@@ -70,7 +70,7 @@ package final class ClientMemoryMonitor: Sendable {
     fileprivate let report: @Sendable (_ client: String, ClientMemory.Kind) -> Void
 
     /// Amounts below it are usual, and are not recorded.
-    private static let recordedBytes = 64 << 10
+    fileprivate static let recordedBytes = 64 << 10
 
     /// - Parameter report: called on any thread when a connection first exceeds a limit; must not
     ///   block.
@@ -84,7 +84,6 @@ package final class ClientMemoryMonitor: Sendable {
 
     /// Returns whether the client has just exceeded the limit.
     fileprivate func note(_ kind: ClientMemory.Kind, before: Int, after: Int) -> Bool {
-        if after < Self.recordedBytes { return false }
         let hasExceeded = before <= kind.bytesMax && after > kind.bytesMax
         figures.withLock { figures in
             figures[kind, default: Figures()].largest = max(

@@ -326,8 +326,7 @@ package final class GRPCServerStream: HTTP2Stream {
         isFinished = true
         executionEnded()
         output = []
-        longMessage?.cancel()
-        longMessage = nil
+        longMessage.take()?.cancel()
         heldInput = []
         interrupted?.streamClosed()
     }

@@ -25,9 +25,9 @@ final class HTTP2Session: ChannelDuplexHandler, ServerConnection {
     private(set) var context: ChannelHandlerContext?
     /// The libnghttp2 session; freed with this object, never inside one of its callbacks.
     private(set) var session: OpaquePointer?
-    /// Open streams, newest first.
-    private var newest: HTTP2Stream?
-    var hasStreams: Bool { newest != nil }
+    /// Open streams, in no particular order.
+    private var streams: [HTTP2Stream] = []
+    var hasStreams: Bool { !streams.isEmpty }
     /// Held bytes of incomplete requests, counted by the streams (`HTTP2Stream.mayHold`).
     var collectedBytes = 0
     let collectedBytesMax: Int
@@ -322,7 +322,7 @@ final class HTTP2Session: ChannelDuplexHandler, ServerConnection {
         pause = nil
         input = ByteBuffer()
         loop.remove(self)
-        while let stream = newest {
+        while let stream = streams.last {
             remove(stream)
             stream.close()
         }
@@ -333,23 +333,16 @@ final class HTTP2Session: ChannelDuplexHandler, ServerConnection {
     // MARK: Streams
 
     func add(_ stream: HTTP2Stream) {
-        stream.next = newest
-        newest?.previous = stream
-        newest = stream
+        stream.position = streams.count
+        streams.append(stream)
         nghttp2_session_set_stream_user_data(
             session, stream.id, Unmanaged.passUnretained(stream).toOpaque())
     }
 
     func remove(_ stream: HTTP2Stream) {
         nghttp2_session_set_stream_user_data(session, stream.id, nil)
-        let next = stream.next
-        next?.previous = stream.previous
-        if let previous = stream.previous {
-            previous.next = next
-        } else if newest === stream {
-            newest = next
-        }
-        stream.next = nil
-        stream.previous = nil
+        streams.swapAt(stream.position, streams.count - 1)
+        streams[stream.position].position = stream.position
+        streams.removeLast()
     }
 }

@@ -10,9 +10,8 @@ package class HTTP2Stream {
     let loop: ListenerLoop
     /// `nil` once the stream is closed.
     private(set) var session: HTTP2Session?
-    // Links of the session's list of open streams.
-    var next: HTTP2Stream?
-    unowned(unsafe) var previous: HTTP2Stream?
+    /// The index in the session's array of open streams.
+    final var position = 0
 
     final var requestHasEnded = false
     /// Whether the frame that is arriving is the last one of the request.

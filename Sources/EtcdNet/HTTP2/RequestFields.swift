@@ -22,7 +22,6 @@ package final class RequestFields {
     private var fields: [(name: Text, value: Text)] = []
     /// A bit for each length of a name, modulo 64. Most fields that handlers look up are absent.
     private var nameLengths: UInt64 = 0
-    private var listBytes = 0
     private(set) var isTooLarge = false
 
     /// The most fields for which `removeAll` keeps memory.
@@ -31,13 +30,9 @@ package final class RequestFields {
     deinit { removeAll() }
 
     /// Names are in lower case; requests with other names are rejected before a handler receives
-    /// them.
+    /// them. `HeaderBlockLimiter` limits the size of all fields.
     func add(name: Text, value: Text) {
-        // HPACK counts 32 bytes for each field beyond its text.
-        listBytes += name.bytes.count + value.bytes.count + 32
-        guard listBytes <= HTTP2Limits.headerListBytes,
-            fields.count < HTTPServerLimits.headerFieldsMax
-        else { return stop() }
+        guard fields.count < HTTPServerLimits.headerFieldsMax else { return stop() }
         nghttp2_rcbuf_incref(name.buffer)
         nghttp2_rcbuf_incref(value.buffer)
         fields.append((name, value))
@@ -53,7 +48,7 @@ package final class RequestFields {
             nghttp2_rcbuf_decref(field.value.buffer)
         }
         fields.removeAll(keepingCapacity: fields.count <= Self.keptMax)
-        (nameLengths, listBytes, isTooLarge) = (0, 0, false)
+        (nameLengths, isTooLarge) = (0, false)
     }
 
     func forEach(_ body: (_ name: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer) -> Void)

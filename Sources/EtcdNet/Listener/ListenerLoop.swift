@@ -49,7 +49,9 @@ final class ListenerLoop {
     /// The connection of the last flush, and how many in a row were only for it.
     private var streak: (connection: ObjectIdentifier?, count: Int) = (nil, 0)
     /// What output counts towards the turn of a connection (`HTTP2Limits.turnWork`).
-    private(set) var outputWork = HTTP2Limits.outputWork
+    var outputWork: Int {
+        streak.count < Self.loneFlushes ? HTTP2Limits.outputWork : HTTP2Limits.loneOutputWork
+    }
     private var spareBuffers: [ByteBuffer] = []
     private var connections: [ObjectIdentifier: any ServerConnection] = [:]
 
@@ -109,8 +111,6 @@ final class ListenerLoop {
         var batch = exchange(&waitingForFlush, with: [])
         let only = batch.count == 1 ? ObjectIdentifier(batch[0]) : nil
         streak = (only, only != nil && only == streak.connection ? streak.count + 1 : 0)
-        outputWork =
-            streak.count < Self.loneFlushes ? HTTP2Limits.outputWork : HTTP2Limits.loneOutputWork
         for start in stride(from: 0, to: batch.count, by: Self.groupSize) {
             let group = batch[start...].prefix(Self.groupSize)
             for connection in group { connection.processInput() }
