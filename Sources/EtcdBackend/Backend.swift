@@ -229,6 +229,11 @@ package final class Backend {
         return retryAt ?? (isFull ? atOnce : deadline ?? atOnce)
     }
 
+    /// False if a call of `beginCommitIfDue` would have no effect.
+    package func mayBeDue(at now: Instant) -> Bool {
+        hasChanges && (isFull || now >= deadline ?? now)
+    }
+
     private var hasChanges: Bool { pendingOperations > 0 || moves != nil }
 
     private var isFull: Bool {

@@ -23,8 +23,8 @@ extension ApplyRole {
 
     mutating func saveIfDue(_ now: Instant, _ outputs: inout [ApplyOutput]) {
         let unreadable = snapshots.unreadableEntry(v2State, members)
-        guard !hasFailed, !commits.isPausing(now), !isReplayingV2Keys,
-            unreadable != nil || snapshots.isDue(at: appliedIndex, v2Bytes: v2Records.savedBytes)
+        guard unreadable != nil || snapshots.isDue(at: appliedIndex, v2Bytes: v2Records.savedBytes),
+            !hasFailed, !commits.isPausing(now), !isReplayingV2Keys
         else { return }
         logger.info(
             "triggering snapshot",

@@ -48,7 +48,7 @@ struct DatabaseCommits {
 
     /// Begins a commit if one is due. Entries are applied during its syncs, which may take long.
     mutating func beginIfDue(_ now: Instant, _ outputs: inout [ApplyOutput]) throws(BackendError) {
-        guard let wakeAt, wakeAt <= now else { return }
+        guard v3State.backend.mayBeDue(at: now), !isPausing(now) else { return }
         let hasReplies = outputs.contains { if case .reply = $0 { true } else { false } }
         let grace = hasReplies ? DatabaseCommits.graceMilliseconds : 0
         let sync = try attempt(now) { [v3State] () throws(BackendError) in
@@ -84,6 +84,7 @@ struct DatabaseCommits {
     func checkSpace() -> String? {
         let backend = v3State.backend
         let isFull = backend.isOutOfSpace
+        guard isFull || status.isDatabaseFull else { return nil }
         if isFull != status.isDatabaseFull {
             status.publish(databaseFull: isFull)
             if isFull {
