@@ -26,8 +26,9 @@ package final class GRPCServerStream: HTTP2Stream {
     private var isHeld = false
     private var isFeeding = false
     private var isMalformed = false
-    /// Received while held, and not yet returned to the client's flow-control window.
-    private var heldInput: [UInt8] = []
+    /// Received while held, and not yet returned to the client's flow-control window. A slice,
+    /// so that delivering its start does not copy the rest.
+    private var heldInput = ArraySlice<UInt8>()
     private var hasReportedEnd = false
 
     // Output: length-prefixed messages, of which `sentBytes` bytes are sent.
@@ -227,8 +228,8 @@ package final class GRPCServerStream: HTTP2Stream {
 
     // MARK: Receiving
 
-    /// Counts the current message towards a rate limit of the connection, beyond which it is read
-    /// with pauses. For requests that occupy threads which all clients need.
+    /// Counts the current message towards the connection's `TokenBucket.expensiveRequests`. Beyond
+    /// that rate, the connection is read with pauses.
     package func countExpensiveRequest() {
         guard let session else { return }
         session.expensiveRequests.use(1, now: session.now)
@@ -245,7 +246,10 @@ package final class GRPCServerStream: HTTP2Stream {
         guard let session, !isFinished, !isFeeding else { return }
         let input = exchange(&heldInput, with: [])
         if !input.isEmpty {
-            input.withUnsafeBytes { feed($0) }
+            let held = input.withUnsafeBytes { feed($0) }
+            let rest = input.suffix(held)
+            // A slice retains the delivered bytes, which flow control no longer limits.
+            heldInput = rest.startIndex > held ? ArraySlice(Array(rest)) : rest
             session.flushSoon()
         }
         reportEnd()
@@ -254,17 +258,16 @@ package final class GRPCServerStream: HTTP2Stream {
     override func received(_ bytes: UnsafeRawBufferPointer) {
         if isFinished || isMalformed {
             session?.consume(bytes.count, id)
-        } else if isHeld {
-            heldInput.append(contentsOf: bytes)
         } else {
-            feed(bytes)
+            let held = isHeld ? bytes.count : feed(bytes)
+            if held > 0 { heldInput.append(contentsOf: bytes.suffix(held)) }
         }
     }
 
     /// Delivers the messages that end in `bytes`, and extends the flow-control window by the used
-    /// bytes.
-    private func feed(_ bytes: UnsafeRawBufferPointer) {
-        guard let session else { return }
+    /// bytes. Returns how many bytes at the end must be held.
+    private func feed(_ bytes: UnsafeRawBufferPointer) -> Int {
+        guard let session else { return 0 }
         isFeeding = true
         defer { isFeeding = false }
         var rest = bytes
@@ -285,9 +288,9 @@ package final class GRPCServerStream: HTTP2Stream {
             isRejected = true
             session.reset(self)
         }
-        let holdsRest = isHeld && !isFinished
-        if holdsRest { heldInput.append(contentsOf: rest) }
-        session.consume(holdsRest ? bytes.count - rest.count : bytes.count, id)
+        let held = isHeld && !isFinished ? rest.count : 0
+        session.consume(bytes.count - held, id)
+        return held
     }
 
     private func malformed(_ error: GRPCFramingError) {
