@@ -2,10 +2,13 @@
 gets. As a control, the writer also uses an idle second member of ours while the first one serves the
 expensive client: those two share only the processors and the disk. Started by scripts/bench.sh fair."""
 
+import base64
 import contextlib
 import os
+import socket
 import statistics
 import tempfile
+import threading
 import time
 
 import v3bench
@@ -33,11 +36,38 @@ def watches(member):
     return statistics.median(times)
 
 
+def text_frame(text):
+    """A short WebSocket message, with a mask of zeros."""
+    return bytes([0x81, 0x80 | len(text), 0, 0, 0, 0]) + text
+
+
+JSON_WATCHES = b"".join(text_frame(b'{"create_request":{"key":"%s"}}' % base64.b64encode(b"w/%d" % n))
+                        for n in range(100_000))
+
+
+def json_watches(member):
+    """Opens the watches through the JSON gateway, on one WebSocket."""
+    start = time.monotonic()
+    with socket.create_connection(member.address, timeout=60) as connection:
+        connection.sendall(b"GET /v3/watch HTTP/1.1\r\nHost: etcd\r\nUpgrade: websocket\r\n"
+                           b"Connection: Upgrade\r\nSec-WebSocket-Version: 13\r\n"
+                           b"Sec-WebSocket-Key: AAAAAAAAAAAAAAAAAAAAAA==\r\n\r\n")
+        assert connection.recv(4096).startswith(b"HTTP/1.1 101")
+        threading.Thread(target=connection.sendall, args=[JSON_WATCHES]).start()
+        seen = b""
+        while b'"watch_id":"99999"' not in seen:
+            part = connection.recv(1 << 20)
+            assert part, seen[-200:]
+            seen = seen[-200:] + part
+    return time.monotonic() - start
+
+
 # name: a function that makes the load, and returns the seconds for each of its operations.
 LOADS = {
     "quiet": lambda _: time.sleep(v3bench.SECONDS) or 0,
     "2 list 80 MB": calls("Range", {"key": "key/", "range_end": "key0", "limit": 10_000}, 2, 1),
     "100k watches": watches,
+    "100k as JSON": json_watches,
     "snapshot 1 GiB": v3load.save,
     "put 1 MB": calls("Put", {"key": "large", "value": "v" * 1_000_000}, 1, 1),
 }

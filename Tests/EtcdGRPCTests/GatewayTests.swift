@@ -324,6 +324,28 @@ import Testing
         #expect(responder.isFinished)
     }
 
+    @Test("very many watch requests are read at a limited rate")
+    func rate() throws {
+        let fixture = try GatewayFixture()
+        let (responder, sink) = try #require(fixture.open("/v3/watch"))
+        // Empty requests do not count, and must not hide the others.
+        let requests = String(repeating: "{\"create_request\":{\"key\":\"YQ==\"}}{}", count: 1_000)
+        let isAccepted = NIOLoopBoundBox(false, eventLoop: fixture.member.loop)
+        sink.receive(ByteBuffer(string: requests)).whenComplete { _ in isAccepted.value = true }
+        func created(afterMilliseconds milliseconds: Int64) -> Int {
+            for _ in 0..<10 * milliseconds {
+                fixture.member.loop.advanceTime(by: .microseconds(100))
+                fixture.member.run()
+            }
+            return responder.body.count { $0 == "\n" }
+        }
+        #expect((500..<650).contains(created(afterMilliseconds: 4)))
+        #expect(!isAccepted.value)
+        #expect(created(afterMilliseconds: 5) == 1_000)
+        #expect(isAccepted.value)
+        sink.fail(HTTPBodyError.connectionClosed)
+    }
+
     @Test("a stream without messages is an empty response")
     func endsEmptyStreams() throws {
         let response = try GatewayFixture([SlowEcho().method]).post("/v3/echo", "")

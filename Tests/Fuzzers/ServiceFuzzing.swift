@@ -68,6 +68,7 @@ private final class AnyWire: CallTransport {
 
     func holdRequests() { isHeld = true }
     func resumeRequests() { isHeld = false }
+    func countExpensiveRequest() {}
 
     var takesRequests: Bool { isOpen && !isHeld }
 

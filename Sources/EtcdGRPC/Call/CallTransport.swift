@@ -29,13 +29,9 @@ package protocol CallTransport: AnyObject {
     /// client. For calls with a stream of requests.
     func holdRequests()
     func resumeRequests()
-    /// See `GRPCServerStream.countExpensiveRequest`.
+    /// Counts the current request towards `TokenBucket.expensiveRequests`. Beyond that rate,
+    /// requests are delivered with pauses.
     func countExpensiveRequest()
-}
-
-extension CallTransport {
-    /// Only gRPC connections have this limit.
-    package func countExpensiveRequest() {}
 }
 
 /// Receives the events of a transport.

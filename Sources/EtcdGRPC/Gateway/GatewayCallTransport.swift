@@ -147,6 +147,7 @@ final class GatewayCallTransport: CallTransport {
 
     func holdRequests() { requests?.hold() }
     func resumeRequests() { requests?.resume() }
+    func countExpensiveRequest() { requests?.countExpensive() }
 
     /// Breaks the reference cycles between responder, call and service.
     private func release() {

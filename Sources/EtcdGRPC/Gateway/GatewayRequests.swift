@@ -28,7 +28,14 @@ final class GatewayRequests: HTTPBodySink {
     private var hasEnded = false
     private var messages = 0
 
+    /// Expensive requests between two checks of their rate, so that pauses are not too short.
+    private static let requestsPerTurn = 64
+    private var expensiveCount = 0
+    private var expensiveRequests = TokenBucket.expensiveRequests
+    /// Whether the rate limit holds the requests; `isHeld` if the service does.
+    private var isPaused = false
     private var isHeld = false
+    private var mayDeliver: Bool { !isHeld && !isPaused }
     private var isWorking = false
     /// Completes the last `receive`, so that reading continues. Pending while requests are held or
     /// the call has not started.
@@ -43,8 +50,7 @@ final class GatewayRequests: HTTPBodySink {
     func start(_ requestStream: any RequestStream) {
         self.requestStream = requestStream
         isWaiting = false
-        work()
-        if !isHeld { readOn() }
+        proceed()
     }
 
     // MARK: HTTPBodySink
@@ -59,7 +65,7 @@ final class GatewayRequests: HTTPBodySink {
             pending.writeImmutableBuffer(chunk)
         }
         work()
-        guard isWaiting || (isHeld && requestStream != nil) else {
+        guard isWaiting || (!mayDeliver && requestStream != nil) else {
             return eventLoop.makeSucceededVoidFuture()
         }
         let promise = eventLoop.makePromise(of: Void.self)
@@ -86,14 +92,32 @@ final class GatewayRequests: HTTPBodySink {
     func resume() {
         guard isHeld else { return }
         isHeld = false
-        work()
-        if !isHeld { readOn() }
+        proceed()
+    }
+
+    /// Counts the current message towards the rate limit of the call.
+    func countExpensive() {
+        expensiveRequests.use(1, now: eventLoop.now)
+        expensiveCount += 1
+        guard expensiveCount % Self.requestsPerTurn == 0, !isPaused,
+            let wait = expensiveRequests.wait(now: eventLoop.now)
+        else { return }
+        isPaused = true
+        eventLoop.assumeIsolated().scheduleTask(in: wait) {
+            self.isPaused = false
+            self.proceed()
+        }
     }
 
     /// Called when the call has ended.
     func stop() {
         release()
         readOn()
+    }
+
+    private func proceed() {
+        work()
+        if mayDeliver { readOn() }
     }
 
     private func readOn() {
@@ -110,7 +134,7 @@ final class GatewayRequests: HTTPBodySink {
         guard !isWorking else { return }
         isWorking = true
         defer { isWorking = false }
-        while !isHeld, let requestStream {
+        while mayDeliver, let requestStream {
             do throws(JSONScanner.Failure) {
                 if let value = try nextValue() {
                     messages += 1

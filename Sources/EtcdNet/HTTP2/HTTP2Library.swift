@@ -20,10 +20,6 @@ enum HTTP2Limits {
     /// them the client's input is read more slowly, against rapid reset attacks.
     static let resetBurst = 500
     static let resetsPerSecond = 500
-    /// The same for watch requests (`GRPCServerStream.countExpensiveRequest`). At this rate they
-    /// take about a third of a processor; etcd 3.7 creates 100 000 watches a second.
-    static let expensiveRequestBurst = 32
-    static let expensiveRequestsPerSecond = 125_000
     /// Input bytes that libnghttp2 processes between two checks of the connection's turn and rate
     /// limits: about 80 of the shortest gRPC messages that clients send.
     static let sliceBytes = 2 << 10

@@ -20,8 +20,7 @@ final class HTTP2Session: ChannelDuplexHandler, ServerConnection {
     var fieldAllowance = HeaderBlockLimiter()
     var resets = TokenBucket(
         burst: HTTP2Limits.resetBurst, perSecond: HTTP2Limits.resetsPerSecond)
-    var expensiveRequests = TokenBucket(
-        burst: HTTP2Limits.expensiveRequestBurst, perSecond: HTTP2Limits.expensiveRequestsPerSecond)
+    var expensiveRequests = TokenBucket.expensiveRequests
     private(set) var context: ChannelHandlerContext?
     /// The libnghttp2 session; freed with this object, never inside one of its callbacks.
     private(set) var session: OpaquePointer?

@@ -2,10 +2,14 @@
 //  requests, and header blocks that HPACK expands from a few bytes to a megabyte. Input of a client
 //  that exceeds them is read more slowly, so that others are served in time.
 
-import NIOCore
+package import NIOCore
 
 /// A token bucket. The caller supplies the time.
-struct TokenBucket {
+package struct TokenBucket {
+    /// For requests that occupy threads which all clients need: watch requests. At this rate they
+    /// take about a third of a processor; etcd 3.7 creates 100 000 watches a second.
+    package static var expensiveRequests: TokenBucket { TokenBucket(burst: 32, perSecond: 125_000) }
+
     /// Tokens that can be used at once.
     private let burst: Int
     private let perSecond: Int
@@ -23,14 +27,14 @@ struct TokenBucket {
     /// A cheap check that ignores refills since the last use; `wait` includes them.
     var isExhausted: Bool { used > burst }
 
-    mutating func use(_ amount: Int, now: @autoclosure () -> NIODeadline) {
+    package mutating func use(_ amount: Int, now: @autoclosure () -> NIODeadline) {
         if used == 0 { since = now() }
         used = min(used + amount, burst + perSecond * TokenBucket.debtSeconds)
         if isExhausted { refill(now()) }
     }
 
     /// Returns the time until tokens are available; `nil` if they are.
-    mutating func wait(now: NIODeadline) -> TimeAmount? {
+    package mutating func wait(now: NIODeadline) -> TimeAmount? {
         refill(now)
         guard isExhausted else { return nil }
         return .nanoseconds(Int64(used - burst) * 1_000_000_000 / Int64(perSecond) + 1)
