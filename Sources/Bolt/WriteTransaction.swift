@@ -27,8 +27,6 @@ package final class WriteTransaction {
     private let workspace: Workspace
     private let directory: Tree
     private var trees: [Bytes: Tree] = [:]
-    /// Cached, because most changes affect the same bucket as the previous one.
-    private var recent: (name: Bytes, tree: Tree)?
     private var phase = Phase.open
     /// Pages to move towards the start of the file; nil without a call of `relocate`.
     private var tail: [TailPage]?
@@ -60,35 +58,40 @@ package final class WriteTransaction {
         enter(name, tree, root: 0)
     }
 
-    /// From now on, fills pages of this bucket to 90 %, for keys that arrive in order.
-    package func setSequentialFill(_ bucket: Bytes) {
-        existing(bucket).isSequential = true
-    }
-
     // MARK: Keys
 
-    /// Sets a key. The bucket must exist; the key must have 1 to 32 768 bytes.
-    package func put(_ bucket: Bytes, key: Bytes, value: Bytes) {
-        key.withUnsafeBytes { key in
-            value.withUnsafeBytes { put(bucket, key: key, value: $0) }
+    /// Changes the keys of one bucket, while the transaction is open.
+    package struct BucketWriter {
+        fileprivate let transaction: WriteTransaction
+        fileprivate let tree: Tree
+
+        /// From now on, fills pages of this bucket to 90 %, for keys that arrive in order.
+        package func setSequentialFill() { tree.isSequential = true }
+
+        /// Sets a key of 1 to 32 768 bytes.
+        package func put(key: Bytes, value: Bytes) {
+            key.withUnsafeBytes { key in value.withUnsafeBytes { put(key: key, value: $0) } }
+        }
+
+        /// Sets a key; copies both buffers.
+        package func put(key: UnsafeRawBufferPointer, value: UnsafeRawBufferPointer) {
+            precondition(transaction.phase == .open)
+            precondition(!key.isEmpty && key.count <= Format.keyBytesMax)
+            precondition(value.count <= Format.valueBytesMax)
+            tree.put(key, value)
+        }
+
+        /// - Returns: false if the key did not exist.
+        package func delete(key: Bytes) -> Bool {
+            precondition(transaction.phase == .open)
+            return !key.isEmpty && key.withUnsafeBytes { tree.delete($0) }
         }
     }
 
-    /// Sets a key; copies both buffers.
-    package func put(
-        _ bucket: Bytes, key: UnsafeRawBufferPointer, value: UnsafeRawBufferPointer
-    ) {
+    /// The bucket must exist.
+    package func writer(of bucket: Bytes) -> BucketWriter {
         precondition(phase == .open)
-        precondition(!key.isEmpty && key.count <= Format.keyBytesMax)
-        precondition(value.count <= Format.valueBytesMax)
-        existing(bucket).put(key, value)
-    }
-
-    /// - Returns: false if the key did not exist.
-    package func delete(_ bucket: Bytes, key: Bytes) -> Bool {
-        precondition(phase == .open)
-        guard !key.isEmpty else { return false }
-        return key.withUnsafeBytes { existing(bucket).delete($0) }
+        return BucketWriter(transaction: self, tree: existing(bucket))
     }
 
     /// Returns the value, including changes of this transaction.
@@ -158,10 +161,8 @@ package final class WriteTransaction {
     // MARK: Private steps
 
     private func tree(_ name: Bytes) -> Tree? {
-        if let recent, recent.name == name { return recent.tree }
         guard let tree = trees[name] ?? open(name) else { return nil }
         trees[name] = tree
-        recent = (name, tree)
         return tree
     }
 
@@ -313,7 +314,6 @@ package final class WriteTransaction {
         freed = []
         taken = []
         trees = [:]
-        recent = nil
     }
 }
 

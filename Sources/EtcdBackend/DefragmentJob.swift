@@ -170,12 +170,13 @@ package final class DefragmentJob: Sendable {
             try databaseStep { () throws(BoltError) in
                 let transaction = copy.beginWrite()
                 transaction.createBucketIfMissing(name)
-                transaction.setSequentialFill(name)
+                let writer = transaction.writer(of: name)
+                writer.setSequentialFill()
                 var bytes = 0
                 while hasMore, bytes < DefragmentJob.transactionBytes {
                     // etcd has no nested buckets.
                     if !cursor.isBucket {
-                        transaction.put(name, key: cursor.key, value: cursor.value)
+                        writer.put(key: cursor.key, value: cursor.value)
                         bytes += cursor.key.count + cursor.value.count
                     }
                     hasMore = cursor.next()

@@ -62,13 +62,15 @@ final class WriteBuffer: Sendable {
     func apply(to transaction: WriteTransaction, _ declared: [Bucket]) {
         for bucket in declared {
             let writes = writes(bucket.number)
-            if bucket.isSequential { transaction.setSequentialFill(bucket.name) }
+            if writes.blocks.isEmpty, !bucket.isSequential { continue }
+            let writer = transaction.writer(of: bucket.name)
+            if bucket.isSequential { writer.setSequentialFill() }
             for block in writes.blocks {
                 for write in block {
                     if let value = write.value {
-                        transaction.put(bucket.name, key: write.key, value: value)
+                        writer.put(key: write.key, value: value)
                     } else {
-                        _ = transaction.delete(bucket.name, key: write.key)
+                        _ = writer.delete(key: write.key)
                     }
                 }
             }

@@ -139,3 +139,14 @@ extension SimulatedDisk {
         }
     }
 }
+
+/// Single changes, by the name of the bucket.
+extension WriteTransaction {
+    func setSequentialFill(_ bucket: Bytes) { writer(of: bucket).setSequentialFill() }
+
+    func put(_ bucket: Bytes, key: Bytes, value: Bytes) {
+        writer(of: bucket).put(key: key, value: value)
+    }
+
+    func delete(_ bucket: Bytes, key: Bytes) -> Bool { writer(of: bucket).delete(key: key) }
+}
