@@ -121,14 +121,18 @@ final class ScriptedWatches: Sendable {
 
     /// Sends an event to all watches.
     func publish(_ event: Event) {
-        let open = state.withLock { state in
+        state.withLock { state in
             state.revision = event.revision
             state.events.append(event)
-            return state.open
         }
-        let response = WatchResponse(
-            header: ResponseHeader(revision: event.revision), events: [event])
-        for call in open { call.eventLoop.execute { call.value.send(response) } }
+        send(WatchResponse(header: ResponseHeader(revision: event.revision), events: [event]))
+    }
+
+    /// Sends a response to all watches.
+    func send(_ response: WatchResponse) {
+        for call in state.withLock({ $0.open }) {
+            call.eventLoop.execute { call.value.send(response) }
+        }
     }
 
     /// Ends all calls with a status.

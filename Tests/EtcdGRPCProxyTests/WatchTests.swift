@@ -118,6 +118,38 @@ struct WatchTests {
         }
     }
 
+    @Test(
+        "a watch that starts in the future receives no earlier progress of the one that it shares")
+    func futureStart() async throws {
+        try await run { fixture in
+            let current = try await fixture.watch(
+                WatchCreateRequest(key: key, progressNotify: true))
+            let future = try await fixture.watch(
+                WatchCreateRequest(key: key, startRevision: 100, progressNotify: true))
+            try await fixture.member.wait(for: "closed")
+            future.send(WatchRequest(request: .progress(WatchProgressRequest())))
+            for revision: Int64 in [20, 99] {
+                watches.send(WatchResponse(header: ResponseHeader(revision: revision)))
+                #expect(try await current.next()?.header?.revision == revision)
+            }
+            #expect(try await future.next()?.header?.revision == 99)
+        }
+    }
+
+    @Test("a compaction ends only those clients of a shared watch that need its revisions")
+    func compacted() async throws {
+        try await run { fixture in
+            let current = try await fixture.watch(WatchCreateRequest(key: key))
+            let future = try await fixture.watch(WatchCreateRequest(key: key, startRevision: 100))
+            try await fixture.member.wait(for: "closed")
+            watches.send(WatchResponse(canceled: true, compactRevision: 50))
+            #expect(try await current.next()?.compactRevision == 50)
+            try await waitUntil { watches.created.count == 3 }
+            watches.publish(put("k", revision: 100))
+            #expect(try await future.next()?.events == [put("k", revision: 100)])
+        }
+    }
+
     @Test("a request for progress has one response for all watches of the call")
     func progress() async throws {
         try await run { fixture in

@@ -281,6 +281,19 @@ struct WatchProgressTests {
         #expect(fixture.hub.wakeAt == nil)
     }
 
+    @Test("no progress lets a watcher resume before its start revision")
+    func futureStart() throws {
+        let fixture = Self.fixture()
+        fixture.create(1, .init("a", from: 4, progress: true))
+        _ = fixture.take(1)
+        fixture.put("x")
+        _ = try Self.wait(fixture)
+        #expect(fixture.lines(1) == [])
+        fixture.put("x")
+        _ = try Self.wait(fixture)
+        #expect(fixture.lines(1) == ["progress 0 @3"])
+    }
+
     @Test("no progress is sent to a full outbox or a slow watcher")
     func slow() throws {
         var settings = WatchHub.Settings(progressMilliseconds: 1_000)

@@ -227,7 +227,7 @@ private struct WatchRun {
             for (each, watcher) in watchers[stream]! where id == -1 || id == each {
                 let missing = missing(watcher)
                 #expect(missing == nil || missing!.modRevision > revision)
-                if id == -1 { #expect(watcher.start <= revision + 1) }
+                #expect(watcher.start <= revision + 1)
             }
         }
     }

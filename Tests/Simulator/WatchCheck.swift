@@ -130,7 +130,11 @@ struct WatchCheck {
         if let missed = nextExpected(model), missed <= revision {
             throw broken("told of revision \(revision) before it got \(missed)")
         }
-        next = max(next, revision + 1)
+        // Like etcd's client, the watch resumes after this revision, whichever it has requested.
+        guard next <= revision + 1 else {
+            throw broken("told of revision \(revision), although it needs no event before \(next)")
+        }
+        next = revision + 1
     }
 
     /// Events that the watch needs were compacted; it can resume only from there.

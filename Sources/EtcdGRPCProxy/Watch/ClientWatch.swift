@@ -15,7 +15,11 @@ final class ClientWatch {
     /// `nil` while no shared watch supplies events.
     private var subscription: WatchSubscription?
     /// The revision of the next event; 0 until the watch for the next change has been created.
-    private var next: Int64
+    private(set) var next: Int64
+    /// The revision from which the client would resume after the responses so far. At most `next`.
+    /// No progress notification may lower it, or the client would receive events twice, or from
+    /// before its start revision.
+    private(set) var resumeRevision: Int64
     private(set) var header: ResponseHeader?
     /// The client waits until all events have been delivered.
     private(set) var awaitsProgress = false
@@ -25,6 +29,7 @@ final class ClientWatch {
         self.request = request
         self.stream = stream
         next = request.startRevision
+        resumeRevision = request.startRevision
     }
 
     /// Whether the client has been notified of the creation.
@@ -58,13 +63,16 @@ final class ClientWatch {
         stream?.service.onHub { $0.requestProgress(of: subscription) }
     }
 
+    /// Records that the stream has sent a progress notification to all its watches.
+    func progressReported(revision: Int64) { resumeRevision = revision + 1 }
+
     // MARK: Deliveries
 
     func receive(_ delivery: WatchDelivery, from source: WatchSubscription) {
         guard source === subscription, let stream else { return }
         switch delivery {
         case .created(let header):
-            if next == 0 { next = header.revision + 1 }
+            if next == 0 { (next, resumeRevision) = (header.revision + 1, header.revision + 1) }
             let isFirst = !isCreated
             self.header = header
             if isFirst { stream.created(self, header) }
@@ -76,21 +84,28 @@ final class ClientWatch {
             next = max(next, events.next)
             header = events.header
             if let encoded {
+                resumeRevision = next
                 stream.post(
                     WatchResponse(header: events.header, watchID: id), encoded,
                     mayFragment: request.fragment)
             }
         case .progress(let header, let isRequested):
-            next = max(next, header.revision + 1)
+            // The shared watch may be behind this one, which starts in the future.
+            guard header.revision + 1 >= next else { return }
+            next = header.revision + 1
             self.header = header
-            if !isRequested {
-                if request.progressNotify {
-                    stream.post(WatchResponse(header: header, watchID: id))
-                }
-            } else if awaitsProgress {
+            if isRequested {
                 awaitsProgress = false
-                stream.progressed(header)
+                stream.reportProgress()
+            } else if request.progressNotify {
+                resumeRevision = next
+                stream.post(WatchResponse(header: header, watchID: id))
             }
+        case .canceled(let response)
+        where response.compactRevision > 0 && response.compactRevision <= next:
+            // Only the shared watch needed the compacted revisions.
+            subscription = nil
+            subscribe()
         case .canceled(var response):
             subscription = nil
             // A watch that continues has already been created for the client.

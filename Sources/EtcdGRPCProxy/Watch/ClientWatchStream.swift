@@ -58,6 +58,8 @@ final class ClientWatchStream: RequestStreamHandler {
     private var pending: Deque<Response> = []
     private var pendingBytes = 0
     private var isPaused = false
+    /// Whether the client's request for progress is still without a response.
+    private var owesProgress = false
 
     init(call: ServerCall<WatchResponse>, service: ForwardedWatch) {
         self.call = call
@@ -74,7 +76,9 @@ final class ClientWatchStream: RequestStreamHandler {
             guard let watch = watches[cancel.watchID] else { return }
             ended(
                 watch, WatchResponse(header: watch.header, watchID: watch.id, canceled: true))
-        case .progress?: for watch in watches.values { watch.requestProgress() }
+        case .progress?:
+            owesProgress = !watches.isEmpty
+            for watch in watches.values { watch.requestProgress() }
         case nil: break
         }
     }
@@ -101,6 +105,7 @@ final class ClientWatchStream: RequestStreamHandler {
         }
         let watch = ClientWatch(request, id: id, stream: self)
         watches[id] = watch
+        if owesProgress { watch.requestProgress() }
         // Clients expect the responses in the order of their requests.
         call.holdRequests()
         watch.subscribe()
@@ -117,14 +122,27 @@ final class ClientWatchStream: RequestStreamHandler {
         watches[watch.id] = nil
         post(response)
         if !watch.isCreated { resumeRequests() }
+        reportProgress()
     }
 
-    /// Responds to a request for progress if all watches have delivered their events.
-    func progressed(_ header: ResponseHeader) {
-        if watches.values.contains(where: \.awaitsProgress) { return }
-        let revisions = watches.values.compactMap(\.header?.revision)
-        var header = header
-        header.revision = revisions.min() ?? header.revision
+    /// Responds to a request for progress once the members have responded for all watches.
+    ///
+    /// The client resumes all its watches after the revision of the response. So each must have
+    /// delivered its events up to that revision, and none beyond it.
+    func reportProgress() {
+        guard owesProgress, !watches.values.contains(where: \.awaitsProgress) else { return }
+        let resume = watches.values.map(\.resumeRevision).max() ?? 0
+        let behind = watches.values.filter { $0.next < resume }
+        guard behind.isEmpty else {
+            for watch in behind { watch.requestProgress() }
+            return
+        }
+        owesProgress = false
+        guard let slowest = watches.values.min(by: { $0.next < $1.next }),
+            var header = slowest.header
+        else { return }
+        header.revision = slowest.next - 1
+        for watch in watches.values { watch.progressReported(revision: header.revision) }
         post(WatchResponse(header: header, watchID: -1))
     }
 

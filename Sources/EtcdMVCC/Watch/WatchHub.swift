@@ -18,7 +18,8 @@ package import RuntimeCore
 ///
 /// Guarantees for each watcher: it receives every event exactly once, in the order of revisions,
 /// and all events of one revision in one delivery. `created` comes first, `cancelled` last. A
-/// progress notification of revision R comes after all its events up to R.
+/// progress notification of revision R comes after all its events up to R, and only if the watcher
+/// needs the events from R + 1 on, because that is where clients resume.
 package final class WatchHub {
     var history: any WatchHistory
     let settings: Settings
@@ -197,7 +198,12 @@ package final class WatchHub {
     private func isSynced(_ stream: WatcherStream) -> Bool {
         guard stream.slowCount == 0, !stream.watchers.isEmpty else { return false }
         return stream.latestStart <= revision + 1
-            || stream.watchers.numbers.allSatisfy { watchers[$0].next <= revision + 1 }
+            || stream.watchers.numbers.allSatisfy(resumesAtNextRevision)
+    }
+
+    /// Whether the watcher is synced and does not wait for a later start revision.
+    private func resumesAtNextRevision(_ number: Int32) -> Bool {
+        watchers[number].pace == .synced && watchers[number].next <= revision + 1
     }
 
     /// Resumes the watchers of a stream whose full outbox has room again
@@ -268,7 +274,7 @@ package final class WatchHub {
             .filter { watchers[$0].options.contains(.progress) }
             .sorted { watchers[$0].id < watchers[$1].id }
         for watcher in interested {
-            let isDue = watchers[watcher].isQuiet && watchers[watcher].pace == .synced
+            let isDue = watchers[watcher].isQuiet && resumesAtNextRevision(watcher)
             watchers[watcher].isQuiet = true
             if isDue,
                 streams[number].outbox.offer(

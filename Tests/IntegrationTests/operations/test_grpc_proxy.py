@@ -405,3 +405,19 @@ def test_etcdctl(start, closing):
                              env={**os.environ, "ETCDCTL_API": "3"})
     closing(watch)
     assert [watch.stdout.readline() for _ in range(3)] == ["PUT\n", "k\n", "v\n"]
+
+
+@ours_only
+@pytest.mark.parametrize("is_proxied", [False, True], ids=["member", "proxy"])
+def test_no_progress_before_the_start_revision(start, closing, is_proxied):
+    """etcd's client resumes after the revision of a progress notification."""
+    member = start(flags=["--experimental-watch-progress-notify-interval=100ms"])
+    server = closing(Proxy(OURS, [member.client])).start() if is_proxied else member
+    with Client(server.client) as client, client.watch("k", progress_notify=True) as current, \
+            client.watch("k", start_revision=4, progress_notify=True) as future:
+        future.send({"progress_request": {}})
+        for _ in range(3):
+            assert current.next().header.revision == 1
+        for _ in range(2):
+            client.put("other")
+        assert future.next().header.revision == 3
