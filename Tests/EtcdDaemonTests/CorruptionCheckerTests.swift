@@ -97,7 +97,9 @@ struct CorruptionCheckerTests {
     private static let starts: [([MemberID: HashKVResponse], Bool, String)] = [
         ([2: hash(7), 3: hash(7)], false, "initial corruption checking passed"),
         ([3: hash(7)], false, "initial corruption checking passed"),
-        ([2: hash(7), 3: hash(8)], true, "member 3 has another hash"),
+        ([2: hash(7), 3: hash(8)], false, "other members differ from the majority"),
+        ([2: hash(8), 3: hash(8)], true, "a majority has another hash"),
+        ([2: hash(8)], true, "no majority shows which is right"),
         ([2: hash(8, compacted: 2)], false, "initial corruption check incomplete"),
         ([:], false, "initial corruption check incomplete"),
     ]
@@ -137,17 +139,33 @@ struct CorruptionCheckerTests {
         #expect(responses.requested.isEmpty)
     }
 
-    @Test("a leader raises the alarm for members that differ or are ahead, even after a slow hash")
-    func periodic() async {
-        let responses = ScriptedHashes(
-            clock, own: Self.hash(7), others: [2: Self.hash(7), 3: Self.hash(8)])
+    private static let rounds: [([MemberID: HashKVResponse], [MemberID])] = [
+        ([2: hash(7), 3: hash(7)], []),
+        ([2: hash(7), 3: hash(8)], [3]),
+        ([2: hash(8), 3: hash(8)], [1]),
+        ([2: hash(7), 3: hash(7, at: 6)], [3]),
+        // The leader has lost revisions that both followers have.
+        ([2: hash(7, at: 6), 3: hash(9, compacted: 2)], [1]),
+        ([2: hash(8)], [.none]),
+        ([2: hash(8), 3: hash(9)], [.none]),
+    ]
+
+    @Test("a leader raises the alarm for members that differ from the majority", arguments: rounds)
+    func periodic(others: [MemberID: HashKVResponse], alarms: [MemberID]) async {
+        let responses = ScriptedHashes(clock, own: Self.hash(7), others: others)
         await monitor(responses, known: cluster).check()
-        #expect(responses.alarms == [3])
-        let ahead = ScriptedHashes(
+        #expect(responses.alarms == alarms)
+    }
+
+    @Test("learners that are copies of a damaged leader do not outvote the followers")
+    func learners() async {
+        var learners = [4, 5].map { Member(id: MemberID($0), peerURLs: ["http://\($0):1"]) }
+        for place in learners.indices { learners[place].isLearner = true }
+        let responses = ScriptedHashes(
             clock, own: Self.hash(7),
-            others: [2: Self.hash(7, at: 6), 3: Self.hash(9, compacted: 2)])
-        await monitor(ahead, known: cluster).check()
-        #expect(ahead.alarms == [2, 3])
+            others: [2: Self.hash(8), 3: Self.hash(8), 4: Self.hash(7), 5: Self.hash(7)])
+        await monitor(responses, known: cluster + learners).check()
+        #expect(responses.alarms == [1, 4, 5])
     }
 
     private static let comparisons: [([MemberID: HashKVResponse], Int64, [MemberID], String)] = [

@@ -244,6 +244,24 @@ struct DiagnosisTests {
         #expect(report.json.contains("a \\\"quoted\\\" reason"))
     }
 
+    @Test("the majority decides who has the wrong keys, not the alarm")
+    func majority() {
+        var measured = Measurements.healthy("a", "b", "c")
+        measured.members[0].hash?.hash = 8
+        measured.alarms = [2, 0].map { AlarmMember(memberID: $0, alarm: .corrupt) }
+        #expect(
+            (Diagnosis.contents(measured) + Diagnosis.alarms(measured)).map(\.summary) == [
+                "the keys of a differ from those of the majority",
+                "the alarm names b, but its keys are those of the majority: keep it",
+                "members have different keys, and no majority agreed",
+            ])
+        measured.members[1].hash = nil
+        #expect(
+            Diagnosis.contents(measured).map(\.summary) == [
+                "members have different keys, and no majority agrees"
+            ])
+    }
+
     @Test(
         "the remedy frees what needs the space",
         arguments: [

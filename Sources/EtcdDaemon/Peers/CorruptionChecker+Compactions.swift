@@ -60,34 +60,29 @@ extension CorruptionChecker {
     }
 
     /// Returns the number of peers with an equal hash for the same revisions. If a hash differs,
-    /// raises the alarm and returns `nil`. The alarm is for each member whose hash differs from
-    /// that of a majority, or for no member if no majority agrees.
+    /// raises the alarm and returns `nil`.
     private func countPeers(_ peers: [Member], with hash: CompactionHash) async -> Int? {
-        var owners: [UInt32: [MemberID]] = [hash.hash: [members.localID]]
+        var comparison = comparison(among: members.list, ownHash: hash.hash)
         for peer in peers {
             guard
                 let response = await self.hash(
                     of: peer, at: hash.revision, timeout: Self.patience),
                 response.compactRevision == hash.compactRevision
             else { continue }
-            owners[response.hash, default: []].append(peer.id)
-        }
-        guard owners.count > 1 else { return owners[hash.hash, default: []].count - 1 }
-        let quorum = (peers.count + 1) / 2 + 1
-        let majority = owners.first { $0.value.count >= quorum }?.key
-        let others = owners.filter { $0.key != majority }
-        for (otherHash, ids) in others {
+            comparison.add(peer.id, isLearner: peer.isLearner, .hash(response.hash))
+            if response.hash == hash.hash { continue }
             logger.error(
                 "Detected compaction hash mismatch",
                 metadata: [
                     "leader-id": "\(members.localID)", "leader-revision": "\(hash.revision)",
                     "leader-compact-revision": "\(hash.compactRevision)",
-                    "leader-hash": "\(hash.hash)", "peer-hash": "\(otherHash)",
-                    "peer-ids": "\(ids)", "quorum-exist": "\(majority != nil)",
+                    "leader-hash": "\(hash.hash)", "peer-hash": "\(response.hash)",
+                    "peer-id": "\(peer.id)",
                 ])
         }
-        let corrupt = majority == nil ? [MemberID.none] : others.values.flatMap { $0 }.sorted()
-        for member in corrupt { await queries.raiseAlarm(for: member) }
+        if comparison.result == .equal { return comparison.count - 1 }
+        await raise(
+            for: comparison.result, reason: "hashes of the compaction at \(hash.revision) differ")
         return nil
     }
 }

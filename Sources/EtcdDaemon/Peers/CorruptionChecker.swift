@@ -1,6 +1,7 @@
 //  Compares the hash of this member's keys with those of its peers (Protocol/operations.md 5.1):
 //  once before serving clients, and periodically while it leads.
 
+import EtcdMVCC
 import EtcdMembership
 import EtcdProto
 import EtcdServer
@@ -29,8 +30,9 @@ struct CorruptionChecker: Sendable {
     let clock: any Clock
     let logger: Logger
 
-    /// Rejects the start of a member whose hash differs from a peer's at the same revision. Ignores
-    /// peers that do not respond or do not have the revision.
+    /// Rejects the start of a member whose hash differs from a peer's at the same revision, unless
+    /// a majority has the hash of this member. Ignores peers that do not respond or do not have the
+    /// revision.
     ///
     /// - Parameter known: the members according to the applied log.
     func checkAtStart(among known: [Member]) async throws(BootstrapError) {
@@ -40,21 +42,34 @@ struct CorruptionChecker: Sendable {
                     + "initial corruption check compares with those of peers")
         }
         let peers = known.filter { $0.id != members.localID }
-        var compared = 0
+        var comparison = comparison(among: known, ownHash: own.response.hash)
         for peer in peers {
             guard
                 let peerHash = await hash(of: peer, at: own.revision, timeout: own.patience),
                 peerHash.compactRevision == own.response.compactRevision
             else { continue }
-            compared += 1
-            if peerHash.hash != own.response.hash {
-                throw BootstrapError(
-                    description: "\(members.localID) found data inconsistency with peers: "
-                        + "member \(peer.id) has another hash at revision \(own.revision). Remove "
-                        + "this member and add it again with an empty data directory")
-            }
+            comparison.add(peer.id, isLearner: peer.isLearner, .hash(peerHash.hash))
         }
-        guard compared > 0 || (peers.isEmpty && !known.isEmpty) else {
+        let inconsistency = "\(members.localID) found data inconsistency with peers: "
+        switch comparison.result {
+        case .equal: break
+        case .differ(let wrong) where wrong.contains(members.localID):
+            throw BootstrapError(
+                description: inconsistency
+                    + "a majority has another hash at revision \(own.revision). Remove this "
+                    + "member and add it again with an empty data directory")
+        case .differ(let wrong):
+            logger.error(
+                "found data inconsistency; other members differ from the majority",
+                metadata: ["member-ids": "\(wrong)", "revision": "\(own.revision)"])
+        case .undecided:
+            throw BootstrapError(
+                description: inconsistency
+                    + "the hashes at revision \(own.revision) differ, and no majority shows which "
+                    + "is right. Keep all data directories, and start this member again when the "
+                    + "others run")
+        }
+        guard comparison.count > 1 || (peers.isEmpty && !known.isEmpty) else {
             logger.warning(
                 "initial corruption check incomplete; no peer returned a comparable hash",
                 metadata: [
@@ -78,13 +93,13 @@ struct CorruptionChecker: Sendable {
 
     func check() async {
         guard await queries.barrier(), let before = await ownHash() else { return }
-        let peers = members.list.filter { $0.id != members.localID }
-        var responses: [(id: MemberID, hash: HashKVResponse)] = []
-        for peer in peers {
+        let known = members.list
+        var responses: [(peer: Member, hash: HashKVResponse)] = []
+        for peer in known where peer.id != members.localID {
             if let peerHash = await hash(
                 of: peer, at: before.revision, timeout: before.patience)
             {
-                responses.append((peer.id, peerHash))
+                responses.append((peer, peerHash))
             }
         }
         guard await queries.barrier(), let after = await ownHash() else { return }
@@ -92,25 +107,48 @@ struct CorruptionChecker: Sendable {
         if new.hash != old.hash, after.revision == before.revision,
             new.compactRevision == old.compactRevision
         {
-            await raise(members.localID, "the leader's own hash has changed")
+            return await raise(
+                for: .differ([members.localID]), reason: "the leader's own hash has changed")
         }
-        for (id, peerHash) in responses {
-            if (peerHash.header?.revision ?? 0) > after.revision {
-                await raise(id, "its revision is ahead of the leader's")
-            } else if peerHash.compactRevision > new.compactRevision {
-                await raise(id, "its compact revision is ahead of the leader's")
-            } else if peerHash.compactRevision == old.compactRevision, peerHash.hash != old.hash {
-                await raise(
-                    id, "its hash at revision \(before.revision) differs from the leader's")
+        var comparison = comparison(among: known, ownHash: old.hash)
+        var reasons = ["\(members.localID) has hash \(old.hash) at revision \(before.revision)"]
+        for (peer, peerHash) in responses {
+            if (peerHash.header?.revision ?? 0) > after.revision
+                || peerHash.compactRevision > new.compactRevision
+            {
+                comparison.add(peer.id, isLearner: peer.isLearner, .ahead)
+                reasons.append("\(peer.id) is ahead of the leader")
+            } else if peerHash.compactRevision == old.compactRevision {
+                comparison.add(peer.id, isLearner: peer.isLearner, .hash(peerHash.hash))
+                reasons.append("\(peer.id) has \(peerHash.hash)")
             }
         }
+        await raise(for: comparison.result, reason: reasons.joined(separator: ", "))
     }
 
-    private func raise(_ member: MemberID, _ reason: String) async {
-        logger.error(
-            "found data inconsistency; raising the alarm",
-            metadata: ["member-id": "\(member)", "reason": "\(reason)"])
-        await queries.raiseAlarm(for: member)
+    /// Returns a comparison that contains only this member.
+    func comparison(among known: [Member], ownHash: UInt32) -> HashComparison<MemberID> {
+        var comparison = HashComparison<MemberID>(voters: known.count { !$0.isLearner })
+        let isLearner = known.contains { $0.id == members.localID && $0.isLearner }
+        comparison.add(members.localID, isLearner: isLearner, .hash(ownHash))
+        return comparison
+    }
+
+    /// Raises the alarm for each member that differs from the majority. As in etcd, the alarm has
+    /// the member id 0 if there is no majority.
+    func raise(for result: HashComparison<MemberID>.Result, reason: String) async {
+        let corrupt: [MemberID] =
+            switch result {
+            case .equal: []
+            case .differ(let wrong): wrong
+            case .undecided: [.none]
+            }
+        for member in corrupt {
+            logger.error(
+                "found data inconsistency; raising the alarm",
+                metadata: ["member-id": "\(member)", "reason": "\(reason)"])
+            await queries.raiseAlarm(for: member)
+        }
     }
 
     // MARK: Hashes

@@ -1,5 +1,6 @@
 //  Rules about the database: alarms, differing contents, damage and space.
 
+import EtcdMVCC
 import EtcdProto
 import RuntimeCore
 
@@ -14,7 +15,7 @@ extension Diagnosis {
                     evidence: "alarm NOSPACE" + usage(measured), next: remedy(measured))
             case .corrupt:
                 return Finding(
-                    .problem, "corrupt", "\(member) may have other keys than the other members",
+                    .problem, "corrupt", suspicion(of: alarm.memberID, measured),
                     evidence: "alarm CORRUPT", next: .client("endpoint hashkv --cluster"))
             default:
                 return Finding(
@@ -24,19 +25,56 @@ extension Diagnosis {
         }
     }
 
-    /// Members whose keys differ at the same revision. Only hashes from the same compaction on can
-    /// be compared, and of the same release, because etcd has changed what they include.
+    /// Describes the alarm CORRUPT. A leader of etcd names all members that differ from itself,
+    /// even if it is the damaged one.
+    private static func suspicion(of member: UInt64, _ measured: Measurements) -> String {
+        guard member != 0 else { return "members have different keys, and no majority agreed" }
+        let title = measured.title(of: member)
+        for (group, result) in comparisons(measured) {
+            if case .differ(let wrong) = result, !wrong.contains(member),
+                group.contains(where: { $0.id == member })
+            {
+                return "the alarm names \(title), but its keys are those of the majority: keep it"
+            }
+        }
+        return "\(title) may have other keys than the other members"
+    }
+
+    /// Members whose keys differ at the same revision.
     static let contents: Rule = { measured in
-        let hashed = measured.members.compactMap { member in member.hash.map { (member, $0) } }
-        return Dictionary(grouping: hashed) { member, hash in
-            "\(hash.compactRevision) \(member.release)"
-        }.values.compactMap { group in
-            guard Set(group.map(\.1.hash)).count > 1 else { return nil }
+        comparisons(measured).compactMap { group, result in
+            let summary: String
+            switch result {
+            case .equal: return nil
+            case .differ(let wrong):
+                summary =
+                    "the keys of \(wrong.map(measured.title).joined(separator: ", ")) differ "
+                    + "from those of the majority"
+            case .undecided: summary = "members have different keys, and no majority agrees"
+            }
             return Finding(
-                .problem, "contents-differ", "members have different keys",
+                .problem, "contents-differ", summary,
                 evidence: "at the same revision, their hashes are "
-                    + group.map { "\($0.title) \($1.hash)" }.joined(separator: ", "),
+                    + group.map { "\($0.title) \($0.hash?.hash ?? 0)" }.joined(separator: ", "),
                 next: .client("endpoint hashkv --cluster"))
+        }
+    }
+
+    /// Compares the hashes in groups: only those from the same compaction on can be compared, and
+    /// of the same release, because etcd has changed what they include.
+    private static func comparisons(_ measured: Measurements)
+        -> [(group: [Measurements.Member], result: HashComparison<UInt64>.Result)]
+    {
+        Dictionary(grouping: measured.members.filter { $0.hash != nil }) { member in
+            "\(member.hash?.compactRevision ?? 0) \(member.release)"
+        }.values.map { group in
+            var comparison = HashComparison<UInt64>(
+                voters: measured.members.count { !$0.isLearner })
+            for member in group {
+                comparison.add(
+                    member.id, isLearner: member.isLearner, .hash(member.hash?.hash ?? 0))
+            }
+            return (group, comparison.result)
         }
     }
 

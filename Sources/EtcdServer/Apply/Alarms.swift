@@ -2,6 +2,7 @@
 //  database, identical on every member.
 
 package import EtcdBackend
+import EtcdMembership
 package import EtcdProto
 import Raft
 import RuntimeCore
@@ -13,7 +14,7 @@ package final class Alarms: Sendable {
 
     /// Sorted by kind, then member.
     private let active = Mutex<[AlarmMember]>([])
-    /// Alarms that clients have raised since the start. Only clients disarm them.
+    /// Alarms that clients or other members have raised since the start.
     private let raisedByClients = Mutex<[AlarmMember]>([])
 
     package init() {}
@@ -39,12 +40,16 @@ package final class Alarms: Sendable {
             AlarmRequest(action: .activate, memberID: alarm.memberID, alarm: alarm.alarm))
     }
 
-    /// The request that disarms this alarm; `nil` unless `member` has raised it itself.
-    func spaceRequest(of member: MemberID) -> InternalRaftRequest.Kind? {
-        let alarm = AlarmMember(memberID: member.rawValue, alarm: .nospace)
-        guard contains(alarm), !raisedByClients.withLock({ $0.contains(alarm) }) else { return nil }
-        return .alarm(
-            AlarmRequest(action: .deactivate, memberID: alarm.memberID, alarm: alarm.alarm))
+    /// The requests that disarm the alarms for a full database which this member may end: the one
+    /// that it has raised itself, and those of members that have left the cluster or belonged to
+    /// the cluster of a restored snapshot. An alarm that a client has raised stays.
+    func spaceRequests(among members: MemberDirectory) -> [InternalRaftRequest.Kind] {
+        list(.nospace).filter { alarm in
+            let id = MemberID(alarm.memberID)
+            if members.isRemoved(id) { return true }
+            if raisedByClients.withLock({ $0.contains(alarm) }) { return false }
+            return id == members.localID || members.member(id) == nil
+        }.map { .alarm(AlarmRequest(action: .deactivate, memberID: $0.memberID, alarm: .nospace)) }
     }
 
     // MARK: apply role

@@ -358,9 +358,8 @@ package struct ApplyRole: Role {
     /// scripts that compact, defragment and disarm find the alarm active, as with etcd.
     private mutating func disarmNoSpace(_ now: Instant, _ outputs: inout [ApplyOutput]) {
         let inUse = v3.views.backend.inUseBytes
-        guard v3.alarms.isOutOfSpace, v3.views.quota.hasRoom(inUse: inUse),
-            let request = v3.alarms.spaceRequest(of: members.localID)
-        else {
+        let requests = v3.alarms.spaceRequests(among: members)
+        guard !requests.isEmpty, v3.views.quota.hasRoom(inUse: inUse) else {
             roomSince = nil
             return
         }
@@ -372,7 +371,7 @@ package struct ApplyRole: Role {
         logger.info(
             "database has room again; disarming the alarm",
             metadata: ["current-db-size-in-use-bytes": "\(inUse)"])
-        v3Proposals.propose(request, now, &outputs)
+        for request in requests { v3Proposals.propose(request, now, &outputs) }
     }
 
     mutating func releaseReads() {

@@ -1,0 +1,43 @@
+//  Decides which members are wrong when the hashes of their keys differ.
+
+/// The states that members have reported for the same revision, and the decision of their majority.
+///
+/// No member is trusted more than another, not even the leader. Learners are compared but have no
+/// vote, because each began as a copy of a leader.
+package struct HashComparison<ID: Comparable> {
+    package enum State: Hashable, Sendable {
+        case hash(UInt32)
+        /// It has revisions that the leader lacks.
+        case ahead
+    }
+
+    package enum Result: Equatable {
+        case equal
+        /// These members, in ascending order, differ from a majority of the voters.
+        case differ([ID])
+        /// Members differ, but no state is that of a majority.
+        case undecided
+    }
+
+    private let quorum: Int
+    private var groups: [State: (members: [ID], votes: Int)] = [:]
+
+    /// - Parameter voters: the number of voters in the cluster, also those that do not respond.
+    package init(voters: Int) { quorum = voters / 2 + 1 }
+
+    package mutating func add(_ member: ID, isLearner: Bool, _ state: State) {
+        groups[state, default: ([], 0)].members.append(member)
+        if !isLearner { groups[state]?.votes += 1 }
+    }
+
+    /// The number of members that were added.
+    package var count: Int { groups.values.reduce(0) { $0 + $1.members.count } }
+
+    package var result: Result {
+        guard groups.count > 1 else { return .equal }
+        guard let majority = groups.first(where: { $0.value.votes >= quorum })?.key else {
+            return .undecided
+        }
+        return .differ(groups.filter { $0.key != majority }.flatMap(\.value.members).sorted())
+    }
+}

@@ -1,0 +1,89 @@
+"""Alarms name the right member, and NOSPACE does not outlive the member that has raised it."""
+
+import json
+import pathlib
+
+import pytest
+
+import harness
+from v3_client import Client, done
+
+pytestmark = pytest.mark.skipif(harness.TESTING_REFERENCE, reason="etcd does otherwise")
+
+QUOTA = ["--quota-backend-bytes", str(4 << 20)]
+
+
+def alarms(member):
+    with Client(member.client) as client:
+        return [f"{alarm.memberID:x}" for alarm in done(client.call("Alarm")).alarms]
+
+
+def fill(member):
+    with Client(member.client) as client:
+        for _ in range(10):
+            client.call("Put", key="filler", value=b"x" * 1_000_000)
+    harness.eventually(lambda: alarms(member) == [member.id()], 20, "the alarm")
+
+
+def lead(cluster, member):
+    def moved():
+        leader = cluster.leader()
+        return leader is member or leader.gateway(
+            "maintenance/transfer-leadership", targetID=str(int(member.id(), 16))).status == 200
+    harness.eventually(moved, 30, f"{member.name} as leader")
+
+
+def expect_writes(member):
+    harness.eventually(lambda: not alarms(member), 60, "the end of the alarm")
+    with Client(member.client) as client:
+        client.put("key")
+
+
+def test_no_space_ends_after_a_restore(start, closing, tmp_path):
+    full = start(flags=QUOTA)
+    fill(full)
+    restored = closing(harness.Member("other"))
+    backup = str(tmp_path / "backup.db")
+    harness.run([harness.OURS, "snapshot", "save", backup, "--endpoints", full.client], check=True)
+    harness.run([harness.OURS, "snapshot", "restore", backup, "--data-dir", restored.data_dir,
+                 "--name", restored.name, "--initial-cluster", restored.initial_cluster,
+                 "--initial-advertise-peer-urls", restored.peer], check=True)
+    restored.start()
+    assert alarms(restored) == [full.id()]
+    expect_writes(restored)
+
+
+def test_no_space_ends_after_the_removal_of_its_member(closing):
+    cluster = closing(harness.Cluster(3))
+    small, other, _ = cluster.members
+    small.flags += QUOTA
+    cluster.start()
+    fill(small)
+    lead(cluster, other)
+    assert cluster.remove(small).status == 204
+    expect_writes(other)
+
+
+def test_majority_names_a_damaged_leader(closing):
+    cluster = closing(harness.Cluster(3)).start()
+    damaged, *healthy = cluster.members
+    with Client(damaged.client) as client:
+        client.put("account", "balance=1000")
+    damaged.terminate()
+    database = pathlib.Path(damaged.data_dir, "member/snap/db")
+    database.write_bytes(database.read_bytes().replace(b"balance=1000", b"balance=9000"))
+    damaged.start(extra=["--corrupt-check-time=1s"]).wait_ready()
+
+    # The check at a start spares a member that agrees with the majority.
+    healthy[0].terminate()
+    healthy[0].start(extra=["--feature-gates=InitialCorruptCheck=true"])
+    harness.eventually(lambda: "other members differ from the majority" in healthy[0].log(), 30,
+                       "the check at the start")
+
+    lead(cluster, damaged)
+    harness.eventually(lambda: alarms(healthy[0]), 30, "the alarm")
+    assert alarms(healthy[0]) == [damaged.id()]
+    report = json.loads(harness.run(
+        [harness.OURS, "diagnose", "-w", "json", "--endpoints", healthy[0].client]).stdout)
+    assert "the keys of infra0 differ from those of the majority" in [
+        finding["summary"] for finding in report["findings"]]
