@@ -197,6 +197,8 @@ listen-metrics-urls:
 metrics: basic
 # The web page at /console/ of the client addresses: off, read-only, or read-write.
 console: read-only
+# Let a crash write a core dump, which contains values, passwords and private keys.
+core-dumps: false
 # Time of applying a change beyond which a warning is logged: 100ms.
 warning-apply-duration: 100000000
 # Nanoseconds of a v3 request beyond which a warning is logged.

@@ -45,8 +45,8 @@ private let badLines: [(words: [String], message: String)] = [
     ),
     (["--proxy=foo"], "invalid value \"foo\" for flag -proxy: invalid value"),
     (
-        ["--v2-deprecation=not-yet"],
-        "invalid value \"not-yet\" for flag -v2-deprecation: invalid value \"not-yet\""
+        ["--v2-deprecation=never"],
+        "invalid value \"never\" for flag -v2-deprecation: invalid value \"never\""
     ),
     (
         ["--listen-client-urls=ftp://1.2.3.4:5"],

@@ -144,8 +144,7 @@ struct LogRotationTests {
     @Test(
         "other JSON values are rejected",
         arguments: [
-            "", "x", "[]", "{", #"{"maxsize": -1}"#, #"{"maxsize": "a"}"#, #"{"compress": 1}"#,
-            #"{"size": 1}"#,
+            "", "x", "[]", "{", #"{"maxsize": "a"}"#, #"{"compress": 1}"#,
         ])
     func rejected(json: String) {
         #expect(rotation(json) == nil)

@@ -34,7 +34,7 @@ private let tlsRules: [([String], String)] = [
         "ClientKeyFile and ClientCertFile must both be present or both absent: key: /k, cert: ]"
     ),
     (
-        ["--peer-cert-allowed-cn=a", "--peer-cert-allowed-hostname=b,c"],
+        peerPair + ["--peer-cert-allowed-cn=a", "--peer-cert-allowed-hostname=b,c"],
         "AllowedCN and AllowedHostname are mutually exclusive (cn=\"a\", hostname=[\"b\" \"c\"])"
     ),
     (["--cipher-suites=FOO"], "unexpected TLS cipher suite \"FOO\""),
@@ -56,16 +56,8 @@ private let tlsRules: [([String], String)] = [
         "unexpected TLS version \"TLS1.1\" (must be one of: TLS1.2, TLS1.3)"
     ),
     (
-        ["--tls-max-version=TLS1.2", "--cipher-suites=TLS_RSA_WITH_RC4_128_SHA"],
-        "--cipher-suites has no suite for TLS1.2"
-    ),
-    (
         ["--auto-tls", "--self-signed-cert-validity=0"],
         "selfSignedCertValidity is invalid,it should be greater than 0"
-    ),
-    (
-        ["--ca-file=/a", "--trusted-ca-file=/b"],
-        "--ca-file is the older form of --trusted-ca-file; set one of them"
     ),
 ]
 

@@ -35,8 +35,6 @@ import Testing
         arguments: [
             ("sampling-rate=-1", "(tracing sampling rate must be positive)"),
             ("sampling-rate=1000001", "(tracing sampling rate must be less than 1000000)"),
-            ("address=collector", "\"collector\" must be \"host:port\""),
-            ("address=http://collector:1", "\"http://collector:1\" must be \"host:port\""),
         ])
     func errors(setting: String, message: String) {
         let flag = "--distributed-tracing-\(setting)"

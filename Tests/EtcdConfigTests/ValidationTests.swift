@@ -39,10 +39,12 @@ private let singleRules: [Rejection] = [
         ["--heartbeat-interval=18446744073709551615"],
         "should be at least as 5 times as --heartbeat-interval", "--heartbeat-interval 100"),
     Rejection(["--max-learners=-1"], "--max-learners must not be negative", "--max-learners 1"),
-    Rejection(["--logger=capnslog"], "--logger=capnslog is removed in v3.5", "--logger zap"),
+    Rejection(
+        ["--logger=capnslog"], "--logger=capnslog is removed in v3.5", "--logger zap", warning: true
+    ),
     Rejection(["--logger=x"], "unknown logger option \"x\"", "--logger zap"),
     Rejection(["--log-level=inf"], "unrecognized level: \"inf\"", "--log-level info"),
-    Rejection(["--log-level=WARN"], "unrecognized level: \"WARN\"", "--log-level warn"),
+    Rejection(["--log-level=WARM"], "unrecognized level: \"WARM\"", "--log-level warn"),
     Rejection(
         ["--log-format=xml"], "unknown log format: xml, supported values json, console",
         "--log-format json"),
@@ -57,7 +59,8 @@ private let singleRules: [Rejection] = [
         "error parsing CompactionRetention: time: invalid duration \"x\""),
     Rejection(
         ["--auto-compaction-mode=revision", "--auto-compaction-retention=5m"],
-        "error parsing CompactionRetention"),
+        "as in etcd, 5m keeps 300000000000 of them", "--auto-compaction-mode periodic",
+        warning: true),
     Rejection(
         ["--auto-compaction-mode=quota"],
         "--auto-compaction-mode quota needs the age of the history that is always kept",
@@ -73,8 +76,7 @@ private let singleRules: [Rejection] = [
         "error parsing CompactionRetention: time: invalid duration \"-1\""),
     Rejection(
         ["--auto-compaction-retention=9223372036854775807"],
-        "error parsing CompactionRetention: 9223372036854775807 hours are too many, the most are "
-            + "2562047"),
+        "9223372036854775807 hours are too many; using the most, 2562047", warning: true),
     Rejection(
         ["--discovery=http://d", "--initial-cluster=default=http://localhost:2380"],
         "multiple discovery or bootstrap flags are set. Choose one of \"initial-cluster\", "

@@ -45,7 +45,7 @@ package struct ConfigURL: Sendable, Hashable, Comparable, CustomStringConvertibl
         guard let scheme = Scheme(rawValue: lowered) else {
             throw ValueError("URL scheme must be http, https, unix, or unixs: \(text)")
         }
-        let normalized = "\(lowered)://\(rest)"
+        let normalized = lowered + text.dropFirst(schemeText.count)
         if scheme.isUnix {
             // `unix://name:1` is a file path like `unix:///dir/name`, including the port.
             self.path = path.isEmpty ? String(place) : String(place) + path
@@ -155,7 +155,7 @@ package struct ConfigURL: Sendable, Hashable, Comparable, CustomStringConvertibl
 }
 
 extension ConfigURL {
-    /// Returns the scheme and the text after `//`, or `nil` without `//` after a scheme.
+    /// Returns the scheme and the text after `//`, or the path of `unix:/path`; otherwise `nil`.
     private static func splitScheme(_ text: String) throws(ValueError) -> (String, Substring)? {
         guard let colon = text.firstIndex(of: ":") else { return nil }
         let scheme = text[..<colon]
@@ -175,7 +175,9 @@ extension ConfigURL {
             return nil
         }
         let rest = text[text.index(after: colon)...]
-        return rest.hasPrefix("//") ? (String(scheme), rest.dropFirst(2)) : nil
+        if rest.hasPrefix("//") { return (String(scheme), rest.dropFirst(2)) }
+        let isSocket = Scheme(rawValue: scheme.lowercased())?.isUnix == true && rest.hasPrefix("/")
+        return isSocket ? (String(scheme), rest) : nil
     }
 
     /// Returns the host, and the port's text if there is a colon for it. The host is `nil` if the

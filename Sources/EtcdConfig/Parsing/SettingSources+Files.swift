@@ -27,7 +27,7 @@ extension SettingSources {
             }
             if entry.value.isEmpty { continue }
             do {
-                let value = try setting.readStored(entry.value)
+                let value = try setting.read(entry.value)
                 assign(
                     value, to: setting, origin: .keyValueFile(path: path, line: entry.line),
                     spelling: name)
@@ -95,14 +95,16 @@ extension SettingSources {
 
 extension Setting {
     /// Parses a value of a YAML file like a flag's, except that integers are nanoseconds for
-    /// durations.
+    /// durations, and that etcd replaces an empty choice and a validity of 0 by the default.
     func readYAML(_ entry: YAMLFile.Entry) throws(ValueError) -> SettingValue {
         switch (kind, entry.integer) {
         case (.duration, let number?): .nanoseconds(number)
+        case (.uint, 0?) where name == "self-signed-cert-validity": standardValue
         case (.uint, let number?), (.int, let number?): try read(String(number))
+        case (.choice, _) where entry.text.isEmpty: standardValue
         case (.bool, _):
             if let isOn = YAMLFile.bool(entry.text) { .flag(isOn) } else { try read(entry.text) }
-        default: try readStored(entry.text)
+        default: try read(entry.text)
         }
     }
 }

@@ -102,7 +102,7 @@ struct SettingSources {
                 continue
             }
             do {
-                let value = try setting.readStored(text)
+                let value = try setting.read(text)
                 override(setting, by: variable, value)
                 assign(value, to: setting, origin: .variable, spelling: name)
                 notices.append(

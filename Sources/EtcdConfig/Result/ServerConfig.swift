@@ -195,6 +195,7 @@ package struct ServerConfig: Sendable, Hashable {
     package let userRate: UInt64
     package let prefixRates: [PrefixRate]
     package let enablePprof: Bool
+    package let allowsCoreDumps: Bool
     /// The enabled feature gates.
     package let featureGates: Set<FeatureGate>
     package let metrics: MetricsDetail

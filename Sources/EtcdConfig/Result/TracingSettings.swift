@@ -15,7 +15,7 @@ extension ConfigValidation {
 
     /// Checks the settings of distributed tracing.
     ///
-    /// - Returns: `nil` if it is disabled, and after an error.
+    /// - Returns: `nil` if it is disabled, or if a setting is invalid.
     mutating func tracingSettings() -> TracingSettings? {
         guard settings.flag("enable-distributed-tracing") else {
             for setting in Setting.tracing
@@ -48,9 +48,10 @@ extension ConfigValidation {
                 instanceID: settings.text("distributed-tracing-instance-id"),
                 samplesPerMillion: Int(rate))
         } catch {
-            self.error(
+            doubt(
                 "distributed-tracing-address",
-                "--distributed-tracing-address \"\(address)\" must be \"host:port\"",
+                "--distributed-tracing-address \"\(address)\" must be \"host:port\"; "
+                    + "tracing is off",
                 corrections: [settings.line("distributed-tracing-address", "localhost:4317")])
             return nil
         }

@@ -30,7 +30,9 @@ extension Setting {
         ),
         Setting(
             "v2-deprecation",
-            .choice(["write-only", "write-only-skip-check", "write-only-drop-data", "gone"]),
+            .choice([
+                "not-yet", "write-only", "write-only-skip-check", "write-only-drop-data", "gone",
+            ]),
             "write-only", .clustering, "Stage of the v2 API's removal.",
             support: .accepted("the v2 API stays; --enable-v2=false turns it off"),
             deprecation: "--v2-deprecation is deprecated and scheduled for removal in v3.8. The "

@@ -13,6 +13,9 @@ extension Setting {
             "listen-metrics-urls", .urls, "", .profiling,
             "Further URLs on which only metrics and health are served."),
         Setting(
+            "core-dumps", .bool, "false", .profiling,
+            "Let a crash write a core dump, which contains values, passwords and private keys."),
+        Setting(
             "console", .choice(["off", "read-only", "read-write"]), "read-only", .profiling,
             "Web page for people at /console/ on the client URLs: off, read-only, or read-write."),
         Setting(

@@ -39,13 +39,6 @@ extension Setting {
         }
     }
 
-    /// Parses a text of a variable or file, which may have been written for an older release.
-    ///
-    /// etcd 3.6 removed the default value of `--v2-deprecation` in 3.5.
-    func readStored(_ text: String) throws(ValueError) -> SettingValue {
-        try read(name == "v2-deprecation" && text == "not-yet" ? standard : text)
-    }
-
     private func unsigned(_ text: String, bits: Int) throws(ValueError) -> UInt64 {
         do {
             return try GoSyntax.unsigned(text, bits: bits)

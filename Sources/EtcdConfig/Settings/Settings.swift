@@ -26,6 +26,8 @@ package enum SettingOrigin: Sendable, Hashable {
         default: false
         }
     }
+
+    var isYAML: Bool { if case .yamlFile = self { true } else { false } }
 }
 
 package struct Settings: Sendable {

@@ -8,7 +8,7 @@ package struct ConfigProblem: Sendable, Hashable {
         case error
     }
 
-    package let severity: Severity
+    package var severity: Severity
     /// The setting that causes the problem.
     package let setting: String
     /// The problem, with etcd's message if it has one.

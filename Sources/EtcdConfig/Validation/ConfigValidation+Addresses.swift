@@ -41,10 +41,14 @@ extension ConfigValidation {
         if isProxy { return }
         if settings.isSet("listen-client-urls"), !settings.isSet("advertise-client-urls") {
             let urls = settings.urls("listen-client-urls").map { advertisable($0) }
-            error(
-                "advertise-client-urls",
-                "--advertise-client-urls is required when --listen-client-urls is set explicitly",
-                corrections: [correction("advertise-client-urls", urls, as: "listen-client-urls")])
+            let line = correction("advertise-client-urls", urls, as: "listen-client-urls")
+            // With a YAML file, etcd advertises the default.
+            tolerating(if: settings.origin("listen-client-urls").isYAML) {
+                $0.error(
+                    "advertise-client-urls",
+                    "--advertise-client-urls is required when --listen-client-urls is set "
+                        + "explicitly", corrections: [line])
+            }
         } else {
             checkAdvertised(
                 "advertise-client-urls", advertisedClientURLs,

@@ -47,11 +47,13 @@ extension ConfigValidation {
         }
         var ttlSeconds = Int64(Self.standardTTLSeconds)
         if let text = options["ttl"], !text.isEmpty {
-            let nanoseconds = try? GoSyntax.duration(text)
-            guard let nanoseconds, nanoseconds > 0 else {
-                return reject("ttl \"\(text)\" is not a positive duration such as 5m")
+            let rule = "ttl \"\(text)\" is not a positive duration such as 5m"
+            guard let nanoseconds = try? GoSyntax.duration(text) else { return reject(rule) }
+            if nanoseconds > 0 {
+                ttlSeconds = nanoseconds / 1_000_000_000
+            } else {
+                doubt("auth-token", "--auth-token: \(rule); using 5m")
             }
-            ttlSeconds = nanoseconds / 1_000_000_000
         }
         let method = options["sign-method"] ?? ""
         guard Self.methods.contains(method) else {

@@ -5,28 +5,25 @@ extension ConfigValidation {
 
     /// - Returns: the entries of the initial cluster, or only the local one if none are given.
     mutating func checkCluster() -> [ClusterEntry] {
-        checkBootstrapChoice()
+        let isInitialized = host.isInitialized(dataDirectory, settings.text("wal-dir"))
+        checkBootstrapChoice(isInitialized: isInitialized)
         checkDiscovery()
         checkJoin()
+        let own = advertisedPeerURLs.map { ClusterEntry(name: name, url: $0) }
         let text = settings.isSet("initial-cluster") ? settings.text("initial-cluster") : ""
         let given = text.withoutQuotes
-        if given != text {
-            error(
-                "initial-cluster", "--initial-cluster has a stray quote: \(text)",
-                corrections: [settings.line("initial-cluster", corrected(given))])
-        }
-        guard !given.trimmingBlanks.isEmpty else {
-            return advertisedPeerURLs.map { ClusterEntry(name: name, url: $0) }
-        }
-        let entries = parseCluster(given)
-        guard let entries else { return [] }
-        if host.isInitialized(dataDirectory, settings.text("wal-dir")) {
+        var parsed: [ClusterEntry]?
+        // Like etcd, a member that has a log does not need the setting.
+        tolerating(if: isInitialized) { parsed = $0.parseCluster(text) }
+        guard !given.trimmingBlanks.isEmpty else { return own }
+        if isInitialized {
             note(
                 .info, "initial-cluster",
                 "server has already been initialized; cluster settings are "
                     + "ignored", ["data-dir": dataDirectory])
-            return entries
+            return parsed ?? own
         }
+        guard let entries = parsed else { return [] }
         // A proxy is not a member.
         if isProxy { return entries }
         checkOwnEntry(entries, given)
@@ -35,7 +32,7 @@ extension ConfigValidation {
         return entries
     }
 
-    private mutating func checkBootstrapChoice() {
+    private mutating func checkBootstrapChoice(isInitialized: Bool) {
         let ways = ["initial-cluster", "discovery", "discovery-endpoints", "discovery-srv"]
             .filter { settings.isSet($0) && !settings.text($0).isEmpty }
         if ways.count > 1 {
@@ -48,17 +45,24 @@ extension ConfigValidation {
         if let way = ways.first(where: { ["discovery", "discovery-endpoints"].contains($0) }),
             !isNew
         {
-            error(
-                way,
-                "discovery URL should not be set when joining existing initial cluster")
+            tolerating(if: isInitialized) {
+                $0.error(
+                    way, "discovery URL should not be set when joining existing initial cluster")
+            }
         }
     }
 
     var isNew: Bool { settings.text("initial-cluster-state") == "new" }
 
     /// Returns `nil` if an entry is invalid.
-    private mutating func parseCluster(_ given: String) -> [ClusterEntry]? {
+    private mutating func parseCluster(_ text: String) -> [ClusterEntry]? {
+        let given = text.withoutQuotes
         let corrected = corrected(given)
+        if given != text {
+            error(
+                "initial-cluster", "--initial-cluster has a stray quote: \(text)",
+                corrections: [settings.line("initial-cluster", corrected)])
+        }
         let corrections = corrected == given ? [] : [settings.line("initial-cluster", corrected)]
         var entries: [ClusterEntry] = []
         var isBroken = false

@@ -4,7 +4,7 @@ extension ConfigValidation {
     mutating func checkLog() {
         let logger = settings.text("logger")
         if logger == "capnslog" {
-            error(
+            doubt(
                 "logger", "--logger=capnslog is removed in v3.5",
                 corrections: [settings.line("logger", "zap")])
         } else if logger != "zap" {
@@ -16,7 +16,7 @@ extension ConfigValidation {
             note(.warning, "debug", "--debug is deprecated, use --log-level=debug")
         }
         let level = settings.text("log-level")
-        if ServerConfig.LogLevel(rawValue: level) == nil {
+        if ServerConfig.LogLevel(written: level) == nil {
             let levels = ServerConfig.LogLevel.allCases.map(\.rawValue)
             let similar = closest(to: level.lowercased(), among: levels) ?? "info"
             error(
@@ -26,7 +26,7 @@ extension ConfigValidation {
                 corrections: [settings.line("log-level", similar)])
         }
         let format = settings.text("log-format")
-        if ServerConfig.LogFormat(rawValue: format) == nil {
+        if !format.isEmpty, ServerConfig.LogFormat(rawValue: format) == nil {
             error(
                 "log-format",
                 "unknown log format: \(format), supported values json, console",
@@ -48,8 +48,10 @@ extension ConfigValidation {
             }
             return
         }
-        let outputs = logOutputs
-        if outputs.count != 1 || !outputs.contains(where: \.isFile) {
+        let files = logOutputs.count(where: \.isFile)
+        if files == 0, logOutputs.count > 1 {
+            doubt("log-outputs", "--enable-log-rotation has no effect: --log-outputs has no file")
+        } else if files != 1 {
             error(
                 "log-outputs",
                 "--log-outputs requires a single file path when --log-rotate-config-json is "
@@ -57,7 +59,12 @@ extension ConfigValidation {
                 corrections: [settings.line("log-outputs", "/var/log/etcd-swift.log")])
         }
         do throws(ValueError) {
-            _ = try ServerConfig.LogRotation(json: settings.text("log-rotation-config-json"))
+            var ignored: [String] = []
+            _ = try ServerConfig.LogRotation(
+                json: settings.text("log-rotation-config-json"), ignored: &ignored)
+            for field in ignored {
+                doubt("log-rotation-config-json", "--log-rotation-config-json: ignoring \(field)")
+            }
         } catch {
             self.error(
                 "log-rotation-config-json", "invalid log rotation config: \(error)",
@@ -72,12 +79,14 @@ extension ConfigValidation {
 
     var logRotation: ServerConfig.LogRotation? {
         guard settings.flag("enable-log-rotation") else { return nil }
-        return try? ServerConfig.LogRotation(json: settings.text("log-rotation-config-json"))
+        var ignored: [String] = []
+        return try? ServerConfig.LogRotation(
+            json: settings.text("log-rotation-config-json"), ignored: &ignored)
     }
 
     private mutating func checkLogOutputs() {
         let outputs = settings.list("log-outputs")
-        if outputs.count > 1, outputs.contains("default") {
+        if Set(outputs).count > 1, outputs.contains("default") {
             let rest = outputs.map { $0 == "default" ? "stderr" : $0 }
             error(
                 "log-outputs", "multi logoutput for \"default\" is not supported yet",
@@ -89,7 +98,7 @@ extension ConfigValidation {
 
     var logLevel: ServerConfig.LogLevel {
         settings.flag("debug")
-            ? .debug : ServerConfig.LogLevel(rawValue: settings.text("log-level")) ?? .info
+            ? .debug : ServerConfig.LogLevel(written: settings.text("log-level")) ?? .info
     }
 
     var logOutputs: [ServerConfig.LogOutput] {
@@ -101,7 +110,20 @@ extension ConfigValidation {
             default: .file(name)
             }
         }
-        return outputs.isEmpty ? [.standardError] : outputs
+        let distinct = outputs.indices.filter { !outputs[..<$0].contains(outputs[$0]) }
+        return outputs.isEmpty ? [.standardError] : distinct.map { outputs[$0] }
+    }
+}
+
+extension ServerConfig.LogLevel {
+    /// Accepts the spellings that etcd does.
+    fileprivate init?(written text: String) {
+        switch text.lowercased() {
+        case "": self = .info
+        case "warning": self = .warn
+        case "dpanic": self = .panic
+        case let name: self.init(rawValue: name)
+        }
     }
 }
 
@@ -113,13 +135,18 @@ extension ServerConfig.LogOutput {
 
 extension ServerConfig.LogRotation {
     /// Parses the value as etcd does: missing keys and a size of 0 have their defaults.
-    init(json: String) throws(ValueError) {
+    ///
+    /// - Parameter ignored: receives unknown fields and negative numbers, with which etcd starts.
+    init(json: String, ignored: inout [String]) throws(ValueError) {
         self.init()
         guard json.trimmingBlanks.hasPrefix("{") else {
             throw ValueError("it must be a JSON object, not \(json)")
         }
         for entry in try YAMLFile(json).entries where !entry.isNull {
             switch entry.key.lowercased() {
+            case "maxsize" where entry.isNegative, "maxage" where entry.isNegative,
+                "maxbackups" where entry.isNegative:
+                ignored.append("the negative \(entry.key)")
             case "maxsize":
                 let megabytes = try Self.number(entry)
                 if megabytes > 0 { maxBytes = megabytes << 20 }
@@ -127,7 +154,7 @@ extension ServerConfig.LogRotation {
             case "maxbackups": maxBackups = Int(try Self.number(entry))
             case "localtime": usesLocalTime = try Self.bool(entry)
             case "compress": compresses = try Self.bool(entry)
-            default: throw ValueError("unknown key \"\(entry.key)\"")
+            default: ignored.append("the unknown key \"\(entry.key)\"")
             }
         }
     }
@@ -146,4 +173,8 @@ extension ServerConfig.LogRotation {
         }
         return entry.text == "true"
     }
+}
+
+extension YAMLFile.Entry {
+    fileprivate var isNegative: Bool { (integer ?? 0) < 0 }
 }

@@ -84,6 +84,7 @@ extension ConfigValidation {
             userRate: settings.unsigned("rate-limit-per-user"),
             prefixRates: prefixRates,
             enablePprof: settings.flag("enable-pprof"),
+            allowsCoreDumps: settings.flag("core-dumps"),
             featureGates: featureGates,
             metrics: ServerConfig.MetricsDetail(rawValue: settings.text("metrics")) ?? .basic,
             warningApplyMilliseconds: settings.milliseconds("warning-apply-duration"),
@@ -117,29 +118,13 @@ extension ConfigValidation {
 }
 
 extension ServerConfig.Compaction {
-    /// Parses the value as etcd does: an integer is a number of revisions or hours; otherwise it is
-    /// a duration, invalid for mode `revision`. Empty disables compaction.
-    init(retention text: String, mode: String) throws(ValueError) {
-        self = .off
-        if text.isEmpty { return }
-        let isRevision = mode == "revision"
-        if let number = Int64(text), number >= 0 {
-            if number == 0 { return }
-            guard isRevision || number <= ConfigBounds.retentionHoursMax else {
-                throw ValueError(
-                    "\(text) hours are too many, the most are \(ConfigBounds.retentionHoursMax)")
-            }
-            self =
-                isRevision ? .revisions(number) : .age(UInt64(number) * 3_600_000, mode: mode)
-            return
-        }
-        guard !isRevision, let nanoseconds = try? GoSyntax.duration(text) else {
-            throw ValueError("time: invalid duration \"\(text)\"")
-        }
-        if nanoseconds > 0 { self = .age(UInt64(nanoseconds) / 1_000_000, mode: mode) }
-    }
+    static func keeping(revisions: Int64) -> Self { revisions > 0 ? .revisions(revisions) : .off }
 
-    private static func age(_ milliseconds: UInt64, mode: String) -> ServerConfig.Compaction {
-        mode == "quota" ? .quota(milliseconds: milliseconds) : .periodic(milliseconds: milliseconds)
+    /// - Parameter mode: `quota`, or another one for periodic compactions.
+    static func keeping(nanoseconds: Int64, mode: String) -> Self {
+        guard nanoseconds > 0 else { return .off }
+        let milliseconds = UInt64(nanoseconds) / 1_000_000
+        return mode == "quota"
+            ? .quota(milliseconds: milliseconds) : .periodic(milliseconds: milliseconds)
     }
 }

@@ -13,8 +13,8 @@ extension ConfigValidation {
         checkGenerated(&peer, "peer-auto-tls", "peer")
         checkClientListeners(client)
         checkPeerListeners(peer)
-        checkNames(client, "client-cert-allowed-hostname")
-        checkNames(peer, "peer-cert-allowed-cn")
+        tolerating(if: client.isEmpty) { $0.checkNames(client, "client-cert-allowed-hostname") }
+        tolerating(if: peer.isEmpty) { $0.checkNames(peer, "peer-cert-allowed-cn") }
         return (client, peer)
     }
 
@@ -40,8 +40,8 @@ extension ConfigValidation {
                 tls.trustedCAFile = settings.text(older)
                 note(.warning, older, "--\(older) is deprecated, use --\(newer)")
             } else {
-                error(
-                    older, "--\(older) is the older form of --\(newer); set one of them",
+                doubt(
+                    older, "--\(older) is the older form of --\(newer), and is ignored beside it",
                     corrections: ["remove \(settings.line(older, settings.text(older)))"])
             }
         }
@@ -76,7 +76,8 @@ extension ConfigValidation {
         guard !names.isEmpty, tls.cipherSuites.isEmpty else { return }
         // Only TLS 1.3 remains, unless an error was already reported.
         if maximum == .tls12 {
-            error("cipher-suites", "--cipher-suites has no suite for TLS1.2")
+            return doubt(
+                "cipher-suites", "--cipher-suites has no suite for TLS1.2; using the default ones")
         }
         tls.minimumVersion = .tls13
     }

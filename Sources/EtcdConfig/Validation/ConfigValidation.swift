@@ -65,6 +65,14 @@ struct ConfigValidation {
             ConfigProblem(.warning, setting: setting, message, corrections: corrections))
     }
 
+    /// Runs `checks`, and reports their errors as warnings if etcd starts in spite of them.
+    mutating func tolerating(if etcdStarts: Bool, _ checks: (inout ConfigValidation) -> Void) {
+        let known = problems.count
+        checks(&self)
+        guard etcdStarts else { return }
+        for place in problems.indices.dropFirst(known) { problems[place].severity = .warning }
+    }
+
     mutating func note(
         _ level: ConfigNotice.Level, _ setting: String, _ message: String,
         _ fields: KeyValuePairs<String, String> = [:]
@@ -179,13 +187,22 @@ struct ConfigValidation {
                 corrections: [settings.line("auto-compaction-mode", "periodic")])
             return
         }
-        do throws(ValueError) {
-            compaction = try ServerConfig.Compaction(
-                retention: settings.text("auto-compaction-retention"), mode: mode)
-        } catch {
-            self.error(
-                "auto-compaction-retention", "error parsing CompactionRetention: \(error)")
-            return
+        let text = settings.text("auto-compaction-retention")
+        // As in etcd, an integer is a number of revisions or hours; any other text is a duration.
+        if text.isEmpty {
+            compaction = .off
+        } else if let number = Int64(text), number >= 0 {
+            compaction =
+                mode == "revision"
+                ? .keeping(revisions: number)
+                : .keeping(
+                    nanoseconds: checkedHours(number) * 3_600_000_000_000, mode: mode)
+        } else if let nanoseconds = try? GoSyntax.duration(text) {
+            compaction = checkedCompaction(keeping: nanoseconds, written: text, mode: mode)
+        } else {
+            return error(
+                "auto-compaction-retention",
+                "error parsing CompactionRetention: time: invalid duration \"\(text)\"")
         }
         if mode == "quota", compaction == .off {
             error(
@@ -193,6 +210,36 @@ struct ConfigValidation {
                 "--auto-compaction-mode quota needs the age of the history that is always kept",
                 corrections: [settings.line("auto-compaction-retention", "10m")])
         }
+    }
+
+    private mutating func checkedHours(_ hours: Int64) -> Int64 {
+        guard hours > ConfigBounds.retentionHoursMax else { return hours }
+        doubt(
+            "auto-compaction-retention",
+            "\(hours) hours are too many; using the most, \(ConfigBounds.retentionHoursMax)")
+        return ConfigBounds.retentionHoursMax
+    }
+
+    private mutating func checkedCompaction(
+        keeping nanoseconds: Int64, written: String, mode: String
+    )
+        -> ServerConfig.Compaction
+    {
+        if nanoseconds < 0 {
+            doubt(
+                "auto-compaction-retention",
+                "--auto-compaction-retention \(written) is negative; nothing is compacted")
+        }
+        guard mode == "revision", nanoseconds > 0 else {
+            return .keeping(nanoseconds: nanoseconds, mode: mode)
+        }
+        // A guess that the operator meant a time would delete history that etcd has kept.
+        doubt(
+            "auto-compaction-retention",
+            "--auto-compaction-mode revision counts revisions: as in etcd, \(written) keeps "
+                + "\(nanoseconds) of them",
+            corrections: [settings.line("auto-compaction-mode", "periodic")])
+        return .keeping(revisions: nanoseconds)
     }
 }
 
