@@ -35,9 +35,6 @@ let portable: [LinkerSetting] = [
             "-Xlinker", "--defsym=__clone3=revoke",
             // 2 MB less for the addresses that the program corrects when it starts.
             "-Xlinker", "--pack-dyn-relocs=relr",
-            // 1.2 MB less: an index for C++ exceptions. No code in the program catches one, and
-            // debuggers do not need it.
-            "-Xlinker", "--no-eh-frame-hdr",
             // 5 MB less resident: the functions that members run are adjacent (scripts/profile.sh).
             "-Xlinker", "--symbol-ordering-file=\(profile)/functions.txt",
             "-Xlinker", "--no-warn-symbol-ordering", "-Xlinker", "--script=\(profile)/helpers.ld",
@@ -109,7 +106,10 @@ let package = Package(
         module("Protobuf", ["RuntimeCore"]),
         module(
             "RuntimePosix",
-            ["RuntimeCore", "CLinux", .product(name: "SystemPackage", package: "swift-system")]),
+            [
+                "RuntimeCore", "CCrashReport", "CLinux",
+                .product(name: "SystemPackage", package: "swift-system"),
+            ]),
         // Level 2: etcd's bytes.
         module("EtcdProto", ["Protobuf", "Raft", "RuntimeCore"]),
         module("EtcdBackend", ["Bolt", "RuntimeCore"]),
@@ -242,15 +242,17 @@ let package = Package(
         .executableTarget(
             name: "etcd-swift",
             dependencies: [
-                "CAllocator", "EtcdCtl", "EtcdDaemon", "EtcdDiagnosis", "EtcdDiscovery",
-                "EtcdTools",
-                "RuntimePosix",
+                "CAllocator", "EtcdConfig", "EtcdCtl", "EtcdDaemon", "EtcdDiagnosis",
+                "EtcdDiscovery", "EtcdTools", "RuntimePosix",
             ],
             swiftSettings: settings, linkerSettings: portable),
         // Linux, and Debian's C libraries.
         .target(
             name: "CAllocator", publicHeadersPath: ".",
             linkerSettings: [.linkedLibrary("jemalloc_pic", .when(configuration: .release))]),
+        // The build id connects the record of a crash with the file of symbols.
+        .target(
+            name: "CCrashReport", linkerSettings: [.unsafeFlags(["-Xlinker", "--build-id=sha1"])]),
         .systemLibrary(name: "CChecksum"),
         .systemLibrary(name: "CLinux"),
         .systemLibrary(name: "CResolver"),

@@ -7,6 +7,7 @@
 #   PACKAGE_FAST=1       for tests: compresses quickly instead of tightly
 #   IMAGE_NAME           etcd-swift without it
 #   IMAGE_BASE           Debian 12; docker.io/library/debian:bookworm-slim without it
+# Every kind also leaves symbols/BUILD-ID.debug there: keep it with the release.
 # "tree" only gathers the files, in .build/packages/tree; the image is built from them, by docker,
 # podman or buildah, whichever is there.
 set -euo pipefail
@@ -44,6 +45,17 @@ fi
 if [[ $(readelf -d "$ETCD_SWIFT_BINARY") == *"(NEEDED)"* ]]; then
     echo "$ETCD_SWIFT_BINARY needs libraries that other hosts lack; build it with scripts/build.sh" >&2
     exit 1
+fi
+
+# The packed program has no symbols. This file turns the addresses of its crashes into lines.
+build_id=$(readelf -n "$ETCD_SWIFT_BINARY" | sed -n 's/.*Build ID: //p')
+symbols=$output/symbols/$build_id.debug
+if [ ! -e "$symbols" ]; then
+    mkdir -p "$output/symbols"
+    form=zlib
+    [ -z "${PACKAGE_FAST:-}" ] || form=none
+    objcopy --only-keep-debug --compress-debug-sections=$form "$ETCD_SWIFT_BINARY" "$symbols.$$"
+    mv "$symbols.$$" "$symbols"
 fi
 
 # Everything that is packed, in one place and under its final names.

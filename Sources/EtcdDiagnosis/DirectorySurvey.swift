@@ -46,7 +46,7 @@ enum DirectorySurvey {
     private static func settings(_ path: String) throws(ToolError) -> ServerConfig {
         let outcome = ConfigLoader.load(
             arguments: ["--config-file", path], environment: [:],
-            readFile: { try PosixFileSystem().contents(of: $0) },
+            readFile: { try PosixFileSystem().readToEnd($0) },
             host: ConfigHost(isInitialized: { _, _ in true }))
         switch outcome {
         case .run(let config, _): return config

@@ -25,6 +25,25 @@ package struct PosixFileSystem: FileSystem, Sendable {
         return PosixFile(path: path, descriptor: descriptor, isReadOnly: mode == .read)
     }
 
+    /// Reads a file that an operator has named to its end. Unlike `contents(of:)`, it also reads
+    /// those that report no size: pipes, `/dev/stdin`, files below `/proc`.
+    ///
+    /// - Throws: also if it has more than 16 MiB, as a device without end does.
+    package func readToEnd(_ path: String) throws(FileError) -> [UInt8] {
+        try attempt("open", path) {
+            let file = try FileDescriptor.open(FilePath(path), .readOnly, options: .closeOnExec)
+            defer { try? file.close() }
+            var content: [UInt8] = []
+            var part = [UInt8](repeating: 0, count: 64 << 10)
+            while content.count <= 16 << 20 {
+                let count = try part.withUnsafeMutableBytes { try file.read(into: $0) }
+                if count == 0 { return content }
+                content += part[..<count]
+            }
+            throw Errno.fileTooLarge
+        }
+    }
+
     package func createDirectory(_ path: String, permissions: UInt32) throws(FileError) {
         if try info(path)?.isDirectory == true { return }
         if let slash = path.lastIndex(of: "/"), slash > path.startIndex {

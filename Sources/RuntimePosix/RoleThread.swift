@@ -113,6 +113,7 @@ package final class RoleThread: Sendable {
     // MARK: the thread
 
     private func run() {
+        CrashReport.prepareThread()
         build()
         while !mustStop {
             let wake = turn.withLock { drivers in

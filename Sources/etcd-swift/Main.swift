@@ -1,5 +1,6 @@
 //  The entry point: runs a subcommand or the daemon, and exits with its exit code.
 
+import EtcdConfig
 import EtcdDaemon
 import Glibc
 import RuntimePosix
@@ -9,6 +10,7 @@ struct Main {
     /// Not async: the runtime would then end the main thread, and `/proc` would show a defunct
     /// process.
     static func main() {
+        CrashReport.install(version: ProgramVersion.own)
         // Dispatch requests a high priority for the thread that waits for signals. Services may not
         // have it, which it would log to the journal at every start.
         setenv("LIBDISPATCH_LOG", "NO", 0)

@@ -20,7 +20,7 @@ package enum HealthcheckCommand {
         signal(SIGPIPE, SIG_IGN)
         let outcome = HealthcheckQuery.read(
             arguments: arguments, environment: Daemon.environment(),
-            readFile: { try PosixFileSystem().contents(of: $0) })
+            readFile: { try PosixFileSystem().readToEnd($0) })
         switch outcome {
         case .help(let text):
             Daemon.write(text, to: STDOUT_FILENO)

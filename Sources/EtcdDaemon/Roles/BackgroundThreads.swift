@@ -3,6 +3,7 @@
 import Glibc
 import NIOPosix
 import RuntimeCore
+import RuntimePosix
 import Synchronization
 
 /// Adapts NIO's thread pool to the replica's protocol.
@@ -35,6 +36,7 @@ final class BackgroundThreads: BackgroundPool {
         }
         pool.submit { [yields] state in
             guard case .active = state else { return }
+            CrashReport.prepareThread()
             // Linux has a nice value for each thread. NIO has no hook for the start of one.
             if yields {
                 setpriority(CInt(PRIO_PROCESS.rawValue), 0, BackgroundThreads.yieldingNiceValue)

@@ -24,7 +24,7 @@ package enum Daemon {
         StartSignals.trap()
         let outcome = ConfigLoader.load(
             arguments: arguments, environment: environment(),
-            readFile: { try PosixFileSystem().contents(of: $0) }, host: host)
+            readFile: { try PosixFileSystem().readToEnd($0) }, host: host)
         switch outcome {
         case .help(let text), .version(let text), .print(let text):
             write(text, to: STDOUT_FILENO)
@@ -55,9 +55,7 @@ package enum Daemon {
         }
         StartSignals.report(logger)
         for notice in notices { log(notice, logger) }
-        if !CoreDump.disable() {
-            logger.warning("core dumps may contain passwords")
-        }
+        prepareForCrash(config, logger)
         let systemd = ServiceManager()
         if let problem = ThreadCheck.problem(starting: EventLoops.suitableCount + fixedThreads) {
             logger.critical("cannot start", metadata: ["error": "\(problem)"])
@@ -77,6 +75,27 @@ package enum Daemon {
             logger.critical("cannot start", metadata: ["error": "\(error)"])
             systemd.status("cannot start: \(error)")
             return (error as? BootstrapError)?.exitCode ?? 1
+        }
+    }
+
+    /// Decides what a crash leaves behind: a record in every log, and a core dump only on request.
+    private static func prepareForCrash(_ config: ServerConfig, _ logger: Logger) {
+        for output in config.logOutputs {
+            switch output {
+            case .file(let path): CrashReport.addFile(path)
+            case .standardOutput: CrashReport.addStandardOutput()
+            // Standard error always receives the record; systemd passes it to the journal.
+            case .standardError, .journal: break
+            }
+        }
+        if config.allowsCoreDumps {
+            let isPossible = CoreDump.enable()
+            logger.warning(
+                isPossible
+                    ? "core dumps are enabled; they contain values, passwords and private keys"
+                    : "core dumps are impossible: their hard limit is 0; raise LimitCORE or ulimit")
+        } else if !CoreDump.disable() {
+            logger.warning("core dumps may contain passwords")
         }
     }
 

@@ -136,7 +136,7 @@ struct MemberStorage {
     private func keyFile(_ path: String, option: String) throws(BootstrapError) -> Bytes? {
         if path.isEmpty { return nil }
         do throws(FileError) {
-            return Bytes(try fileSystem.contents(of: path))
+            return Bytes(try fileSystem.readToEnd(path))
         } catch {
             throw BootstrapError(
                 description: "--auth-token: auth: invalid auth options (\(option): \(error))")

@@ -2,6 +2,7 @@
 
 package import NIOCore
 import NIOPosix
+import RuntimePosix
 
 /// A fixed set of event loop threads. Usable from any thread.
 package final class EventLoops: Sendable {
@@ -16,6 +17,7 @@ package final class EventLoops: Sendable {
     package init(count: Int) {
         group = MultiThreadedEventLoopGroup(numberOfThreads: max(1, count))
         all = Array(group.makeIterator())
+        for loop in all { loop.execute { CrashReport.prepareThread() } }
     }
 
     /// Round robin over all loops.

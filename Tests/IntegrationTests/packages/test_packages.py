@@ -1,6 +1,7 @@
 """The packages: built once, then installed, configured by the settings file alone, started by their
 unit, upgraded, removed and purged in a Debian system of its own."""
 
+import json
 import os
 import re
 import shutil
@@ -30,7 +31,7 @@ def build(kind, tmp_path_factory):
     directory = (place.parent if "PYTEST_XDIST_WORKER" in os.environ else place) / kind
     with harness.locked(f"package-{kind}"):
         if directory.exists():
-            return str(*directory.iterdir())
+            return str(*directory.glob("etcd-swift*"))
         done = harness.run([str(PACKAGE), kind], seconds=300, environment={
             "ETCD_SWIFT_BINARY": harness.OURS, "ETCD_SWIFT_PACKAGES": str(directory),
             "PACKAGE_FAST": "1"})
@@ -91,6 +92,18 @@ def test_contents(deb):
     # Debian's etcd-client and etcd-server install beside it.
     assert not [f for f in files if re.fullmatch(r"/usr/bin/etcd(ctl|utl)?", f)]
     assert not [f for f in files if f.startswith("/home") or f.startswith("/usr/local")]
+
+
+def test_symbols(deb, start, tmp_path):
+    """The command of the manual turns a crash of the packed program into lines."""
+    subprocess.run(["dpkg-deb", "-x", deb, str(tmp_path)], check=True)
+    member = start(binary=str(tmp_path / "usr/bin/etcd-swift"))
+    member.signal(signal.SIGSEGV)
+    member.wait_exit()
+    record = json.loads(member.log().splitlines()[-1])
+    symbols = os.path.join(os.path.dirname(deb), "symbols", f"{record['build-id']}.debug")
+    lines = harness.run(["addr2line", "-fipe", symbols, *record["stack"].split()], seconds=300)
+    assert re.search(r"\.swift:[1-9]", lines.stdout), lines
 
 
 def test_lintian(deb):
