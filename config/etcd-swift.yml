@@ -32,8 +32,9 @@ max-wals: 5
 # Largest request in bytes; members without a vote at a time.
 max-request-bytes: 1572864
 max-learners: 1
-# Release of etcd as which the member runs; set the older one after a downgrade of the cluster.
-emulated-version: '3.7'
+# Release of etcd as which the member runs. auto keeps the version of an existing cluster, so that its
+# etcd can return; 3.7 on all members raises it.
+emulated-version: auto
 
 # Under what addresses other members and clients reach this member; never 0.0.0.0.
 initial-advertise-peer-urls: http://localhost:2380

@@ -38,7 +38,7 @@ enum DirectorySurvey {
             .filter { $0.severity == .damage }.map { "\($0.path): \($0.text)" }
         if found.damages.isEmpty {
             try await measure(
-                directory.database, BackendQuota(setting: config?.quotaBackendBytes ?? 0), &found)
+                directory, BackendQuota(setting: config?.quotaBackendBytes ?? 0), &found)
         }
         return found
     }
@@ -56,10 +56,14 @@ enum DirectorySurvey {
     }
 
     private static func measure(
-        _ path: String, _ quota: BackendQuota, _ found: inout Measurements
+        _ directory: DataDirectory, _ quota: BackendQuota, _ found: inout Measurements
     ) async throws(ToolError) {
+        let path = directory.database
         let backend = try DatabaseFile.open(path)
         defer { backend.close() }
+        if Bootstrap.lastRelease(in: directory, PosixFileSystem()) != nil {
+            found.directoryVersion = DatabaseRecords.clusterVersion(in: backend)
+        }
         let alarms = Alarms()
         alarms.recover(from: backend)
         found.alarms = alarms.list(.none)

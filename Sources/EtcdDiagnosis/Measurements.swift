@@ -79,6 +79,8 @@ struct Measurements: Sendable {
     /// The data directory; empty for a cluster.
     var directory = ""
     var directorySpace: Space?
+    /// The cluster version in the data directory, if this program has run in it.
+    var directoryVersion: SemanticVersion?
     /// What `check` reports about the data directory.
     var damages: [String] = []
     /// The size of databases that were not compared, because they are large; otherwise 0.

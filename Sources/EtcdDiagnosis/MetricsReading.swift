@@ -17,6 +17,8 @@ struct MetricsReading: Sendable {
     private var bounds: [String: [String: Double]] = [:]
     /// The release of etcd-swift; `nil` for a member that runs etcd.
     private(set) var ownVersion: String?
+    /// Such as `3.5`; `nil` until it is decided.
+    private(set) var clusterVersion: String?
 
     init(_ text: String) {
         for line in text.split(separator: "\n") where !line.hasPrefix("#") {
@@ -28,6 +30,9 @@ struct MetricsReading: Sendable {
                 bounds[String(name.dropLast(7)), default: [:]][bound, default: 0] += value
             }
             if name == "etcd_swift_version" { ownVersion = Self.label("version", in: line) }
+            if name == "etcd_cluster_version" {
+                clusterVersion = Self.label("cluster_version", in: line)
+            }
         }
     }
 

@@ -36,9 +36,10 @@ extension Cluster {
     ///   - own: the server version of this member. The first cluster version does not wait for all
     ///     members; those without a response are expected to be able to join this release.
     ///   - target: the target of the downgrade in progress.
+    ///   - limit: the version above which the cluster version is not raised, if any.
     package func versionToPropose(
         servers: [SemanticVersion?], own: SemanticVersion,
-        downgradeTarget target: SemanticVersion? = nil
+        downgradeTarget target: SemanticVersion? = nil, limit: SemanticVersion? = nil
     ) throws(InvalidDowngradeTarget) -> ClusterVersionProposal? {
         let known = servers.compactMap { $0 }
         let lowest = known.count == servers.count ? known.min()?.line : nil
@@ -56,12 +57,22 @@ extension Cluster {
             }
             return ClusterVersionProposal(target)
         }
-        guard lowest > current, lowest.major == current.major else { return nil }
-        return ClusterVersionProposal(lowest, isForOldMembers: lowest < .etcd35)
+        let next = min(lowest, limit ?? lowest)
+        guard next > current, next.major == current.major else { return nil }
+        return ClusterVersionProposal(next, isForOldMembers: next < .etcd35)
     }
 }
 
 extension SemanticVersion {
+    package static let etcd33 = SemanticVersion(major: 3, minor: 3)
+    package static let etcd34 = SemanticVersion(major: 3, minor: 4)
+
+    /// This cluster version if it names a release. 3.0 does not: a cluster of any release has it
+    /// until all of its members have responded.
+    package var settled: SemanticVersion? {
+        line > SemanticVersion(major: 3, minor: 0) ? line : nil
+    }
+
     /// Whether all members run this release; `nil` stands for one that did not respond. Then a
     /// downgrade to it is complete.
     package func isRun(by servers: [SemanticVersion?]) -> Bool {

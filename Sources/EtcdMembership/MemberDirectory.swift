@@ -13,12 +13,14 @@ package final class MemberDirectory: Sendable {
     private let localLearns: Atomic<Bool>
     /// Major and minor version; 0 until it is decided.
     private let version: Atomic<UInt64>
+    private let highestVersion: Atomic<UInt64>
 
     package init(localID: MemberID, clusterID: UInt64, cluster: Cluster) {
         self.localID = localID
         self.clusterID = clusterID
         localLearns = Atomic(Self.isLearner(localID, in: cluster))
         version = Atomic(Self.versionNumber(of: cluster))
+        highestVersion = Atomic(Self.versionNumber(of: cluster))
         self.cluster = Mutex(cluster)
     }
 
@@ -33,9 +35,11 @@ package final class MemberDirectory: Sendable {
     package var clusterVersion: String? { cluster.withLock { $0.version } }
     /// The cluster version for comparisons. Takes no lock.
     package var clusterRelease: SemanticVersion? {
-        let number = version.load(ordering: .acquiring)
-        guard number > 0 else { return nil }
-        return SemanticVersion(major: Int(number >> 32), minor: Int(number & 0xFFFF_FFFF))
+        Self.release(version.load(ordering: .acquiring))
+    }
+    /// The highest cluster version since this member's start.
+    package var highestRelease: SemanticVersion? {
+        Self.release(highestVersion.load(ordering: .acquiring))
     }
     package var snapshot: Cluster { cluster.withLock { $0 } }
 
@@ -44,13 +48,20 @@ package final class MemberDirectory: Sendable {
         cluster.withLock { cluster in
             let result = body(&cluster)
             localLearns.store(Self.isLearner(localID, in: cluster), ordering: .releasing)
-            version.store(Self.versionNumber(of: cluster), ordering: .releasing)
+            let number = Self.versionNumber(of: cluster)
+            highestVersion.max(number, ordering: .releasing)
+            version.store(number, ordering: .releasing)
             return result
         }
     }
 
     private static func isLearner(_ id: MemberID, in cluster: Cluster) -> Bool {
         cluster.member(id)?.isLearner ?? false
+    }
+
+    private static func release(_ number: UInt64) -> SemanticVersion? {
+        guard number > 0 else { return nil }
+        return SemanticVersion(major: Int(number >> 32), minor: Int(number & 0xFFFF_FFFF))
     }
 
     private static func versionNumber(of cluster: Cluster) -> UInt64 {

@@ -154,7 +154,9 @@ struct CommandLineTests {
             "\(try #require(started(load($0))).serverVersion)"
         }
         #expect(versions == ["3.7.1", "3.6.14", "3.5.33"])
-        #expect(failure(load(["--emulated-version=3.4"])).code == 2)
+        #expect(failure(load(["--emulated-version=3.2"])).code == 2)
+        let holds = [[], ["--emulated-version=3.7"]].map { started(load($0))?.holdsVersion }
+        #expect(holds == [true, false])
     }
 
     @Test("`config` without a command lists its commands")

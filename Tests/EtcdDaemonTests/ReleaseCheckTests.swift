@@ -14,7 +14,8 @@ struct ReleaseCheckTests {
     private let database = emptyV3State()
 
     private func check(_ own: SemanticVersion, cluster: String) throws(BootstrapError) {
-        try ReleaseCheck.run(database, Cluster(version: cluster), own: own, logger: .silent)
+        try ReleaseCheck.run(
+            database, Cluster(version: cluster), own: own, newest: own, logger: .silent)
     }
 
     @Test("a cluster of a newer release is rejected with etcd's text and exit code")

@@ -161,6 +161,12 @@ private let faults: [Fault] = [
     Fault("downgrade", .warning, "3.7.1") {
         $0.members[0].status?.downgradeInfo = DowngradeInfo(enabled: true, targetVersion: "3.6")
     },
+    Fault("version-held", .note, "the cluster version is 3.4.0") {
+        let metrics =
+            "etcd_swift_version{version=\"0.1.0\"} 1\n"
+            + "etcd_cluster_version{cluster_version=\"3.4\"} 1"
+        for member in $0.members.indices { $0.setMetrics(member, metrics, earlier: metrics) }
+    },
     Fault("polling", .warning, "500 reads per second, but 0 changes") {
         $0.setMetrics(0, "etcd_mvcc_range_total 2000", earlier: "etcd_mvcc_range_total 1000")
     },

@@ -131,11 +131,12 @@ struct VersionTests {
 
     /// Returns the proposed version, followed by `, v2` in the form for releases before 3.5.
     private func proposed(
-        _ current: String?, _ servers: [String?], target: String? = nil, own: String = "3.7.1"
+        _ current: String?, _ servers: [String?], target: String? = nil, own: String = "3.7.1",
+        limit: SemanticVersion? = nil
     ) throws -> String? {
         let proposal = try Cluster(version: current).versionToPropose(
             servers: versions(servers), own: #require(SemanticVersion(own)),
-            downgradeTarget: target.flatMap { SemanticVersion($0) })
+            downgradeTarget: target.flatMap { SemanticVersion($0) }, limit: limit)
         return proposal.map { "\($0.version)" + ($0.isForOldMembers ? ", v2" : "") }
     }
 
@@ -149,6 +150,14 @@ struct VersionTests {
         #expect(try proposed("3.5.0", ["3.7.1", "3.4.23"]) == nil)
         #expect(try proposed("3.5.0", ["3.7.1", nil]) == nil)
         #expect(try proposed("3.5.0", ["4.0.0", "4.0.0"]) == nil)
+    }
+
+    @Test("is not raised above the version that is held")
+    func held() throws {
+        let servers = ["3.7.1", "3.7.1"]
+        #expect(try proposed("3.5.0", servers, limit: .etcd35) == nil)
+        #expect(try proposed("3.5.0", servers, limit: .etcd36) == "3.6.0")
+        #expect(try proposed("3.7.0", servers, target: "3.6.0", limit: .etcd37) == "3.6.0")
     }
 
     @Test("is 3.0 if a member of a new cluster does not respond")

@@ -63,6 +63,19 @@ struct VersionTests {
         }
     }
 
+    @Test("the database of a cluster before 3.5 has no term, until the version is raised")
+    func oldSchema() throws {
+        var fixture = VersionFixture(cluster: "3.0.0")
+        let v3 = fixture.replica.v3
+        for (cluster, schema) in [("3.0.0", "3.5.0"), ("3.4.0", nil), ("3.7.0", "3.7.0")] {
+            fixture.apply(.clusterVersionSet(cluster))
+            try v3.commit()
+            #expect(DatabaseRecords.schemaVersion(in: v3.backend)?.description == schema)
+            #expect(v3.views.schemaVersion?.description == schema)
+            #expect(DatabaseRecords.appliedIndex(in: v3.backend) == v3.appliedIndex)
+        }
+    }
+
     @Test("an impossible migration has etcd's error, and changes nothing")
     func migrations() throws {
         let backend = emptyV3State().backend

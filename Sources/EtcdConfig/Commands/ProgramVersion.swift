@@ -7,11 +7,18 @@ package enum ProgramVersion {
     package static let etcd = SemanticVersion(major: 3, minor: 7, patch: 1)
     /// The releases as which a member can run, by `--emulated-version`.
     package static let emulated = [
+        SemanticVersion(major: 3, minor: 3, patch: 27),
+        SemanticVersion(major: 3, minor: 4, patch: 45),
         SemanticVersion(major: 3, minor: 5, patch: 33),
         SemanticVersion(major: 3, minor: 6, patch: 14),
         etcd,
     ]
     package static let own = "0.1.0"
+
+    /// Returns the release as which a member runs to keep a cluster at `version`.
+    package static func release(keeping version: SemanticVersion) -> SemanticVersion {
+        emulated.first { $0.line == version.line } ?? min(version.line, etcd)
+    }
 
     #if arch(x86_64)
         package static let architecture = "amd64"

@@ -97,8 +97,11 @@ package struct ServerConfig: Sendable, Hashable {
     package let maxWALs: UInt64
     package let maxRequestBytes: UInt64
     package let maxLearners: Int
-    /// The release of etcd whose version the member reports, and whose behaviour it has.
+    /// The release of etcd whose version the member reports, and whose behaviour it has, unless
+    /// `holdsVersion` selects an older one.
     package let serverVersion: SemanticVersion
+    /// Whether the member runs as the release of its cluster, and never raises the cluster version.
+    package let holdsVersion: Bool
     package let quotaBackendBytes: Int64
     /// Free space in the database from which on a start defragments it; 0 for never.
     package let defragmentThresholdBytes: UInt64

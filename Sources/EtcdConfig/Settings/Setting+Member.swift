@@ -54,10 +54,10 @@ extension Setting {
             "max-learners", .int, "1", .member,
             "Number of non-voting members that may exist at a time."),
         Setting(
-            "emulated-version", .choice(ProgramVersion.emulated.map(\.majorMinor)),
-            ProgramVersion.etcd.majorMinor, .member,
-            "Release of etcd as which the member runs (3.5, 3.6, 3.7); set the older one after a "
-                + "downgrade."),
+            "emulated-version", .choice(["auto"] + ProgramVersion.emulated.map(\.majorMinor)),
+            "auto", .member,
+            "Release of etcd as which the member runs (3.3 to 3.7); auto keeps the version of an "
+                + "existing cluster. Set a newer one on all members to raise it."),
         Setting(
             "socket-reuse-port", .bool, "false", .member,
             "Set SO_REUSEPORT on listening sockets.",

@@ -34,6 +34,7 @@ extension ConfigValidation {
             serverVersion: ProgramVersion.emulated.first {
                 $0.majorMinor == settings.text("emulated-version")
             } ?? ProgramVersion.etcd,
+            holdsVersion: settings.text("emulated-version") == "auto",
             quotaBackendBytes: settings.signed("quota-backend-bytes"),
             defragmentThresholdBytes: min(
                 settings.unsigned("bootstrap-defrag-threshold-megabytes"), .max >> 20) << 20,

@@ -200,9 +200,10 @@ struct MemberComponents: Sendable {
         ])
     }
 
-    func versionMonitor(_ logger: Logger) -> VersionMonitor {
+    func versionMonitor(_ config: ServerConfig, _ logger: Logger) -> VersionMonitor {
         VersionMonitor(
-            handler: handler, queries: queries, transport: transport, logger: logger)
+            handler: handler, queries: queries, transport: transport,
+            holdsVersion: config.holdsVersion, logger: logger)
     }
 
     func corruptionChecker(_ logger: Logger) -> CorruptionChecker {

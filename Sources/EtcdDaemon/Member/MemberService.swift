@@ -113,17 +113,21 @@ final class MemberService: Sendable {
         let (events, event) = AsyncStream.makeStream(of: ReplicaEvent.self)
         let v2State = V2State()
         let mailboxes = RoleMailboxes()
+        let joined = await decision.versionToKeep(joining: mode)
         var (opened, cluster) = try storage.open(mode, v2State: v2State)
+        let release = storage.release(joined: joined, opened, snapshot: cluster)
         let database = try storage.openDatabase(
-            snapshot: opened.snapshotMetadata, cluster: cluster, tokens: tokens)
+            snapshot: opened.snapshotMetadata, cluster: cluster, tokens: tokens, release: release)
         // Only for checks: the roles start from the snapshot and read the rest from the log.
         let known = DatabaseRecords.membership(in: database.backend, otherwise: cluster)
-        try ReleaseCheck.run(database, known, own: config.serverVersion, logger: logger)
+        try ReleaseCheck.run(
+            database, known, own: release, newest: config.serverVersion, logger: logger)
         try config.checkLearners(among: known.members)
         if hasLog { try await decision.checkOrigin(of: known, clusterID: opened.clusterID) }
         try storage.forceIfWanted(&opened, applied: database.appliedIndex)
+        storage.record(release)
         let replica = Replica(
-            configuration: ReplicaConfiguration(config), localID: opened.localID,
+            configuration: ReplicaConfiguration(config, release: release), localID: opened.localID,
             clusterID: opened.clusterID, snapshot: opened.snapshotMetadata, v2State: v2State,
             v3: database.views, cluster: cluster, clock: clock, logger: logger)
         let inbox = PeerInbox(mailboxes: mailboxes) { stop.yield(.removed($0)) }
@@ -131,7 +135,7 @@ final class MemberService: Sendable {
             settings: PeerTransport.Settings(
                 localID: opened.localID, clusterID: opened.clusterID,
                 localPeerURLs: config.initialAdvertisePeerURLs.map(\.text),
-                serverVersion: config.serverVersion, programVersion: ProgramVersion.own,
+                serverVersion: release, programVersion: ProgramVersion.own,
                 v2Keys: {
                     V2KeysCopy(lastChange: v2State.lastChange, isCurrent: v2State.isCurrent)
                 }),
@@ -209,7 +213,9 @@ final class MemberService: Sendable {
             let (terms, term) = AsyncStream.makeStream(of: Void.self)
             group.addTask { await self.follow(term) }
             group.addTask { await self.parts.preloadDatabase() }
-            group.addTask { await self.parts.versionMonitor(self.logger).run(wakeUps: terms) }
+            group.addTask {
+                await self.parts.versionMonitor(self.config, self.logger).run(wakeUps: terms)
+            }
             group.addTask { await self.systemd.sendKeepAlives(while: self.parts.isConsensusAlive) }
             group.addTask {
                 let progress = StartProgress(

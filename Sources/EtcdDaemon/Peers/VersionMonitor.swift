@@ -20,6 +20,9 @@ struct VersionMonitor: Sendable {
     let handler: RequestHandler
     let queries: ClusterQueries
     let transport: PeerTransport
+    /// Whether the cluster version may only return to one that it has had, after a downgrade that
+    /// was cancelled.
+    let holdsVersion: Bool
     let logger: Logger
 
     /// Runs until the task is cancelled. `wakeUps` yields at the start of a term, so that a new
@@ -52,7 +55,8 @@ struct VersionMonitor: Sendable {
         }
         guard !Task.isCancelled, handler.status.raftState == .leader else { return }
         let target = handler.v3.downgrade.target
-        if let target, target.isRun(by: servers) {
+        // Releases before 3.5 cannot read the entry that ends a downgrade.
+        if let target, target >= .etcd35, target.isRun(by: servers) {
             logger.info(
                 "the cluster has been downgraded", metadata: ["cluster-version": "\(target)"])
             if case .failure(let error) = handler.endDowngrade() {
@@ -63,7 +67,8 @@ struct VersionMonitor: Sendable {
         let cluster = handler.members.snapshot
         do throws(InvalidDowngradeTarget) {
             let proposal = try cluster.versionToPropose(
-                servers: servers, own: handler.settings.serverVersion, downgradeTarget: target)
+                servers: servers, own: handler.settings.serverVersion, downgradeTarget: target,
+                limit: holdsVersion ? handler.members.highestRelease?.settled : nil)
             guard let proposal else { return }
             logger.info(
                 "updating cluster version using \(proposal.isForOldMembers ? "v2" : "v3") API",

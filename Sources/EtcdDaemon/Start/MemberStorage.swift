@@ -58,15 +58,15 @@ struct MemberStorage {
     }
 
     /// Opens or creates the database for the log's latest snapshot.
-    func openDatabase(snapshot: SnapshotMetadata, cluster: Cluster, tokens: TokenKind)
-        throws(BootstrapError) -> V3State
-    {
+    func openDatabase(
+        snapshot: SnapshotMetadata, cluster: Cluster, tokens: TokenKind, release: SemanticVersion
+    ) throws(BootstrapError) -> V3State {
         let size = (try? fileSystem.info(directory.database))?.size ?? 0
         let database = try progress.during("reading the database", of: size) {
             () throws(BootstrapError) in
             try Bootstrap.openV3State(
                 directory, in: fileSystem, snapshot: snapshot, cluster: cluster,
-                settings: V3State.Settings(config, tokens: tokens),
+                settings: V3State.Settings(config, tokens: tokens, release: release),
                 random: RandomSource(seed: SystemEntropy.seed()),
                 willReplace: { applied in
                     logger.info(
@@ -166,7 +166,7 @@ struct MemberStorage {
 }
 
 extension ReplicaConfiguration {
-    init(_ config: ServerConfig) {
+    init(_ config: ServerConfig, release: SemanticVersion) {
         self.init(
             name: config.name, clientURLs: config.advertiseClientURLs.map(\.text),
             heartbeatMilliseconds: config.heartbeatMilliseconds,
@@ -182,7 +182,7 @@ extension ReplicaConfiguration {
             maxTxnOperations: config.maxTxnOperations, compaction: AutoCompactor.Mode(config),
             snapshotDirectory: DataDirectory(
                 root: config.dataDirectory, walDirectory: config.walDirectory
-            ).snapshots, serverVersion: config.serverVersion)
+            ).snapshots, serverVersion: release)
     }
 }
 
@@ -198,18 +198,19 @@ extension AutoCompactor.Mode {
 }
 
 extension V3State.Settings {
-    init(_ config: ServerConfig, tokens: TokenKind) {
+    init(_ config: ServerConfig, tokens: TokenKind, release: SemanticVersion) {
         self.init(
             quotaBytes: config.quotaBackendBytes, compactionBatch: config.compactionBatch,
             compactionPauseMilliseconds: config.compactionPauseMilliseconds,
             // 1.5 election timeouts, in whole seconds (Protocol/grpc-v3.md 8).
             minimumLeaseSeconds: Int64((3 * config.electionMilliseconds / 2 + 999) / 1_000),
-            checkpointsLeases: config.featureGates.contains(.leaseCheckpoint),
+            // etcd 3.3 stops at the log entry of a checkpoint.
+            checkpointsLeases: config.featureGates.contains(.leaseCheckpoint) && release >= .etcd34,
             persistsLeaseCheckpoints: config.featureGates.contains(.leaseCheckpointPersist),
             watchProgressMilliseconds: config.watchProgressMilliseconds,
             commitMilliseconds: config.commitMilliseconds,
             commitOperations: config.commitOperations, bcryptCost: config.bcryptCost,
             memoryBytes: AvailableMemory.bytes(),
-            tokens: tokens, serverVersion: config.serverVersion)
+            tokens: tokens, serverVersion: release)
     }
 }

@@ -9,16 +9,21 @@ import Raft
 import RuntimeCore
 
 enum ReleaseCheck {
-    /// Rejects a data directory of a newer release: it may contain requests and records that `own`
-    /// does not know. Changes nothing.
+    /// Rejects a data directory of a newer release: it may contain requests and records that the
+    /// member does not know. Changes nothing.
     ///
-    /// - Parameter cluster: the membership as of the last entry in the database.
+    /// - Parameters:
+    ///   - cluster: the membership as of the last entry in the database.
+    ///   - own: the release as which the member runs.
+    ///   - newest: the newest release that the settings allow. In a downgrade, the database may
+    ///     still be of a newer release than the log has selected as `own`.
     static func run(
-        _ database: V3State, _ cluster: Cluster, own: SemanticVersion, logger: Logger
+        _ database: V3State, _ cluster: Cluster, own: SemanticVersion, newest: SemanticVersion,
+        logger: Logger
     ) throws(BootstrapError) {
         // Release 3.5 does not know the record of the schema.
         if own >= .etcd36 {
-            try checkSchema(of: database.backend, own: own, logger: logger)
+            try checkSchema(of: database.backend, own: newest, logger: logger)
             if database.appliedIndex > 0, database.views.schemaVersion == nil {
                 logger.warning(
                     """
@@ -28,7 +33,7 @@ enum ReleaseCheck {
             }
         }
         guard let version = cluster.version.flatMap({ SemanticVersion($0) }) else { return }
-        guard version <= own else {
+        guard version <= newest else {
             // etcd panics from 3.6 on.
             throw BootstrapError(
                 description: "invalid downgrade; server version is lower than determined cluster "

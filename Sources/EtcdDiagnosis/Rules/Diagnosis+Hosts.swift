@@ -1,5 +1,6 @@
 //  Rules about disks, clocks, certificates and releases.
 
+import EtcdConfig
 import EtcdNet
 import EtcdProto
 import RuntimeCore
@@ -97,6 +98,30 @@ extension Diagnosis {
             Finding(
                 .warning, "versions-differ", "members run different releases",
                 evidence: releases.joined(separator: ", "),
+                next: .client("endpoint status --cluster"))
+        ]
+    }
+
+    static let heldVersion: Rule = { measured in
+        let reported = measured.responding.compactMap { member -> SemanticVersion? in
+            guard let metrics = member.metrics?.latest, metrics.ownVersion != nil else {
+                return nil
+            }
+            return metrics.clusterVersion.flatMap { SemanticVersion($0 + ".0") }
+        }
+        let newest = ProgramVersion.etcd.line
+        // 3.0 is the version of a new cluster whose members have not all started.
+        guard let version = measured.directoryVersion ?? reported.max(), version.minor > 0,
+            version < newest, downgrade(measured).isEmpty
+        else { return [] }
+        return [
+            Finding(
+                .note, "version-held",
+                "the cluster version is held at \(version.majorMinor), so that etcd "
+                    + "\(version.majorMinor) can return",
+                evidence: "the cluster version is \(version); to raise it, restart every member "
+                    + "with ETCD_EMULATED_VERSION=\(newest.majorMinor), after which older releases "
+                    + "reject the data",
                 next: .client("endpoint status --cluster"))
         ]
     }

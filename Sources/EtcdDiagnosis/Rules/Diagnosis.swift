@@ -9,7 +9,7 @@ enum Diagnosis {
         learners, lag, alarms, contents, damages, fullDatabase, history, freePages, slowDisk,
         clocks,
         certificates, versions, downgrade, polling, watches, leases, failedProposals, slowRequests,
-        gaps,
+        heldVersion, gaps,
     ]
 
     /// Returns all findings, the most severe first.

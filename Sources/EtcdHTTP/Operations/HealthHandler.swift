@@ -60,15 +60,18 @@ struct HealthHandler: Sendable {
     }
 
     private func respondHealth(_ exchange: Exchange, fault: String?) {
-        guard let fault else {
+        // Before 3.5, etcd reports no reason.
+        let reason =
+            handler.settings.serverVersion < .etcd35 ? "" : ",\"reason\":\"\(fault ?? "")\""
+        guard fault != nil else {
             metrics.healthSuccesses.add()
             exchange.respond(
                 status: 200, contentType: ContentType.text,
-                body: Array("{\"health\":\"true\",\"reason\":\"\"}".utf8))
+                body: Array("{\"health\":\"true\"\(reason)}".utf8))
             return
         }
         metrics.healthFailures.add()
-        exchange.respondPlain(status: 503, text: "{\"health\":\"false\",\"reason\":\"\(fault)\"}")
+        exchange.respondPlain(status: 503, text: "{\"health\":\"false\"\(reason)}")
     }
 
     // MARK: /livez, /readyz

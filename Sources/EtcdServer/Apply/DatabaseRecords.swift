@@ -60,10 +60,18 @@ package enum DatabaseRecords {
         Term(number(backend.get(meta, key: termKey)))
     }
 
+    /// Records the applied index. The term and the configuration belong to the schemas from 3.5 on:
+    /// older releases would leave them outdated.
     static func setApplied(
         _ index: LogIndex, _ term: Term, _ confState: ConfState, in backend: Backend
     ) {
         backend.put(meta, key: consistentIndexKey, value: bigEndian(index.rawValue))
+        if let version = clusterVersion(in: backend)?.settled, version < .etcd35 {
+            for key in [termKey, confStateKey] where backend.get(meta, key: key) != nil {
+                backend.delete(meta, key: key)
+            }
+            return
+        }
         backend.put(meta, key: termKey, value: bigEndian(term.rawValue))
         if !confState.voters.isEmpty {
             backend.put(meta, key: confStateKey, value: json(confState))
@@ -135,6 +143,11 @@ package enum DatabaseRecords {
                 metadata: ["member-id": "\(member.id)", "peer-urls": "\(member.peerURLs)"])
             remove(member.id, from: backend)
         }
+    }
+
+    /// The cluster version; in a restored database, that of the cluster of the backup.
+    package static func clusterVersion(in backend: Backend) -> SemanticVersion? {
+        backend.get(cluster, key: clusterVersionKey).flatMap { SemanticVersion($0.text) }
     }
 
     static func setClusterVersion(_ version: String, in backend: Backend) {

@@ -105,6 +105,10 @@ extension Bootstrap {
         }
         try fileSystem.createDirectory(copy.root, permissions: 0o700)
         try fileSystem.createDirectory(copy.snapshots, permissions: 0o700)
+        // The entry with the cluster version may be among those that are left out.
+        if let release = version.flatMap({ SemanticVersion($0)?.settled }) {
+            try setLastRelease(release, in: copy, fileSystem)
+        }
         if let snapshot {
             try Snapshotter(fileSystem: fileSystem, directory: copy.snapshots).save(snapshot)
         }
@@ -159,7 +163,7 @@ extension EntryPayload {
     }
 
     /// The cluster version that the request sets.
-    fileprivate var clusterVersion: String? {
+    var clusterVersion: String? {
         switch self {
         case .v2(let request) where request.path == ClusterRecords.versionPath: request.value.text
         case .internalRequest(let request):

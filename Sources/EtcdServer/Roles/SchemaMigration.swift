@@ -34,6 +34,9 @@ struct SchemaMigration {
         }
         clusterVersion = cluster
         nextCheck = now.advanced(byMilliseconds: Self.checkMilliseconds)
+        if let held = members.clusterRelease?.settled, held < .etcd35 {
+            return v3State.views.set(schemaVersion: nil)
+        }
         // Records the first term, from which the schema of a new database is detected.
         if v3State.views.schemaVersion == nil, v3State.appliedTerm > 0 { try commits.commit(now) }
         let current = DatabaseRecords.schemaVersion(in: v3State.backend)
