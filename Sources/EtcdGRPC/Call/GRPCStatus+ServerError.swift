@@ -50,6 +50,7 @@ extension GRPCStatus {
         case .databaseSpaceExceeded, .responseTooLarge: .resourceExhausted
         case .leaseNotFound, .memberIDRemoved, .memberNotFound: .notFound
         case .corrupt: .dataLoss
+        case .needsClusterVersion: .unimplemented
         case .notLeader, .memberIDExists, .peerURLExists, .memberNotLearner, .learnerNotReady,
             .tooManyLearners, .leaseExists, .badLeaderTransferee, .downgradeInProgress,
             .noInflightDowngrade, .clusterIDMismatch, .learnerNotSupported,

@@ -1,6 +1,7 @@
 //  The v3 auth requests, and the identity of callers.
 
 import EtcdAuth
+import EtcdMembership
 package import EtcdProto
 import Protobuf
 import Raft
@@ -67,7 +68,16 @@ extension RequestHandler {
     package func auth(
         _ kind: InternalRaftRequest.Kind, context: CallContext, address: ReplyAddress
     ) -> Result<RequestID, ServerError> {
-        propose(kind, context, address)
+        if case .authStatus = kind, let error = versionError("AuthStatus", needs: .etcd35) {
+            return .failure(error)
+        }
+        return propose(kind, context, address)
+    }
+
+    /// Returns what the log contains of a new password beside its hash. Releases before 3.5 read
+    /// only the password itself, and would set the empty one without it.
+    private func loggedPassword(_ password: String) -> String {
+        oldestRelease < .etcd35 ? password : ""
     }
 
     /// Hashes the password in the background. Errors are delivered to `address` as well.
@@ -76,12 +86,17 @@ extension RequestHandler {
     ) {
         var request = request
         let password = request.password
-        // No password may get into the log, not even an unused one.
+        // No password may get into the log without need, not even an unused one.
         request.password = ""
         request.hashedPassword = ""
         if request.options?.noPassword == true {
+            // etcd 3.3 would accept the empty password for this user.
+            if let error = versionError("a user without a password", needs: .etcd34) {
+                return deliver(.failure(error), address)
+            }
             return deliver(propose(.authUserAdd(request), context, address), address)
         }
+        request.password = loggedPassword(password)
         let prepared = request
         hash(password, address) { handler, hash in
             var request = prepared
@@ -95,7 +110,7 @@ extension RequestHandler {
     ) {
         var request = request
         let password = request.password
-        request.password = ""
+        request.password = loggedPassword(password)
         let prepared = request
         hash(password, address) { handler, hash in
             var request = prepared

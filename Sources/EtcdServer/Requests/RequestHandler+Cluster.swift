@@ -10,9 +10,10 @@ extension RequestHandler {
     package func addMember(peerURLs: [String], isLearner: Bool, address: ReplyAddress)
         -> Result<(member: Member, id: RequestID), ServerError>
     {
+        // etcd 3.3 adds a voter instead of a learner, and stops at the log entry of one.
         let member = Member(
             name: "", peerURLs: peerURLs, token: "", addedAt: clock.now().wall,
-            isLearner: isLearner)
+            isLearner: isLearner && oldestRelease >= .etcd34)
         return addMember(member, address: address).map { (member, $0) }
     }
 

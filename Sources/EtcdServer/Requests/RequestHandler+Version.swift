@@ -16,6 +16,17 @@ extension RequestHandler {
         return Array((text + "}").utf8)
     }
 
+    /// The oldest release that must be able to apply what this member proposes: that of a peer, or
+    /// of the etcd that returns to a data directory.
+    var oldestRelease: SemanticVersion { members.clusterRelease?.settled ?? settings.serverVersion }
+
+    /// Returns an error if `request`, which releases before `version` do not know, must not enter
+    /// the log.
+    func versionError(_ request: String, needs version: SemanticVersion) -> ServerError? {
+        oldestRelease < version
+            ? .needsClusterVersion(request: request, version: version.majorMinor) : nil
+    }
+
     /// The storage version for backups; empty for schemas before 3.6, which do not contain it.
     package var storageVersionText: String {
         guard let version = v3.schemaVersion, version >= .etcd36 else { return "" }
@@ -27,6 +38,9 @@ extension RequestHandler {
     package func startDowngrade(_ request: DowngradeRequest) -> Result<ReadStart, ServerError> {
         guard [.validate, .enable, .cancel].contains(request.action) else {
             return .failure(.unknownMethod)
+        }
+        if !v3.downgrade.isEnabled, let error = versionError("Downgrade", needs: .etcd35) {
+            return .failure(error)
         }
         return startRead(isLocal: false)
     }

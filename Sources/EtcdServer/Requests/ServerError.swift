@@ -56,6 +56,8 @@ package enum ServerError: Error, Sendable, Hashable {
     case downgradeInProgress
     case noInflightDowngrade
     case clusterVersionUnavailable
+    /// Members of the cluster's release could not apply the request.
+    case needsClusterVersion(request: String, version: String)
     case clusterIDMismatch
     /// Users, roles and tokens.
     case auth(AuthError)
@@ -126,6 +128,9 @@ package enum ServerError: Error, Sendable, Hashable {
         case .noInflightDowngrade: "etcdserver: no inflight downgrade job"
         case .clusterVersionUnavailable:
             "etcdserver: cluster version not found during downgrade"
+        case .needsClusterVersion(let request, let version):
+            "etcdserver: \(request) needs cluster version \(version) or later; raise it with "
+                + "--emulated-version on all members"
         case .clusterIDMismatch: "etcdserver: cluster ID mismatch"
         case .other(let reason): reason
         case .auth(let error): error.text
