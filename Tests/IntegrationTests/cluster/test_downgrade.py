@@ -11,7 +11,7 @@ pytestmark = pytest.mark.skipif(harness.TESTING_REFERENCE, reason="the reference
 
 
 def run_as(member, release):
-    """Restarts the member as another release of etcd; None is the newest."""
+    """Restarts the member as another release of etcd; None is that of its cluster."""
     if member.alive():
         member.terminate()
     member.environment = {"ETCD_EMULATED_VERSION": release} if release else None
@@ -38,7 +38,7 @@ def test_two_steps_and_back():
                 assert answer.version == current
             wait_for(cluster.members, target, "etcdcluster", "storage")
             for member in cluster.members:
-                run_as(member, target).wait_ready()
+                run_as(member, None).wait_ready()
             harness.eventually(
                 lambda ended=step: sum(member.log().count("the cluster has been downgraded")
                                        for member in cluster.members) > ended,
@@ -53,7 +53,7 @@ def test_two_steps_and_back():
             member.binary = harness.OURS
             member.start().wait_ready()
         for member in cluster.members:
-            run_as(member, None).wait_ready()
+            run_as(member, "3.7").wait_ready()
         wait_for(cluster.members, "3.7", "etcdcluster", "storage")
         for member in cluster.members:
             assert member.value("/kept", "?quorum=true") == "v2"

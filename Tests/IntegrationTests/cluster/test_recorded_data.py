@@ -16,7 +16,7 @@ from recorded_data import ROOT, state, state_of
 from v3_client import Client, done
 
 RECORDED = pytest.mark.parametrize("release", recordings.releases())
-[NEWEST, *OLDER] = releases.OURS
+[NEWEST, *_] = releases.OURS
 
 pytestmark = pytest.mark.skipif(harness.TESTING_REFERENCE, reason="3.4 cannot open these")
 
@@ -53,6 +53,9 @@ def test_directory(release, closing):
         assert client.call("Put", key="full").code == "RESOURCE_EXHAUSTED"
         done(client.call("Alarm", action="DEACTIVATE", alarm="NOSPACE", memberID=77))
         client.put("after", "1")
+    reaches(member, release[:3])
+    member.terminate()
+    releases.RAISED.run_by(member).start()
     reaches(member, "3.7")
 
 
@@ -72,19 +75,18 @@ def test_snapshot(release, closing, tmp_path):
 
 @RECORDED
 def test_lowered(release, closing):
-    """A cluster that is being lowered stays at its target under the newest release; the target's
-    release ends the downgrade."""
+    """A cluster that is being lowered stays at its target under the newest release. By default a
+    member runs as the target, which ends the downgrade."""
     member = closing(harness.Member("lowered"))
     expected = opened(release, "lowered", member)
     target = expected["version"]
-    member.start().wait_ready()
+    releases.RAISED.run_by(member).start().wait_ready()
     assert recorded_data.versions(member) == expected["versions"]
     with Client(member.client) as client:
         assert client.status().downgradeInfo.targetVersion == f"{target}.0"
         assert state(client) == expected["state"]
     member.terminate()
-    [same] = [older for older in OLDER if older.version == target]
-    same.run_by(member).start().wait_ready()
+    NEWEST.run_by(member).start().wait_ready()
     harness.eventually(lambda: "the cluster has been downgraded" in member.log(), 30, "the end")
     assert state_of(member) == expected["state"]
 

@@ -7,7 +7,7 @@ import pytest
 import harness
 import releases
 import v3_content
-from releases import GO, OURS, Writes, agree
+from releases import GO, OURS, RAISED, Writes, agree
 from v3_client import Client, done
 
 # What the log of a release contains that is started on the directory of a newer one.
@@ -147,7 +147,7 @@ def test_snapshot(source, program, tmp_path, closing):
 
 
 @needs_programs
-@pytest.mark.parametrize("steps", [[GO[1], NEWEST, GO[3], NEWEST], GO[1:]],
+@pytest.mark.parametrize("steps", [[GO[1], RAISED, GO[3], NEWEST], GO[1:]],
                          ids=lambda steps: ", ".join(map(str, steps)))
 def test_replaced_in_place(steps):
     """All members of a cluster are stopped in turn and started as the next release. The cluster has

@@ -4,7 +4,7 @@
 import pytest
 
 import harness
-from releases import GO, OURS
+from releases import GO, OURS, RAISED
 from v3_client import Client, done
 
 ETCD, PROGRAM = GO[-1], OURS[0]
@@ -96,7 +96,7 @@ def test_upgrade_and_etcd():
         first, second = cluster.members
         first.put("/kept", "1")
         for member in (first, second):
-            replace(member, PROGRAM)
+            replace(member, RAISED)
         harness.eventually(
             lambda: first.request("GET", "/version").json()["etcdcluster"] == "3.7.0", 30,
             "cluster version 3.7")

@@ -284,10 +284,10 @@ def test_restored_from_different_backups(closing, start, tmp_path):
                        "--initial-advertise-peer-urls", member.peer]):
             harness.run([harness.OURS, "snapshot", *map(str, words)], check=True)
         source.close()
-    cluster.members[0].environment = older
+    cluster.members[1].environment = {"ETCD_EMULATED_VERSION": "3.7"}
     cluster.start()
     found = diagnose("--endpoints", cluster.members[0].client)
-    assert list(found) == ["contents-differ", "even-voters", "versions-differ"]
+    assert list(found) == ["contents-differ", "even-voters", "versions-differ", "version-held"]
 
 
 # Members of etcd

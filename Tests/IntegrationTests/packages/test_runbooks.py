@@ -133,7 +133,7 @@ class Writer:
 
 def test_every_block_is_known():
     assert set(BLOCKS) == {
-        "install", "one-machine", "unpack", "service", "take-over", "give-back-save", "give-back", "authority", "certificates", "configure", "start", "environment",
+        "install", "one-machine", "unpack", "service", "take-over", "give-back", "authority", "certificates", "configure", "start", "environment",
         "check", "join", "replace", "remove", "upgrade", "rotate", "full-disk", "quota", "corrupt-find",
         "corrupt-end", "backup", "restore-stop", "restore", "recover-look", "recover"}
 
@@ -198,13 +198,9 @@ def test_the_distributions_etcd_and_back(alone, distribution):
     alone.shell(BLOCKS["take-over"])
     assert state() == before.replace("/usr/bin/etcd", "/usr/bin/etcd-swift")
     put("new")
-    harness.eventually(lambda: '"etcdcluster":"3.7.0"' in alone.shell("curl -s localhost:2379/version"),
-                       20, "a cluster that the old program refuses")
     held = state()
-    alone.shell(BLOCKS["give-back-save"])
-    alone.shell(BLOCKS["give-back"] + "systemctl start etcd; ETCDCTL_API=2 bash v2-keys")
+    alone.shell(BLOCKS["give-back"])
     assert state() == held.replace("/usr/bin/etcd-swift", "/usr/bin/etcd")
-    alone.shell("rm -r etcd-swift-data")
 
 
 def test_without_a_package(alone, tmp_path_factory):

@@ -1,6 +1,6 @@
 """The releases of etcd between which members, data directories and snapshots move: etcd's own, and
-our program as each of them. ETCD_REFERENCE_3_6 and ETCD_REFERENCE_3_7 name directories with etcd,
-etcdctl and etcdutl of these releases; 3.4 and 3.5 are those of v3_reference.py."""
+our program as each of them. ETCD_REFERENCE_3_3, ETCD_REFERENCE_3_6 and ETCD_REFERENCE_3_7 name
+directories with etcd and its tools; 3.4 and 3.5 are those of v3_reference.py."""
 
 import dataclasses
 import itertools
@@ -19,20 +19,24 @@ class Release:
     etcd: str
     # The program that has `snapshot restore`.
     restorer: str
-    # The release as which our program runs; None for the newest.
+    # The release as which our program runs; None for that of its cluster, or the newest.
     emulated: str | None = None
 
     def __str__(self):
         return self.name
 
     @property
+    def is_ours(self):
+        return self.name.startswith("ours")
+
+    @property
     def version(self):
         """The release as which it runs, for example 3.7."""
-        return self.name if self in GO else self.emulated or GO[-1].name
+        return self.emulated or GO[-1].name if self.is_ours else self.name
 
     @property
     def available(self):
-        return os.access(self.etcd, os.X_OK) and not (self in OURS and harness.TESTING_REFERENCE)
+        return os.access(self.etcd, os.X_OK) and not (self.is_ours and harness.TESTING_REFERENCE)
 
     @property
     def environment(self):
@@ -42,7 +46,7 @@ class Release:
         """Has a stopped member continue as this release."""
         member.binary, member.environment = self.etcd, self.environment
         # 3.6 does not read a log with v2 requests, and /health of 3.5 is one.
-        member.has_v2 = self in OURS
+        member.has_v2 = self.is_ours
         return member
 
     def member(self, name):
@@ -81,6 +85,10 @@ GO = [Release("3.4", v3_reference.ETCD34, v3_reference.ETCDCTL34),
 OURS = [Release("ours", harness.OURS, harness.OURS),
         Release("ours as 3.6", harness.OURS, harness.OURS, "3.6"),
         Release("ours as 3.5", harness.OURS, harness.OURS, "3.5")]
+# Raises the version of a cluster that is older.
+RAISED = Release("ours as 3.7", harness.OURS, harness.OURS, "3.7")
+_BIN33 = os.environ.get("ETCD_REFERENCE_3_3", "/nowhere")
+ETCD33 = Release("3.3", os.path.join(_BIN33, "etcd"), os.path.join(_BIN33, "etcdctl"))
 
 
 def save(member, path):

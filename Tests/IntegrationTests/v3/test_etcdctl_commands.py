@@ -305,6 +305,7 @@ def test_v2_backup(program, tmp_path):
         member.put("/last", "14")
         with Client(member.client) as client:
             client.put("key", "kept")
+        member_version = member.cluster_version()
         member.terminate()
         for flags in ((), ("--with-v3",)):
             copy = harness.Member(member.name, directory=str(tmp_path / f"copy{len(flags)}"),
@@ -315,6 +316,7 @@ def test_v2_backup(program, tmp_path):
             assert result == [0, [""], [""]]
             copy.start(extra=["--force-new-cluster"]).wait_ready()
             assert copy.value("/last") == "14"
+            assert copy.cluster_version() == member_version
             assert [m["peerURLs"] for m in copy.members()] == [[copy.peer]]
             with Client(copy.client) as client:
                 assert client.value("key") == (b"kept" if flags else None)

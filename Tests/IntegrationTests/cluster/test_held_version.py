@@ -1,0 +1,243 @@
+"""A cluster that etcd has created keeps its version until the operator raises it, so that the
+previous program can return to its directories. ETCD_SWAP_WRITES is the number of writes before it
+does."""
+
+import json
+import os
+
+import pytest
+
+import harness
+import releases
+import v3_content
+from releases import ETCD33, GO, OURS, RAISED
+from v3_client import Client, done, prefix_end
+
+WRITES = int(os.environ.get("ETCD_SWAP_WRITES", "300"))
+ROUNDS = 3 + WRITES // 20_000
+PROGRAM = OURS[0]
+ETCD34, ETCD35, ETCD36, _ = GO
+
+pytestmark = pytest.mark.skipif(harness.TESTING_REFERENCE, reason="the reference has one release")
+
+
+def of(*wanted):
+    return pytest.mark.parametrize("release", [
+        pytest.param(release, id=str(release), marks=pytest.mark.skipif(
+            not release.available, reason=f"needs the program of {release}"))
+        for release in wanted])
+
+
+def run(release, member):
+    """Starts the member as this release, with the v2 API if that has one."""
+    release.run_by(member).has_v2 = harness.has_v2(release.etcd)
+    return member.start()
+
+
+def swap(member, release):
+    member.terminate()
+    return run(release, member).wait_ready()
+
+
+def versions(member):
+    return member.request("GET", "/version").json()
+
+
+def reaches(members, version):
+    harness.eventually(lambda: {member.cluster_version() for member in members} == {f"{version}.0"},
+                       30, f"cluster version {version}")
+
+
+def created(release, size, closing, flags=()):
+    """A cluster of etcd that has its version."""
+    cluster = closing(harness.Cluster(size, flags=flags))
+    for member in cluster.members:
+        run(release, member)
+    for member in cluster.members:
+        member.wait_ready()
+    reaches(cluster.members, release)
+    return cluster
+
+
+def assert_held(member, release):
+    found = versions(member)
+    assert found["etcdserver"].startswith(f"{release}."), found
+    assert found["etcdcluster"] == f"{release}.0"
+    assert found.get("storage") == ("3.6.0" if release is ETCD36 else None)
+
+
+def values(member, prefix):
+    found, start = {}, prefix.encode()
+    with Client(member.client) as client:
+        while True:
+            page = client.get(start, range_end=prefix_end(prefix), limit=10_000)
+            found.update((kv.key.decode(), kv.value.decode()) for kv in page.kvs)
+            if not page.more:
+                return found
+            start = page.kvs[-1].key + b"\0"
+
+
+def findings(*words):
+    report = json.loads(harness.run([harness.OURS, "diagnose", "-w", "json", *words]).stdout)
+    return {finding["name"]: finding["summary"] for finding in report["findings"]}
+
+
+@of(ETCD33, ETCD34, ETCD35, ETCD36)
+@pytest.mark.parametrize("size", [1, 3], ids=["alone", "three"])
+def test_there_and_back(release, size, closing):
+    """All members are swapped, write through snapshots, compactions and crashes, and are swapped
+    back. Every key is present."""
+    count = WRITES // ROUNDS
+    cluster = created(release, size, closing, ["--snapshot-count", str(count // 3)])
+    members, has_v2 = cluster.members, harness.has_v2(release.etcd)
+    expected = {}
+
+    def write(name, member):
+        with Client(member.client) as client:
+            for value in ("old", "new"):
+                v3_content.bulk(client, count // 2, f"kept/{name}/", keys=count, value=value)
+            revision = client.get("none").header.revision
+            done(client.call("Compact", revision=revision - count // 4, physical=True))
+        expected.update((f"kept/{name}/{number}", f"new{number}") for number in range(count // 2))
+        if has_v2 or name.startswith("ours"):
+            cluster.write_anywhere(f"/kept/{name}", name)
+
+    with Client(members[0].client) as client:
+        v3_content.fill(client, count=30)
+    write("before", members[0])
+    for member in members:
+        member.terminate()
+        PROGRAM.run_by(member).environment = {"ETCD_SNAPSHOT_CATCHUP_ENTRIES": "10"}
+        member.start().wait_ready()
+    for number in range(ROUNDS):
+        write(f"ours{number}", members[number % size])
+        victim = members[(number + 1) % size]
+        if number % 3 == 1:
+            victim.kill()
+            victim.start().wait_ready()
+    for member in members:
+        assert_held(member, release)
+    with Client(members[0].client) as client:
+        leased = client.grant(v3_content.FOREVER).ID
+        client.put("leased", "1", lease=leased)
+    others = values(members[0], "k/")
+    # The first one leaves entries in its log that its database does not contain, and then needs a
+    # snapshot from a leader of ours.
+    members[0].kill()
+    if size > 1:
+        cluster.write_anywhere("/led", "1")
+        write("ours-last", members[1])
+    run(release, members[0]).wait_ready()
+    for member in members[1:]:
+        swap(member, release)
+    write("after", members[-1])
+    for member in members:
+        assert_held(member, release)
+        assert values(member, "kept/") == expected
+        assert values(member, "k/") == others
+        with Client(member.client) as client:
+            assert done(client.call("LeaseTimeToLive", ID=leased, keys=True)).keys == [b"leased"]
+        if has_v2:
+            nodes = member.get("/kept", "?quorum=true").json()["node"]["nodes"]
+            assert {node["value"] for node in nodes} == {key.split("/")[1] for key in expected}
+    releases.agree(members)
+    assert values(swap(members[0], PROGRAM), "kept/") == expected
+    if has_v2:
+        assert members[0].value("/kept/after", "?quorum=true") == "after"
+
+
+@of(ETCD34, ETCD35)
+def test_forms_and_raise(release, closing):
+    """Clients see the held release, the log and `diagnose` name it, and one setting raises it."""
+    [member] = created(release, 1, closing).members
+
+    def forms():
+        error = member.gateway("kv/put").json()
+        return member.request("GET", "/health").body, sorted(versions(member)), sorted(error)
+    theirs = forms()
+    assert_held(swap(member, PROGRAM), release)
+    assert forms() == theirs
+    assert f'"held-version":"{release}"' in member.log()
+    assert f"held at {release}" in findings("--endpoints", member.client)["version-held"]
+    member.terminate()
+    assert f"held at {release}" in findings("--data-dir", member.data_dir)["version-held"]
+    run(RAISED, member).wait_ready()
+    newest = {"etcdserver": "3.7.1", "etcdcluster": "3.7.0", "storage": "3.7.0"}
+    harness.eventually(lambda: versions(member) == newest, 30, "the newest version")
+    assert versions(swap(member, PROGRAM)) == newest
+    assert "version-held" not in findings("--endpoints", member.client)
+
+
+@of(ETCD33, ETCD34)
+def test_requests_of_later_releases(release, closing):
+    """Nothing enters the log that stops the old release, or gives a user the empty password."""
+    theirs, ours = created(release, 2, closing).members
+    swap(ours, PROGRAM)
+    with Client(ours.client) as client, Client(theirs.client) as old:
+        assert client.call("AuthStatus").code == "UNIMPLEMENTED"
+        assert client.call("Downgrade", action="ENABLE", version="3.3").code == "UNIMPLEMENTED"
+        without = client.call("UserAdd", name="certified", options={"no_password": True})
+        assert without.ok == (release is ETCD34), without
+        peer = f"http://127.0.0.1:{harness.free_port()}"
+        added = harness.eventually(
+            lambda: (found := client.call("MemberAdd", peerURLs=[peer], isLearner=True)).ok
+            and found, 30, "a new member")
+        assert added.member.isLearner == (release is ETCD34)
+        for name in ("root", "bob"):
+            done(client.call("UserAdd", name=name, password="first"))
+        done(client.call("UserChangePassword", name="bob", password="second"))
+        done(client.call("RoleAdd", name="root"))
+        done(client.call("UserGrantRole", user="root", role="root"))
+        done(old.call("AuthEnable"))
+        for name, password in (("root", "first"), ("bob", "second")):
+            assert not old.call("Authenticate", name=name, password="").ok
+            done(old.call("Authenticate", name=name, password=password))
+
+
+@of(ETCD33, ETCD35)
+def test_new_member(release, closing):
+    """A member with an empty directory holds the version, also when it is the last one."""
+    [first] = created(release, 1, closing).members
+    swap(first, PROGRAM).put("/kept", "1")
+    late = closing(harness.Member("late"))
+    late.start(command=late.standard_flags()[:-4] + ["--join", first.client]).wait_ready()
+    assert_held(late, release)
+    with Client(late.client) as client:
+        harness.eventually(lambda: not client.status().isLearner, 40, "a voter")
+    first.kill()
+    late.terminate()
+    harness.run([harness.OURS, "recover", "--data-dir", late.data_dir], check=True)
+    assert_held(late.start().wait_ready(), release)
+    assert swap(late, release).value("/kept", "?quorum=true") == "1"
+
+
+@of(ETCD33, ETCD34, ETCD35, ETCD36)
+def test_restored_snapshot(release, closing, tmp_path):
+    """A restored cluster has the version of its backup."""
+    [source] = created(release, 1, closing).members
+    with Client(source.client) as client:
+        client.put("kept", "1")
+    releases.save(source, tmp_path / "image.db")
+    member = closing(harness.Member("restored"))
+    code, messages = PROGRAM.restore(tmp_path / "image.db", member)
+    assert code == 0, messages
+    member.start().wait_ready()
+    harness.eventually(lambda: versions(member).get("storage") in (None, "3.6.0"), 30, "a schema")
+    assert_held(member, release)
+    assert values(swap(member, release), "kept") == {"kept": "1"}
+
+
+@of(ETCD34, ETCD35, PROGRAM)
+def test_member_that_never_started(release, closing):
+    """The cluster version is still 3.0, which does not show the release that has created it."""
+    members = closing(harness.Cluster(3)).members
+    for member in members[:2]:
+        run(release, member)
+    reaches(members[:2], "3.0")
+    for member in members[:2]:
+        member.terminate()
+    for member in members:
+        run(PROGRAM, member)
+    # The files of 3.4 could be those of 3.3.
+    reaches(members, "3.3" if release is ETCD34 else release.version)
+    swap(members[0].wait_ready(), release)
