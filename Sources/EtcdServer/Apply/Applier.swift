@@ -1,6 +1,7 @@
 //  Applies committed log entries and replies to the clients that wait for them.
 
 import EtcdAuth
+import EtcdMVCC
 import EtcdMembership
 import EtcdProto
 import EtcdV2Store
@@ -90,6 +91,7 @@ struct Applier {
                 member.name = attributes.name
                 member.clientURLs = attributes.clientURLs
                 setAttributes(of: member, json: Bytes(member.attributesJSON), at: entry.index)
+                recordStart(request.id, at: entry.index)
                 return request.id == announcementID ? .published : .none
             case .other(LogVersion.testField, _) where v3.settings.serverVersion >= .etcd36:
                 return .none
@@ -164,9 +166,15 @@ struct Applier {
             return .failed("attributes of member \(id): \(error)")
         }
         setAttributes(of: member, json: request.value, at: index)
+        recordStart(request.id, at: index)
         // Replayed requests of earlier starts do not mean that this start has published its
         // attributes.
         return request.id == announcementID ? .published : .none
+    }
+
+    private func recordStart(_ id: UInt64, at index: LogIndex) {
+        MemberStart(id: id, index: index.rawValue, revision: v3.store.reader.currentRevision)
+            .record(in: v3.backend, isReplayed: index <= v3.appliedIndex)
     }
 
     private func setAttributes(of member: Member, json: Bytes, at index: LogIndex) {
@@ -238,6 +246,10 @@ struct Applier {
         ]
         outputs += record(change, context, at: index)
         recordInDatabase(change.node, at: index)
+        // Only a forced new cluster removes or moves members without a request.
+        if change.id == 0, change.kind == .removeNode || change.kind == .updateNode {
+            recordStart(0, at: index)
+        }
         if let address { replies.add(address, .members(members.list)) }
         return .membership(outputs)
     }

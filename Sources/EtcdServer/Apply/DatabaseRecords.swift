@@ -110,6 +110,7 @@ package enum DatabaseRecords {
         guard bucket == meta.name else { return false }
         let key = Bytes(Array(key))
         return key == consistentIndexKey || key == termKey || key == storageVersionKey
+            || MemberStart.isRecord(key)
     }
 
     // MARK: membership

@@ -36,6 +36,7 @@ extension Bootstrap {
             defer { backend.close() }
             let cluster = Cluster(members: initialMembers)
             DatabaseRecords.replaceMembership(with: cluster, in: backend)
+            MemberStart.removeAll(from: backend)
             let damage = adoptV2Keys(at: metadata, cluster, in: backend)
             if revisionBump > 0 { _ = try RevisionBump.apply(revisionBump, to: backend) }
             DatabaseRecords.setApplied(
