@@ -1,5 +1,6 @@
 //  Backups in a directory, which may be a network file system that the members share.
 
+import Glibc
 import NIOPosix
 import RuntimeCore
 import RuntimePosix
@@ -34,7 +35,9 @@ struct BackupDirectory: BackupStore {
         let incomplete = "\(path)/.\(name).\(UInt64.random(in: 0 ... .max))\(Self.partSuffix)"
         try await blocking { files in
             try files.createDirectory(path, permissions: 0o700)
-            try removeAbandoned(files)
+            // Younger ones may still be written.
+            try removeIncomplete(
+                files, before: SystemClock().now().wall.advanced(bySeconds: -86_400))
             try files.open(incomplete, .replace, permissions: 0o600).close()
         }
         do {
@@ -70,14 +73,26 @@ struct BackupDirectory: BackupStore {
 
     func remove(_ name: String) async throws(BackupError) {
         try await blocking { files in
-            try files.remove("\(path)/\(name)")
+            do throws(FileError) {
+                try files.remove("\(path)/\(name)")
+            } catch {
+                if error.kind != .notFound { throw error }
+            }
             try files.syncDirectory(path)
         }
     }
 
-    /// Removes incomplete files of members that stopped, except those that may still be written.
-    private func removeAbandoned(_ files: PosixFileSystem) throws {
-        let limit = SystemClock().now().wall.advanced(bySeconds: -86_400)
+    func reclaimSpace() async -> Int? {
+        try? await blocking { files -> Int? in
+            try removeIncomplete(files, before: WallTime(unixNanoseconds: .max))
+            var status = statvfs()
+            guard statvfs(path, &status) == 0, status.f_blocks > 0 else { return nil }
+            return Int(clamping: status.f_bavail &* status.f_frsize)
+        }
+    }
+
+    /// Removes the incomplete files of backups from before `limit`.
+    private func removeIncomplete(_ files: PosixFileSystem, before limit: WallTime) throws {
         for name in try files.list(path) where name.hasSuffix(Self.partSuffix) {
             let parts = name.dropFirst().split(separator: ".db.")
             guard parts.count == 2, let backup = BackupName("\(parts[0]).db"), backup.time < limit

@@ -12,7 +12,12 @@ package final class BackupMetrics: Sendable {
         var newestBytes = 0
         var durationSeconds = 0.0
         var failures: UInt64 = 0
+        var consecutiveFailures = 0
         var lost: UInt64 = 0
+        var unusable = 0
+        var otherLines = 0
+        var revisionWentBack = false
+        var isStoreFull = false
     }
 
     private let intervalSeconds: Double
@@ -23,6 +28,13 @@ package final class BackupMetrics: Sendable {
     }
 
     func update(_ body: (inout Values) -> Void) { values.withLock { body(&$0) } }
+
+    package func noteFailure() {
+        update {
+            $0.failures += 1
+            $0.consecutiveFailures += 1
+        }
+    }
 
     func note(newest backup: StoredBackup?) {
         update {
@@ -52,5 +64,25 @@ package final class BackupMetrics: Sendable {
         text.counter(
             "etcd_swift_backup_lost_total", "Earlier backups that were found damaged or missing.",
             values.lost)
+        text.gauge(
+            "etcd_swift_backup_consecutive_failures",
+            "Failures of this member since it last made or found the backup of an interval.",
+            Double(values.consecutiveFailures))
+        text.gauge(
+            "etcd_swift_backup_unusable",
+            "Damaged or missing backups in the time that the retention covers.",
+            Double(values.unusable))
+        text.gauge(
+            "etcd_swift_backup_other_lines",
+            "Lines of history in the store that this cluster does not continue.",
+            Double(values.otherLines))
+        text.gauge(
+            "etcd_swift_backup_revision_went_back",
+            "1 if a backup of this cluster has writes that the cluster lacks.",
+            values.revisionWentBack ? 1 : 0)
+        text.gauge(
+            "etcd_swift_backup_store_full",
+            "1 if backups were removed before their time to make room for the last one.",
+            values.isStoreFull ? 1 : 0)
     }
 }

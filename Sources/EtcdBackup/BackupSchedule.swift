@@ -52,16 +52,28 @@ extension WallTime {
 }
 
 extension BackupRetention {
-    /// Returns the backups that are no longer kept; never the newest.
+    /// The number of backups that is kept in any case.
+    static let minimum = 2
+
+    /// Returns the backups that are no longer kept.
     ///
-    /// - Parameter backups: oldest first.
-    func expired(_ backups: [StoredBackup], at now: WallTime) -> ArraySlice<StoredBackup> {
+    /// An age keeps at least as many as are due in that time. Therefore neither a wrong clock nor a
+    /// long time without backups removes more than one for each new one.
+    ///
+    /// - Parameter backups: of one line, oldest first.
+    func expired(
+        _ backups: [StoredBackup], by schedule: BackupSchedule, at now: WallTime
+    ) -> [StoredBackup] {
         switch self {
-        case .all: []
-        case .newest(let count): backups.dropLast(count)
+        case .all: return []
+        case .newest(let count): return backups.dropLast(max(Self.minimum, count))
         case .age(let nanoseconds):
-            backups.dropLast().prefix {
-                $0.name.time < now.advanced(byNanoseconds: -nanoseconds)
+            let due = Int(nanoseconds / schedule.intervalNanoseconds)
+            // A time in the future is wrong, and would keep its backup indefinitely.
+            let first = now.advanced(byNanoseconds: -nanoseconds)
+            let last = now.advanced(byNanoseconds: schedule.intervalNanoseconds)
+            return backups.dropLast(max(Self.minimum, due)).filter {
+                $0.name.time < first || $0.name.time > last
             }
         }
     }

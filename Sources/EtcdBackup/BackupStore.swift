@@ -1,6 +1,7 @@
 //  The interface of the places where backups are.
 
 package import EtcdConfig
+import RuntimeCore
 
 /// Files below one URL. Each method may be called from any task.
 package protocol BackupStore: Sendable {
@@ -21,11 +22,17 @@ package protocol BackupStore: Sendable {
     /// Returns up to `count` bytes; fewer only at the end of the file.
     func read(_ name: String, at offset: Int, count: Int) async throws(BackupError) -> [UInt8]
 
+    /// A missing file is no error: another member may have removed it.
     func remove(_ name: String) async throws(BackupError)
+
+    /// Removes the incomplete files of all members, after a write has failed for lack of space.
+    ///
+    /// - Returns: the free bytes; `nil` if they are not known.
+    func reclaimSpace() async -> Int?
 }
 
 extension BackupStore {
-    /// Returns all backups, oldest first.
+    /// Returns the backups of all lines, sorted by the times in their names.
     package func backups() async throws(BackupError) -> [StoredBackup] {
         try await list(prefix: "etcd-").compactMap { StoredBackup($0) }
     }
@@ -33,13 +40,29 @@ extension BackupStore {
 
 /// Why a backup cannot be written, read or found, with the place.
 package struct BackupError: Error, Sendable, Hashable, CustomStringConvertible {
-    package let description: String
+    enum Kind: Sendable {
+        /// The store has no room.
+        case full
+        /// The store responds, but the file is not intact.
+        case damaged
+        case other
+    }
 
-    package init(_ description: String) { self.description = description }
+    package let description: String
+    let kind: Kind
+
+    package init(_ description: String) { self.init(description, kind: .other) }
+
+    init(_ description: String, kind: Kind) {
+        self.description = description
+        self.kind = kind
+    }
 
     /// Keeps the reason of another error.
     init(_ place: String, _ error: any Error) {
-        description = (error as? BackupError)?.description ?? "\(place): \(error)"
+        let cause = (error as? FileError)?.kind
+        let kind: Kind = cause == .noSpace ? .full : cause == .inputOutput ? .damaged : .other
+        self = error as? BackupError ?? BackupError("\(place): \(error)", kind: kind)
     }
 }
 

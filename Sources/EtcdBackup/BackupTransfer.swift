@@ -6,19 +6,17 @@ import Crypto
 package struct BackupImage: Sendable {
     /// A multiple of 512, as all sizes of databases.
     package let size: Int
-    package let revision: Int64
     /// Returns the bytes at an offset, of this count.
     package let read: @Sendable (_ offset: Int, _ count: Int) async throws -> [UInt8]
     /// Returns the errors in the database; empty if it is consistent.
     package let check: @Sendable () async throws -> [String]
 
     package init(
-        size: Int, revision: Int64,
+        size: Int,
         read: @escaping @Sendable (_ offset: Int, _ count: Int) async throws -> [UInt8],
         check: @escaping @Sendable () async throws -> [String]
     ) {
         self.size = size
-        self.revision = revision
         self.read = read
         self.check = check
     }
@@ -82,11 +80,12 @@ extension BackupStore {
         _ file: StoredFile, receive: (_ offset: Int, _ bytes: [UInt8]) throws -> Void = { _, _ in }
     ) async throws(BackupError) -> [UInt8] {
         let place = "\(url)/\(file.name)"
+        func damage(_ reason: String) -> BackupError {
+            BackupError("\(place) is damaged: \(reason)", kind: .damaged)
+        }
         let end = file.size - BackupTransfer.digestBytes
         guard end > 0, end % BackupTransfer.sectorBytes == 0 else {
-            throw BackupError(
-                "\(place) is damaged: \(file.size) bytes are not a database with its "
-                    + "SHA-256")
+            throw damage("\(file.size) bytes are not a database with its SHA-256")
         }
         var digest = SHA256()
         var offset = 0
@@ -95,7 +94,7 @@ extension BackupStore {
             let count = min(BackupTransfer.partBytes, end - offset)
             let bytes = try await read(file.name, at: offset, count: count)
             guard bytes.count == count else {
-                throw BackupError("\(place) is damaged: it ends at byte \(offset + bytes.count)")
+                throw damage("it ends at byte \(offset + bytes.count)")
             }
             digest.update(data: bytes)
             do {
@@ -108,7 +107,7 @@ extension BackupStore {
         let computed = Array(digest.finalize())
         let stored = try await read(file.name, at: end, count: BackupTransfer.digestBytes)
         guard stored == computed else {
-            throw BackupError("\(place) is damaged: its SHA-256 does not match")
+            throw damage("its SHA-256 does not match")
         }
         return computed
     }

@@ -56,6 +56,9 @@ struct S3Bucket: BackupStore {
         while true {
             let page = try await send(S3Request(method: "GET", path: bucketPath, query: query))
             let text = String(buffer: page.body)
+            guard text.contains("</ListBucketResult>") else {
+                throw BackupError("\(url): the list of files is incomplete")
+            }
             for item in text.split(separator: "<Contents>").dropFirst() {
                 let item = String(item)
                 guard let name = Self.element("Key", of: item)?.split(separator: "/").last,
@@ -63,8 +66,9 @@ struct S3Bucket: BackupStore {
                 else { throw BackupError("\(url): unexpected list of files") }
                 files.append(StoredFile(name: String(name), size: size))
             }
-            guard Self.element("IsTruncated", of: text) == "true", let last = files.last else {
-                return files
+            guard Self.element("IsTruncated", of: text) == "true" else { return files }
+            guard let last = files.last, query["start-after"] != self.prefix + last.name else {
+                throw BackupError("\(url): the store does not continue the list of files")
             }
             query["start-after"] = self.prefix + last.name
         }
@@ -133,6 +137,9 @@ struct S3Bucket: BackupStore {
         try await send(S3Request(method: "DELETE", path: path(name)))
     }
 
+    /// Incomplete uploads are left to a lifecycle rule of the bucket.
+    func reclaimSpace() async -> Int? { nil }
+
     private func path(_ name: String) -> String { "\(bucketPath)/\(prefix)\(name)" }
 
     // MARK: Requests
@@ -151,6 +158,7 @@ struct S3Bucket: BackupStore {
                     request.method == "POST" && String(buffer: response.body).contains("<Error>")
                 if response.status < 300, !isLate { return response }
                 failure = error(request, response)
+                if failure.kind == .full { throw failure }
                 if (300..<500).contains(response.status), response.status != 429 { throw failure }
             case .failure(let error): failure = error
             }
@@ -191,9 +199,12 @@ struct S3Bucket: BackupStore {
     private func error(_ request: S3Request, _ response: HTTPClientResponse) -> BackupError {
         let text = String(buffer: response.body)
         let details = ["Code", "Message"].compactMap { Self.element($0, of: text) }
+        // Amazon has no quotas; MinIO and Ceph report them in these ways.
+        let isFull = response.status == 507 || details.first?.hasSuffix("QuotaExceeded") == true
         return BackupError(
             "\(url): \(request.method) \(request.path): "
-                + (["status \(response.status)"] + details).joined(separator: ": "))
+                + (["status \(response.status)"] + details).joined(separator: ": "),
+            kind: isFull ? .full : response.status == 416 ? .damaged : .other)
     }
 
     /// Returns the content of the first element of this name.

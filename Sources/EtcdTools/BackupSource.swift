@@ -24,7 +24,8 @@ struct BackupSource {
                 "at",
                 "Which backup of a URL to restore: the newest one until this time, such as "
                     + "2026-12-22T07:00Z",
-                initial: latest)
+                initial: latest),
+            .text("line", "Which line of history, if the URL has backups of several"),
         ] + storeFlags
 
     let store: any BackupStore
@@ -64,11 +65,9 @@ struct BackupSource {
                 return
             }
             store = try Self.store(at: url, invocation)
-            let backups = try await store.backups()
-            guard let backup = try Self.select(time, from: backups) else {
-                throw ToolError(
-                    backups.first.map { "the oldest backup in \(url) is \($0.name)" }
-                        ?? "there are no backups in \(url)")
+            let line = try Self.line(invocation.text("line"), of: await store.backups(), in: url)
+            guard let backup = try Self.select(time, from: line) else {
+                throw ToolError("the oldest backup in \(url) is \(line.backups[0].name)")
             }
             if isShared, time == Self.latest {
                 throw ToolError(
@@ -81,10 +80,36 @@ struct BackupSource {
         }
     }
 
-    /// - Parameter backups: oldest first.
-    static func select(
-        _ time: String, from backups: [StoredBackup]
-    ) throws(ToolError) -> StoredBackup? {
+    /// Returns the line with this id, or the only one if `id` is empty.
+    static func line(
+        _ id: String, of backups: [StoredBackup], in url: String
+    ) throws(ToolError) -> BackupLine {
+        let lines = BackupLine.all(in: backups)
+        if lines.isEmpty { throw ToolError("there are no backups in \(url)") }
+        let matching = lines.filter { id.isEmpty || $0.id == id }
+        if matching.count == 1 { return matching[0] }
+        let choices = lines.map { line in
+            "\n  --line \(line.id): cluster \(line.newest.name.cluster), \(line.backups.count) "
+                + "backups up to revision \(line.newest.name.revision), the last is "
+                + "\(url)/\(line.newest.name)"
+        }
+        throw ToolError(
+            (id.isEmpty
+                ? "\(url) has backups of \(lines.count) lines of history"
+                : "\(url) has no backups of the line \(id)")
+                + "; choose a line, or name a file:" + choices.joined())
+    }
+
+    /// - Throws: if the names do not prove which backup is meant.
+    static func select(_ time: String, from line: BackupLine) throws(ToolError) -> StoredBackup? {
+        let backups = line.backups
+        // Names of earlier releases show a second history only by their revisions.
+        for (earlier, later) in zip(backups, backups.dropFirst())
+        where later.name.origin == nil && later.name.revision < earlier.name.revision {
+            throw ToolError(
+                "the revision goes back from \(earlier.name) to \(later.name), so the backups may "
+                    + "belong to different lines of history; name a file")
+        }
         if time == latest { return backups.last }
         // The seconds may be omitted.
         let full = time.prefix(16) + ":00" + time.dropFirst(16)
@@ -93,6 +118,14 @@ struct BackupSource {
                 "--at \(time) is neither \(latest) nor a time such as 2026-12-22T07:00Z",
                 exitCode: ToolExit.badArguments)
         }
-        return backups.last { $0.name.time <= limit.wallTime }
+        guard let place = backups.lastIndex(where: { $0.name.time <= limit.wallTime }) else {
+            return nil
+        }
+        if let earlier = backups[..<place].first(where: { $0.name.time > limit.wallTime }) {
+            throw ToolError(
+                "a clock was wrong: \(earlier.name) was made before \(backups[place].name), so "
+                    + "--at cannot select a backup; name a file")
+        }
+        return backups[place]
     }
 }

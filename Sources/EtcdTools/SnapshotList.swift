@@ -25,6 +25,7 @@ enum SnapshotList {
                 var row = [
                     backup.name.description, CivilDate(backup.name.time).text(),
                     "\(backup.name.revision)", SizeText.text(backup.file.size),
+                    backup.name.cluster, backup.name.line,
                 ]
                 if invocation.isOn("check") {
                     let error = await damage(of: backup.file, in: store)
@@ -37,12 +38,12 @@ enum SnapshotList {
         } catch {
             throw ToolError("\(error)")
         }
-        let headings = ["name", "time", "revision", "size", "check"]
+        let headings = ["name", "time", "revision", "size", "cluster", "line", "check"]
         switch invocation.text("write-out") {
         case "simple":
             ToolOutput.write(rows.map { $0.joined(separator: ", ") + "\n" }.joined())
         case "table":
-            let count = invocation.isOn("check") ? 5 : 4
+            let count = invocation.isOn("check") ? 7 : 6
             ToolOutput.write(ResultTable.text(Array(headings.prefix(count)), rows))
         case let format: throw ResultFormat.unsupported(format)
         }

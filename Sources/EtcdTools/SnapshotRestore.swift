@@ -222,9 +222,9 @@ extension SnapshotRestore {
         }
         let source = invocation.arguments[0]
         let isURL = BackupSource.isURL(source)
-        if !isURL, invocation.isGiven("at") {
+        for flag in ["at", "line"] where !isURL && invocation.isGiven(flag) {
             throw ToolError(
-                "--at selects a backup of a URL, such as file:///PATH",
+                "--\(flag) selects a backup of a URL, such as file:///PATH",
                 exitCode: ToolExit.badArguments)
         }
         // A scheduled backup is always older than the last writes.

@@ -14,17 +14,22 @@ import Testing
     private func backups(_ count: Int) -> [StoredBackup] {
         (1 - count...0).compactMap { hours in
             let time = Self.now.advanced(byNanoseconds: Int64(hours) * Self.hour)
-            let name = BackupName(time: time, revision: 1).description
+            let name = BackupName(time: time, revision: 1, origin: nil).description
             return StoredBackup(StoredFile(name: name, size: 544))
         }
     }
 
     @Test("A name contains time and revision, and nothing else is a name")
     func names() {
-        let name = BackupName(time: Self.now, revision: 12_345)
+        let name = BackupName(time: Self.now, revision: 12_345, origin: nil)
         #expect(name.description == "etcd-20231114T221320Z-12345.db")
         #expect(BackupName(name.description) == name)
+        let long = "etcd-20231114T221320Z-c1-1e-b2-57a-900-12345.db"
+        #expect(
+            BackupName(long)?.origin
+                == .init(cluster: 0xC1, line: 0x1E, member: 0xB2, start: 0x57A, index: 900))
         for text in [
+            "", "etcd-20231114T221320Z-c1-1e-b2-57a-x-12345.db", "etcd-20231114T221320Z-1-2.db",
             "etcd-20231114T221320Z-12345.db.part", "etcd-20231314T221320Z-1.db", "backup.db",
             "etcd-20231114T221320Z-x.db", "etcd-20231114T221320Z-01.db", "etcd-20231114-1.db",
         ] {
@@ -56,18 +61,22 @@ import Testing
         #expect(short.turn(2, of: 3, from: start) == start.advanced(byNanoseconds: 1_000_000_000))
     }
 
-    @Test("The retention is a number or an age, and never removes the newest backup")
+    @Test("The retention is a number or an age, and keeps a minimum")
     func retention() throws {
         let backups = backups(10)
         func kept(_ text: String, after hours: Int64 = 0) throws -> Int {
             let now = Self.now.advanced(byNanoseconds: hours * Self.hour)
-            return 10 - (try BackupRetention(text)).expired(backups, at: now).count
+            let schedule = BackupSchedule(intervalNanoseconds: Self.hour)
+            return 10 - (try BackupRetention(text)).expired(backups, by: schedule, at: now).count
         }
         #expect(try kept("0") == 10)
         #expect(try kept("3") == 3)
         #expect(try kept("20") == 10)
         #expect(try kept("4h") == 5)
-        #expect(try kept("4h", after: 100) == 1)
+        #expect(try kept("4h", after: 100) == 4, "a clock that is ahead")
+        #expect(try kept("4h", after: -100) == 4, "a clock that is behind")
+        #expect(try kept("1") == 2)
+        #expect(try kept("1s", after: 100) == 2)
         #expect(throws: ValueError.self) { try BackupRetention("7d") }
     }
 }

@@ -11,6 +11,17 @@ import Testing
 
 @testable import EtcdBackup
 
+private struct WrongClock: Clock {
+    let right: ManualClock
+    let hours: Int64
+
+    func now() -> ClockReading {
+        let now = right.now()
+        return ClockReading(
+            monotonic: now.monotonic, wall: now.wall.advanced(bySeconds: hours * 3_600))
+    }
+}
+
 @Suite struct BackupTaskTests {
     private static let hour: Int64 = 3_600_000_000_000
 
@@ -23,7 +34,7 @@ import Testing
     /// A member whose database contains the hour, in more than one part.
     private func task(
         _ metrics: BackupMetrics, retention: BackupRetention = .all,
-        secondsPerPart: UInt64 = 0, logger: Logger = RecordedLog().logger,
+        clockLead: Int64 = 0, secondsPerPart: UInt64 = 0, logger: Logger = RecordedLog().logger,
         turn: @escaping @Sendable () -> (position: Int, voters: Int)? = { (0, 1) }
     ) throws -> BackupTask {
         let clock = clock
@@ -34,13 +45,18 @@ import Testing
             store: store,
             member: BackupTask.Member(turn: turn) {
                 let hour = clock.now().wall.unixNanoseconds / Self.hour
+                return BackupHistory(
+                    cluster: 1, member: 1, index: UInt64(hour), revision: hour,
+                    starts: [MemberStart(id: 1, index: 1, revision: 1)])
+            } open: {
+                let hour = clock.now().wall.unixNanoseconds / Self.hour
                 return BackupImage(
-                    size: 4_096, revision: hour,
+                    size: 4_096,
                     read: {
                         clock.advance(milliseconds: secondsPerPart * 1_000)
                         return [UInt8](repeating: UInt8(($0 / 512 + Int(hour)) % 251), count: $1)
                     }, check: { [] })
-            }, metrics: metrics, clock: clock, logger: logger)
+            }, metrics: metrics, clock: WrongClock(right: clock, hours: clockLead), logger: logger)
     }
 
     private func text(_ metrics: BackupMetrics) -> String {
@@ -150,6 +166,76 @@ import Testing
         clock.advance(milliseconds: 360_000)
         _ = await task.run()
         let backups = try await store.backups()
-        #expect(backups.map { hours(of: $0.name.time) } == [hours(of: clock.now().wall)])
+        let hour = hours(of: clock.now().wall)
+        #expect(backups.map { hours(of: $0.name.time) } == [hour - 1, hour])
+        #expect(text(metrics).contains("\netcd_swift_backup_consecutive_failures 0\n"))
+    }
+
+    @Test(
+        "A wrong clock neither stops the backups nor removes the latest ones",
+        arguments: [-100_000, -2, 2, 100_000] as [Int64],
+        [BackupRetention.newest(4), .age(nanoseconds: 4 * 3_600_000_000_000)])
+    func wrongClock(lead: Int64, retention: BackupRetention) async throws {
+        let metrics = BackupMetrics(intervalNanoseconds: Self.hour)
+        var made: [Int64] = []
+        for lead in [0, 0, 0, 0, 0, lead, lead, 0, 0, 0, 0, 0, 0, 0, 0] {
+            var task = try task(metrics, retention: retention, clockLead: lead)
+            made.append(hours(of: clock.now().wall))
+            _ = await task.run()
+            let lines = BackupLine.all(in: try await store.backups())
+            #expect(lines.map { $0.backups.map(\.name.revision).suffix(4) } == [made.suffix(4)])
+            clock.advance(milliseconds: 3_600_000)
+        }
+        // Those with wrong times are removed, too. An age includes both of its ends.
+        #expect(try await store.backups().count == (retention == .newest(4) ? 4 : 5))
+    }
+
+    @Test("A damaged backup is neither the backup of its interval nor one of the minimum")
+    func damagedNewest() async throws {
+        let metrics = BackupMetrics(intervalNanoseconds: Self.hour)
+        var first = try task(metrics, retention: .newest(2))
+        _ = await first.run()
+        clock.advance(milliseconds: 3_600_000)
+        _ = await first.run()
+        let before = try await store.backups()
+        try PosixFileSystem().write([0], to: "\(place.path)/\(before[1].file.name)")
+        clock.advance(milliseconds: 1_000)
+        var second = try task(metrics, retention: .newest(2))
+        _ = await second.run()
+        let after = try await store.backups()
+        #expect(after.count == 3 && after[0] == before[0])
+        #expect(text(metrics).contains("\netcd_swift_backup_unusable 1\n"))
+    }
+
+    @Test("Backups from before a copy of the cluster began its own line are kept")
+    func sharedPast() async throws {
+        let clock = clock
+        func task(_ starts: [MemberStart], index: UInt64) throws -> BackupTask {
+            BackupTask(
+                BackupSettings(
+                    location: .directory(place.path), intervalSeconds: 3_600, retention: .newest(2),
+                    s3: try S3Settings(endpoint: "", region: "", credentialsFile: "")),
+                store: store,
+                member: BackupTask.Member(turn: { (0, 1) }) {
+                    BackupHistory(cluster: 1, member: 1, index: index, revision: 5, starts: starts)
+                } open: {
+                    BackupImage(size: 512, read: { Array(repeating: 0, count: $1) }, check: { [] })
+                }, metrics: BackupMetrics(intervalNanoseconds: Self.hour), clock: clock,
+                logger: RecordedLog().logger)
+        }
+        // The original is idle, so its state remains a former state of the copy.
+        let start = MemberStart(id: 1, index: 2, revision: 1)
+        var original = try task([start], index: 9)
+        var copy = try task([start, MemberStart(id: 2, index: 11, revision: 5)], index: 11)
+        _ = await original.run()
+        let shared = try await store.backups()
+        for _ in 0..<5 {
+            clock.advance(milliseconds: 3_600_000)
+            _ = await copy.run()
+            _ = await original.run()
+        }
+        let backups = try await store.backups()
+        #expect(backups.first == shared.first)
+        #expect(BackupLine.all(in: backups).map(\.backups.count).sorted() == [2, 3])
     }
 }

@@ -51,10 +51,15 @@ private final class Week {
                 location: location, intervalSeconds: 3_600, retention: .all, s3: s3),
             store: store,
             member: BackupTask.Member(turn: { (0, 1) }) {
+                BackupHistory(
+                    cluster: 1, member: 1, index: UInt64(reader.currentRevision),
+                    revision: reader.currentRevision,
+                    starts: [MemberStart(id: 1, index: 1, revision: 1)])
+            } open: {
                 // Between commits, the file is a consistent database.
                 let image = try PosixFileSystem().contents(of: path)
                 return BackupImage(
-                    size: image.count, revision: reader.currentRevision,
+                    size: image.count,
                     read: { Array(image[$0..<$0 + $1]) }, check: { [] })
             }, metrics: metrics, clock: clock, logger: .silent)
     }
@@ -106,6 +111,20 @@ private final class Week {
 }
 
 @Suite struct BackupWeekTests {
+    @Test("After a wrong clock, the latest backup is that of the last entry, and no time selects")
+    func wrongClock() throws {
+        let backups = [("2026", 1), ("2099", 2), ("2027", 3)].compactMap { year, index in
+            StoredBackup(
+                StoredFile(name: "etcd-\(year)0101T000000Z-1-1-1-1-\(index)-9.db", size: 0))
+        }
+        let line = try BackupSource.line("", of: backups, in: "")
+        #expect(try BackupSource.select("latest", from: line) == backups[2])
+        #expect(try BackupSource.select("2026-06-01T00:00Z", from: line) == backups[0])
+        #expect(throws: (any Error).self) {
+            try BackupSource.select("2028-01-01T00:00Z", from: line)
+        }
+    }
+
     @Test("Every hour of a week can be restored; damage is reported an hour later")
     func week() async throws {
         let week = try Week()
@@ -134,12 +153,12 @@ private final class Week {
         }
         #expect(week.lost == damages.count)
 
-        let backups = try await week.store.backups()
+        let line = try BackupSource.line("", of: await week.store.backups(), in: week.url)
         let restored = "\(week.place.root)/restored.db"
         for (hour, state) in week.states.enumerated() {
             let time = ManualClock.start.advanced(byMilliseconds: UInt64(hour) * 3_600_000).wall
             let text = CivilDate(time).text()
-            let backup = try #require(try BackupSource.select(text, from: backups))
+            let backup = try #require(try BackupSource.select(text, from: line))
             var image: [UInt8] = []
             try await week.store.check(backup.file) { image += $1 }
             try files.write(image, to: restored)

@@ -95,7 +95,25 @@ tests:
       - series: 'etcd_swift_backup_newest_timestamp_seconds{job="etcd", instance="b"}'
         values: "0x60 3600x340"
       - {series: 'etcd_swift_backup_lost_total{job="etcd", instance="b"}', values: "0x60 1x340"}
+      - {series: 'etcd_swift_backup_revision_went_back{job="etcd", instance="b"}', values: "0x60 1x340"}
+      - {series: 'etcd_swift_backup_store_full{job="etcd", instance="b"}', values: "0x60 1x60 0x280"}
     alert_rule_test:
+      - {eval_time: 50m, alertname: EtcdRevisionWentBack}
+      - eval_time: 2h
+        alertname: EtcdRevisionWentBack
+        exp_alerts:
+          - exp_labels: {severity: critical, job: etcd}
+            exp_annotations:
+              summary: a backup has writes that etcd cluster etcd lacks
+              action: Check the members' volumes; etcd-swift snapshot list URL shows both lines of history.
+      - {eval_time: 50m, alertname: EtcdBackupStoreFull}
+      - eval_time: 3h
+        alertname: EtcdBackupStoreFull
+        exp_alerts:
+          - exp_labels: {severity: warning, job: etcd}
+            exp_annotations:
+              summary: backups of etcd cluster etcd are removed before their time
+              action: Add space, or lower --backup-retention.
       - {eval_time: 50m, alertname: EtcdBackupLost}
       - {eval_time: 3h, alertname: EtcdBackupTooOld}
       - eval_time: 4h

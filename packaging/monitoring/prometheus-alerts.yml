@@ -109,3 +109,17 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} found earlier backups damaged or missing"
           action: "etcd-swift snapshot list URL --check names the damaged ones."
+
+      - alert: EtcdRevisionWentBack
+        expr: max by (job) (etcd_swift_backup_revision_went_back{job=~".*etcd.*"}) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "a backup has writes that etcd cluster {{ $labels.job }} lacks"
+          action: "Check the members' volumes; etcd-swift snapshot list URL shows both lines of history."
+
+      - alert: EtcdBackupStoreFull
+        expr: max by (job) (max_over_time(etcd_swift_backup_store_full{job=~".*etcd.*"}[3h])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "backups of etcd cluster {{ $labels.job }} are removed before their time"
+          action: "Add space, or lower --backup-retention."

@@ -117,6 +117,9 @@ extension ProgramCommand {
                 name: "at", value: "TIME",
                 help: "Which backup of a URL: the newest one until this time, such as "
                     + "2026-12-22T07:00Z; the latest by default."),
+            Option(
+                name: "line", value: "ID",
+                help: "Which line of history, if the URL has backups of several."),
             Option(name: "name", value: "TEXT", help: "Name of the member."),
             Option(name: "initial-cluster", value: "LIST", help: "All members as NAME=URL."),
             Option(

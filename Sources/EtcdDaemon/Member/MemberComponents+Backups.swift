@@ -9,6 +9,7 @@ import EtcdServer
 import EtcdTransport
 import Logging
 import NIOPosix
+import Raft
 import RuntimeCore
 import RuntimePosix
 
@@ -17,18 +18,26 @@ extension MemberComponents {
     private static let pauseMaxNanoseconds: Int64 = 60_000_000_000
 
     /// Returns when the calling task is cancelled, without waiting for a backup in progress.
-    func makeBackups(_ settings: BackupSettings, logger: Logger) async {
+    ///
+    /// - Parameter isPublished: whether the log has this start of the member. Until then, a copy of
+    ///   a data directory has the same history as its original.
+    func makeBackups(
+        _ settings: BackupSettings, isPublished: @escaping @Sendable () -> Bool, logger: Logger
+    ) async {
         guard let metrics = backupMetrics else { return }
         let store: any BackupStore
         do throws(BackupError) {
             store = try BackupStores.open(settings.location, settings.s3)
         } catch {
+            metrics.noteFailure()
             return logger.error("cannot make backups", metadata: ["error": "\(error)"])
         }
         _ = await unlessCancelled { () -> Void? in
             var task = BackupTask(
                 settings, store: store,
-                member: BackupTask.Member(turn: { backupTurn() }, open: { try await openBackup() }),
+                member: BackupTask.Member(
+                    turn: { isPublished() ? backupTurn() : nil },
+                    history: { try await backupHistory() }, open: { try await openBackup() }),
                 metrics: metrics, clock: clock, logger: logger)
             while !Task.isCancelled {
                 let next = await task.run().unixNanoseconds
@@ -48,17 +57,22 @@ extension MemberComponents {
         ).map { ($0, voters.count) }
     }
 
-    private func openBackup() async throws -> BackupImage {
-        let queries = memberQueries()
-        guard await queries.barrier() else {
+    private func backupHistory() async throws -> BackupHistory {
+        guard await memberQueries().barrier() else {
             throw BackupError("this member has no connection to the cluster's leader")
         }
-        let revision = replica.v3.reader.currentRevision
-        guard let database = await queries.database() else {
+        return BackupHistory(
+            cluster: members.clusterID, member: members.localID.rawValue,
+            index: replica.status.applied.rawValue, revision: replica.v3.reader.currentRevision,
+            starts: MemberStart.all(in: replica.v3.backend.view()))
+    }
+
+    private func openBackup() async throws -> BackupImage {
+        guard let database = await memberQueries().database() else {
             throw BackupError("the member does not open its database now")
         }
         return BackupImage(
-            size: database.imageBytes, revision: revision,
+            size: database.imageBytes,
             read: { offset, count in
                 try await NIOThreadPool.singleton.runIfActive {
                     try [UInt8](unsafeUninitializedCapacity: count) { buffer, filled in

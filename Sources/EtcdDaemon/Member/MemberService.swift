@@ -229,7 +229,10 @@ final class MemberService: Sendable {
                 group.addTask { await completion.run() }
             }
             if let backup = self.config.backup {
-                group.addTask { await self.parts.makeBackups(backup, logger: self.logger) }
+                group.addTask {
+                    await self.parts.makeBackups(
+                        backup, isPublished: { self.listeners.acceptsClients }, logger: self.logger)
+                }
             }
             if let traces = self.parts.traces { group.addTask { await traces.run() } }
             if self.config.corruptCheckMilliseconds > 0 {
