@@ -99,7 +99,42 @@ struct ClusterSurvey: Sendable {
             await measureMembers(contacts, &found)
         }
         found.certificates = await certificates(found.members)
+        found.endpointClusters = contacts.map { ($0.endpoint, $0.status.header?.clusterID ?? 0) }
+        // The endpoint of a member that is down has its own finding.
+        let down = found.members.filter { $0.status == nil }.flatMap(\.clientURLs)
+        for (endpoint, result) in zip(settings.endpoints, results) where !contacts.isEmpty {
+            if case .failure(let status) = result, !down.contains(settings.origin(endpoint)) {
+                found.gaps.append(gap(endpoint, status))
+            }
+        }
+        for member in found.responding { found.gaps += gaps(of: member, found.certificates) }
         return found
+    }
+
+    /// Returns what could not be read of a member that has responded.
+    private func gaps(
+        of member: Measurements.Member, _ certificates: [Measurements.Certificate]
+    ) -> [Measurements.Gap] {
+        let pages = [
+            ("health", "/health", member.hasHealthPage),
+            ("metrics", "/metrics", member.metrics != nil),
+            ("clock", "/version", member.clockLead != nil),
+        ]
+        let unread = pages.filter { !$0.2 }.map { subject, target, _ in
+            let url = settings.origin(member.endpoint) + target
+            return Measurements.Gap(
+                subject: "the \(subject) of \(member.title)", reason: "no page at \(url)",
+                next: .shell("curl -isS \(url) | head"), isEssential: subject != "clock")
+        }
+        let unseen = (member.clientURLs + member.peerURLs).filter { url in
+            url.hasPrefix("https://") && !certificates.contains { $0.place == url }
+        }
+        return unread
+            + unseen.map { url in
+                Measurements.Gap(
+                    subject: "the certificate at \(url)", reason: "no handshake from this host",
+                    next: .host("etcd-swift diagnose", member: member.title))
+            }
     }
 
     private func measureMembers(_ contacts: [Contact], _ found: inout Measurements) async {
@@ -127,13 +162,6 @@ struct ClusterSurvey: Sendable {
             guard let latest = after[place], let earlier = before[place] else { continue }
             found.members[place].metrics = MemberMetrics(
                 latest: latest, earlier: earlier, seconds: seconds)
-        }
-        if let unread = found.responding.first(where: { $0.metrics == nil }) {
-            let url = "\(settings.origin(unread.endpoint))/metrics"
-            found.gaps.append(
-                .init(
-                    subject: "the metrics of \(unread.title)", reason: "no page at \(url)",
-                    next: .shell("curl -sS \(url) | head")))
         }
         await measurePrefixes(client, &found)
         await measureHashes(&found)
@@ -192,12 +220,17 @@ struct ClusterSurvey: Sendable {
 
     private func measurePages(_ member: inout Measurements.Member) async {
         if let health = await page("/health", of: member) {
+            member.hasHealthPage = true
             let report = try? JSONValue.parse(Bytes(Array(health.body.readableBytesView)))
             if health.status != 200 || report?["health"]?.text != "true" {
+                let reason = report?["reason"]?.text ?? ""
                 member.illness =
-                    report?["reason"]?.text ?? "status \(health.status) "
-                    + String(buffer: health.body)
+                    reason.isEmpty
+                    ? "status \(health.status) \(String(buffer: health.body))" : reason
             }
+        }
+        if member.illness.isEmpty {
+            member.illness = member.status?.errors.joined(separator: "; ") ?? ""
         }
         // Over the same connection, so that the time to open one does not count.
         let sent = wallSeconds()

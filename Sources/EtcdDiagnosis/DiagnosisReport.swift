@@ -44,7 +44,8 @@ struct DiagnosisReport {
                 + "\"summary\":\(quoted(finding.summary)),\"evidence\":\(quoted(finding.evidence)),"
                 + "\"next\":[\(next.joined(separator: ","))]}"
         }
-        return "{\"healthy\":\(isHealthy),\"findings\":[\(list.joined(separator: ","))]}\n"
+        return "{\"healthy\":\(isHealthy),\"findings\":[\(list.joined(separator: ","))]"
+            + (measured.uncomparedBytes == 0 ? "" : ",\"keysCompared\":false") + "}\n"
     }
 
     private func quoted(_ text: String) -> String {

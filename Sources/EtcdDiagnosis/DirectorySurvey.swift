@@ -4,6 +4,7 @@ import EtcdBackend
 import EtcdCommandLine
 import EtcdConfig
 import EtcdMVCC
+import EtcdNet
 import EtcdProto
 import EtcdServer
 import EtcdTools
@@ -29,10 +30,17 @@ enum DirectorySurvey {
         found.now = Int(SystemClock().now().wall.unixNanoseconds / 1_000_000_000)
         found.directory = directory.root
         if let config {
-            found.certificates = Measurements.Certificate.inFiles(
-                [config.clientTLS, config.peerTLS].flatMap {
-                    [$0.certFile, $0.clientCertFile, $0.trustedCAFile]
-                })
+            let paths = [config.clientTLS, config.peerTLS].flatMap {
+                [$0.certFile, $0.clientCertFile, $0.trustedCAFile]
+            }
+            found.certificates = Measurements.Certificate.inFiles(paths)
+            for path in Set(paths).sorted()
+            where !path.isEmpty && (try? CertificateSummary.read(path))?.isEmpty != false {
+                found.gaps.append(
+                    .init(
+                        subject: path, reason: "no certificate can be read from it",
+                        next: .shell("openssl x509 -in \(path) -noout -dates")))
+            }
         }
         found.damages = try DataDirectoryInspection(directory).findings
             .filter { $0.severity == .damage }.map { "\($0.path): \($0.text)" }

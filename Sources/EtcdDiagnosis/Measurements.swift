@@ -20,6 +20,8 @@ struct Measurements: Sendable {
         var failure = ""
         /// Why `/health` reports an error; empty if the member is healthy.
         var illness = ""
+        /// Whether `/health` responded.
+        var hasHealthPage = false
         var metrics: MemberMetrics?
         /// By how many seconds its clock is ahead of that of this host, with the uncertainty of the
         /// measurement.
@@ -63,6 +65,8 @@ struct Measurements: Sendable {
         let subject: String
         let reason: String
         let next: Finding.Command
+        /// Whether the cluster cannot be called healthy without it.
+        var isEssential = false
     }
 
     /// Seconds since 1970.
@@ -71,6 +75,8 @@ struct Measurements: Sendable {
     var members: [Member] = []
     /// Why the endpoints of the command line did not respond, if none did.
     var unreachable: [(endpoint: String, reason: String)] = []
+    /// The cluster ids of the endpoints of the command line that responded.
+    var endpointClusters: [(endpoint: String, cluster: UInt64)] = []
     var alarms: [AlarmMember] = []
     var leases = Leases()
     var certificates: [Certificate] = []

@@ -19,15 +19,25 @@ struct MetricsReading: Sendable {
     private(set) var ownVersion: String?
     /// Such as `3.5`; `nil` until it is decided.
     private(set) var clusterVersion: String?
+    /// The ids of the connected members; `nil` if the page names no peer.
+    private(set) var activePeers: Set<UInt64>?
 
     init(_ text: String) {
         for line in text.split(separator: "\n") where !line.hasPrefix("#") {
             let parts = line.split(separator: " ")
-            guard parts.count > 1, let value = Double(parts[parts.count - 1]) else { continue }
+            guard parts.count > 1, let value = Double(parts[parts.count - 1]), value.isFinite else {
+                continue
+            }
             let name = String(line.prefix { $0 != "{" && $0 != " " })
             values[name, default: 0] += value
             if name.hasSuffix("_bucket"), let bound = Self.label("le", in: line) {
                 bounds[String(name.dropLast(7)), default: [:]][bound, default: 0] += value
+            }
+            if name == "etcd_network_active_peers" {
+                let peer = Self.label("Remote", in: line).flatMap { UInt64($0, radix: 16) }
+                var peers = activePeers ?? []
+                if let peer, value > 0 { peers.insert(peer) }
+                activePeers = peers
             }
             if name == "etcd_swift_version" { ownVersion = Self.label("version", in: line) }
             if name == "etcd_cluster_version" {

@@ -67,6 +67,12 @@ extension Measurements {
             seconds: 2)
     }
 
+    /// Gives a member hourly backups, and one more metric of them.
+    fileprivate mutating func setBackups(_ place: Int, _ sample: String = "", age: Int = 60) {
+        let samples = ["interval_seconds 3600", "newest_timestamp_seconds \(now - age)", sample]
+        setMetrics(place, samples.map { "etcd_swift_backup_\($0)\n" }.joined())
+    }
+
     fileprivate mutating func add(_ certificate: String, lifetime: Int, left: Int) {
         certificates.append(
             Certificate(
@@ -188,6 +194,68 @@ private let faults: [Fault] = [
     Fault("slow-requests", .warning, "500 in 60 minutes") {
         $0.setMetrics(
             0, "etcd_server_slow_apply_total 500", earlier: "etcd_server_slow_apply_total 500")
+    },
+    Fault("peers-disconnected", .problem, "b has no connection") {
+        let page = """
+            etcd_network_active_peers{Local="2",Remote="1"} 1
+            etcd_network_active_peers{Local="2",Remote="3"} 0
+            """
+        $0.setMetrics(1, page, earlier: page)
+    },
+    Fault("peers-disconnected", .problem, "c has no connection") {
+        // etcd omits a peer that it has never reached.
+        let page = "etcd_network_active_peers{Local=\"3\",Remote=\"1\"} 1"
+        $0.setMetrics(2, page, earlier: page)
+    },
+    Fault("slow-network", .warning, "18 of 20 round trips") {
+        $0.setMetrics(
+            0,
+            """
+            etcd_network_peer_round_trip_time_seconds_bucket{To="2",le="0.2048"} 2
+            etcd_network_peer_round_trip_time_seconds_count{To="2"} 20
+            """)
+    },
+    Fault("clusters-differ", .problem, "x:1: cluster a, y:1: cluster b") {
+        $0.endpointClusters = [("x:1", 10), ("y:1", 11)]
+    },
+    Fault("stalled", .problem, "entry 90 of 95") {
+        $0.setMetrics(0, "", earlier: "etcd_server_proposals_committed_total 95")
+        let page = "etcd_server_proposals_applied_total 90"
+        $0.setMetrics(1, page, earlier: page)
+    },
+    Fault("backups-fail", .problem, "34 failures in a row") {
+        for place in 0..<3 { $0.setBackups(place, "consecutive_failures 34") }
+    },
+    Fault("backups-fail", .warning, "on b") {
+        $0.setBackups(0)
+        $0.setBackups(1, "consecutive_failures 34")
+    },
+    Fault("backup-overdue", .problem, "none for 10000 s") { $0.setBackups(0, age: 10_000) },
+    Fault("backup-overdue", .problem, "none for 3600 s") {
+        $0.setMetrics(0, "etcd_swift_backup_interval_seconds 60")
+    },
+    Fault("revision-went-back", .problem, "is 1 on a") { $0.setBackups(0, "revision_went_back 1") },
+    Fault("backups-of-others", .note, "is 2 on a") { $0.setBackups(0, "other_lines 2") },
+    Fault("backups-lost", .warning, "is 3 on a") { $0.setBackups(0, "unusable 3") },
+    Fault("backup-store-full", .warning, "is 1 on a") { $0.setBackups(0, "store_full 1") },
+    Fault("failed-reads", .warning, "4 in 2 s") {
+        $0.setMetrics(0, "etcd_server_read_indexes_failed_total 4")
+    },
+    Fault("descriptors-low", .warning, "1000 of 1024") {
+        $0.setMetrics(0, "process_open_fds 1000\nprocess_max_fds 1024")
+    },
+    Fault("slow-watchers", .warning, "7 are behind") {
+        let page = "etcd_debugging_mvcc_slow_watcher_total 7"
+        $0.setMetrics(0, page, earlier: page)
+    },
+    Fault("v2-read-only", .note, "is 0 on a") {
+        $0.setMetrics(0, "etcd_swift_v2_keys_writable 0", earlier: "etcd_swift_v2_keys_writable 0")
+    },
+    Fault("not-measured", .note, "not compacted the same") {
+        $0.members[2].hash?.compactRevision = 4_500
+    },
+    Fault("not-measured", .problem, "no page") {
+        $0.gaps = [.init(subject: "x", reason: "no page", next: .shell("x"), isEssential: true)]
     },
     Fault("not-measured", .note, "denied") {
         $0.gaps = [.init(subject: "leases", reason: "denied", next: .client("x"))]

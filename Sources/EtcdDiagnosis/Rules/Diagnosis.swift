@@ -9,7 +9,8 @@ enum Diagnosis {
         learners, lag, alarms, contents, damages, fullDatabase, history, freePages, slowDisk,
         clocks,
         certificates, versions, downgrade, polling, watches, leases, failedProposals, slowRequests,
-        heldVersion, gaps,
+        brokenLinks, slowLinks, otherClusters, stalled, failingBackups, oldBackup, backupStore,
+        failures, descriptors, slowWatchers, readOnlyV2Keys, uncompared, heldVersion, gaps,
     ]
 
     /// Returns all findings, the most severe first.
@@ -20,13 +21,13 @@ enum Diagnosis {
         }
     }
 
-    /// What could not be measured: a problem if it is everything. Without a leader, that rule
-    /// explains it.
+    /// What could not be measured: a problem if the health of a member is unknown without it.
+    /// Without a leader, that rule explains it.
     static let gaps: Rule = { measured in
         if !leaderMissing(measured).isEmpty { return [] }
         return measured.gaps.map { gap in
             Finding(
-                measured.members.isEmpty ? .problem : .note, "not-measured",
+                gap.isEssential || measured.members.isEmpty ? .problem : .note, "not-measured",
                 "\(gap.subject) could not be examined", evidence: gap.reason, next: gap.next)
         }
     }

@@ -1,5 +1,6 @@
 """`diagnose`: one line for a healthy cluster, and the name of each fault that is made here on purpose."""
 
+import contextlib
 import datetime
 import email.utils
 import json
@@ -111,41 +112,81 @@ def test_users(cluster):
             done(client.call("AuthDisable", metadata=[("token", token)]))
 
 
-class SlowClock(socketserver.ThreadingTCPServer):
-    """Forwards connections to a member, and makes its Date headers 30 seconds older."""
+class Relay(socketserver.ThreadingTCPServer):
+    """Forwards connections to an address. `change` gets each part, and returns `None` to close."""
 
     daemon_threads = True
 
-    def __init__(self, member):
+    def __init__(self, address, change):
         super().__init__(("127.0.0.1", harness.free_port()), None)
-        self.member = member
+        self.address, self.change = address, change
         self.url = f"http://127.0.0.1:{self.server_address[1]}"
         threading.Thread(target=self.serve_forever, daemon=True).start()
 
     def finish_request(self, request, client_address):
-        with socket.create_connection(self.member.address) as other:
+        with contextlib.suppress(OSError), socket.create_connection(self.address) as other:
+            first = b""
             while True:
                 for end in select.select([request, other], [], [])[0]:
                     part = end.recv(65536)
-                    if not part:
+                    first = first or part
+                    if not part or not (part := self.change(part, first)):
                         return
-                    if end is other:
-                        part = re.sub(rb"(?<=Date: )[^\r]+", self.earlier, part)
                     (other if end is request else request).sendall(part)
 
-    @staticmethod
+    def close(self):
+        self.shutdown()
+        self.server_close()
+
+
+def test_clocks(cluster, closing):
     def earlier(found):
         time = email.utils.parsedate_to_datetime(found[0].decode())
         return email.utils.format_datetime(
             time - datetime.timedelta(seconds=30), usegmt=True).encode()
-
-
-def test_clocks(cluster):
     slow = cluster.members[1]
-    with SlowClock(slow) as proxy:
-        found = diagnose("--endpoints", proxy.url)["clocks-differ"]
-        proxy.shutdown()
+    relay = closing(Relay(slow.address, lambda part, _: re.sub(rb"(?<=Date: )[^\r]+", earlier, part)))
+    found = diagnose("--endpoints", relay.url)["clocks-differ"]
     assert found["summary"].endswith(f"ahead of that of {slow.name}")
+
+
+@pytest.mark.parametrize("page", ["health", "metrics"])
+def test_page_without_response(member, closing, page):
+    request = f"GET /{page} ".encode()
+    relay = closing(Relay(member.address, lambda part, _: None if request in part else part))
+    found = diagnose("--endpoints", relay.url)["not-measured"]
+    assert found["severity"] == "problem" and page in found["summary"]
+
+
+def test_other_endpoints(cluster, member):
+    """One of another cluster, and one that does not respond."""
+    closed = f"127.0.0.1:{harness.free_port()}"
+    found = diagnose("--endpoints", f"{cluster.members[0].client},{member.client},{closed}")
+    assert member.client in found["clusters-differ"]["evidence"]
+    assert closed in found["not-measured"]["summary"]
+
+
+def test_followers_without_link(closing):
+    """Each member's peer URL is a relay, which closes the connections from a certain member."""
+    cluster = closing(harness.Cluster(3))
+    blocked = {}
+    for member in cluster.members:
+        def change(part, first, member=member):
+            sender = re.search(rb"(?i)X-Server-From: (\w+)", first)
+            return None if sender and sender[1].decode() == blocked.get(member) else part
+        member.flags = ["--listen-peer-urls", member.peer]
+        member.peer = closing(Relay(harness.address_of(member.peer), change)).url
+    for member in cluster.members:
+        member.initial_cluster = ",".join(f"{each.name}={each.peer}" for each in cluster.members)
+    one, other = cluster.start().followers()
+    blocked.update({one: other.id(), other: one.id()})
+    found = harness.eventually(
+        lambda: diagnose("--endpoints", one.client).get("peers-disconnected"), 20, "the finding")
+    assert found["severity"] == "problem"
+    assert one.name in found["summary"] and other.name in found["summary"]
+    blocked.clear()
+    harness.eventually(lambda: "peers-disconnected" not in diagnose("--endpoints", one.client), 20,
+                       "the end of the finding")
 
 
 def test_leader_changes(cluster):

@@ -1,0 +1,272 @@
+"""Backups never delete good backups: other lines of history with the same ids, names of earlier releases,
+a full disk, and an S3 store that fails. `restore` does not guess, and `diagnose` names each fault."""
+
+import http.server
+import os
+import re
+import shutil
+import threading
+import urllib.parse
+from pathlib import Path
+
+import pytest
+
+import harness
+from harness import eventually
+from test_backup import US, content, listed, metric, restored
+from test_diagnose import diagnose
+from test_full_disk import disk  # noqa: F401, a fixture
+from v3_client import Client
+
+pytestmark = pytest.mark.skipif(harness.TESTING_REFERENCE, reason="etcd makes no backups")
+
+
+def backing_up(url, retention="2"):
+    return ["--backup-url", url, "--backup-interval", "1s", "--backup-retention", retention]
+
+
+def put(member, count, value="value"):
+    with Client(member.client) as client:
+        for number in range(count):
+            client.put(f"key{number}", value)
+
+
+def await_backups(count, *members):
+    """Waits until these members have saved as many more."""
+    def saved():
+        return sum(member.log().count('"saved backup"') for member in members)
+    before = saved()
+    eventually(lambda: saved() >= before + count, 40, f"{count} more backups")
+
+
+def names(url):
+    return {row[0] for row in listed(url)[0]}
+
+
+def rejection(url, tmp_path, *flags):
+    done = harness.run([US, "snapshot", "restore", url, "--data-dir", str(tmp_path / "new"), *flags])
+    assert done.returncode != 0 and not (tmp_path / "new").exists(), done
+    return done.stderr
+
+
+@pytest.fixture
+def url(tmp_path):
+    return f"file://{tmp_path}/backups"
+
+
+def test_empty_start(start, closing, url, tmp_path):
+    """The volume is missing: the same ids begin again at revision 1, and overtake the old revision."""
+    member = start(flags=backing_up(url))
+    put(member, 5, "good")
+    await_backups(3, member)
+    expected = content(member)
+    member.kill()
+    good = names(url)
+    shutil.rmtree(member.data_dir)
+    member.start().wait_ready()
+    await_backups(1, member)
+    put(member, 20, "bad")
+    await_backups(3, member)
+    assert good <= names(url)
+    assert "revision went back" in member.log() and metric(member, "revision_went_back") == 1
+    assert diagnose("--endpoints", member.client)["revision-went-back"]["severity"] == "problem"
+    member.kill()
+    rows = listed(url)[0]
+    assert len({row[4] for row in rows}) == 1, "the same cluster id"
+    assert len(rows) - len(good) <= 3, "the new line has its own retention"
+    line, = {row[5] for row in rows if row[0] in good}
+    assert f"--line {line}" in rejection(url, tmp_path)
+    assert "no backups of the line 0" in rejection(url, tmp_path, "--line", "0")
+    assert content(restored(closing, url, "--line", line)) == expected
+
+
+def test_second_cluster(start, url):
+    """Staging with the same URL. Each cluster makes its own backups, and keeps those of the other."""
+    first = start(flags=backing_up(url, "0"))
+    await_backups(2, first)
+    good = names(url)
+    staging = start(flags=backing_up(url))
+    await_backups(3, staging)
+    await_backups(1, first)
+    assert good <= names(url) and metric(first, "lost_total") == 0
+    assert diagnose("--endpoints", first.client)["backups-of-others"]["severity"] == "note"
+
+
+@pytest.mark.parametrize("how", ["older copy", "restore"])
+def test_return_to_the_past(start, url, tmp_path, how):
+    """With the same ids, the member continues from a state before the last backups."""
+    member = start(flags=backing_up(url))
+    put(member, 3)
+    await_backups(2, member)
+    member.kill()
+    past = tmp_path / "past"
+    if how == "restore":
+        harness.run([US, "snapshot", "restore", url, "--data-dir", str(past), "--name", member.name,
+                     "--initial-cluster", member.initial_cluster,
+                     "--initial-advertise-peer-urls", member.peer], check=True)
+    else:
+        shutil.copytree(member.data_dir, past)
+    member.start().wait_ready()
+    put(member, 5, "later")
+    await_backups(2, member)
+    member.kill()
+    good = names(url)
+    assert len({row[-1] for row in listed(url)[0]}) == 1, "a restart continues the line"
+    shutil.rmtree(member.data_dir)
+    shutil.move(past, member.data_dir)
+    member.start().wait_ready()
+    put(member, 20, "other")
+    await_backups(3, member)
+    assert good <= names(url)
+    assert metric(member, "revision_went_back") == (how == "older copy")
+
+
+def test_one_line_for_a_cluster(closing, url):
+    """Members that restart or join continue the line. A forced new cluster begins another one."""
+    cluster = closing(harness.Cluster(3, flags=backing_up(url, "3"))).start()
+    await_backups(2, *cluster.members)
+    first = names(url)
+    for member in cluster.members:
+        member.kill()
+        await_backups(1, *cluster.alive())
+        member.start().wait_ready()
+    joined = cluster.add("joined")
+    for member in cluster.members[:3]:
+        member.terminate()
+        member.flags = []
+        member.start().wait_ready()
+    await_backups(2, joined)
+    joined.kill()
+    assert not first & names(url)
+    assert len({row[-1] for row in listed(url)[0]}) == 1
+    for member in cluster.members:
+        member.kill()
+    good = names(url)
+    joined.start(extra=["--force-new-cluster"]).wait_ready()
+    await_backups(3, joined)
+    assert good <= names(url)
+
+
+def test_names_of_earlier_releases(start, closing, url, tmp_path):
+    """They are never removed, and restored by URL only if their revisions do not go back."""
+    member = start()
+    put(member, 5)
+    place = tmp_path / "backups"
+    place.mkdir()
+    old = [place / f"etcd-2020010{day}T000000Z-6.db" for day in (1, 2, 3)]
+    harness.run([US, "snapshot", "save", str(old[0]), "--endpoints", member.client], check=True)
+    for path in old[1:]:
+        shutil.copy(old[0], path)
+    assert content(restored(closing, url)) == content(member)
+    empty = shutil.copy(old[0], place / "etcd-20200104T000000Z-1.db")
+    assert "the revision goes back" in rejection(url, tmp_path)
+    empty.unlink()
+    member.terminate()
+    member.start(extra=backing_up(url)).wait_ready()
+    await_backups(2, member)
+    assert all(path.exists() for path in old) and metric(member, "revision_went_back") == 0
+    assert "--line unknown" in rejection(url, tmp_path)
+
+
+def test_full_disk(disk, closing):  # noqa: F811
+    """Incomplete files and then the oldest backups make room, but never the last two."""
+    member = closing(harness.Member("infra0", flags=backing_up(f"file://{disk.place}/b", "100")))
+    member.wrapper = disk.wrapper()
+    member.start().wait_ready()
+    place = Path(disk.inside) / "b"
+    await_backups(4, member)
+    member.pause()
+    oldest = min(place.glob("*.db"))
+    disk.fill()
+    member.resume()
+    await_backups(3, member)
+    eventually(lambda: not oldest.exists() and metric(member, "store_full"), 30, "a full store")
+    # No removal can make room for this database.
+    member.pause()
+    disk.fill()
+    member.resume()
+    put(member, 1, os.urandom(1 << 20))
+    eventually(lambda: metric(member, "consecutive_failures") >= 2, 30, "failures")
+    kept = set(place.glob("*.db"))
+    assert len(kept) >= 2
+    assert diagnose("--endpoints", member.client)["backups-fail"]["severity"] == "problem"
+    assert set(place.glob("*.db")) == kept
+    # As if a member had been killed while it wrote.
+    os.rename(disk.filler, place / f".{max(kept).name}.1.part")
+    await_backups(1, member)
+    assert kept <= set(place.glob("*.db"))
+
+
+class Store(http.server.ThreadingHTTPServer):
+    """An S3 store with one bucket, and the fault that `fault` names."""
+
+    daemon_threads = True
+
+    class Handler(http.server.BaseHTTPRequestHandler):
+        protocol_version = "HTTP/1.1"
+
+        def handle_request(self):
+            body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
+            name = urllib.parse.urlsplit(self.path).path.partition("/bucket")[2].lstrip("/")
+            status, body = self.server.respond(self.command, name, body, self.headers["Range"])
+            self.send_response(status)
+            self.send_header("Content-Length", str(len(body)))
+            self.end_headers()
+            self.wfile.write(body)
+
+        do_GET = do_PUT = do_DELETE = handle_request
+
+        def log_message(self, *_):
+            pass
+
+    def __init__(self):
+        super().__init__(("127.0.0.1", harness.free_port()), self.Handler)
+        self.files, self.fault, self.released = {}, None, threading.Event()
+        threading.Thread(target=self.serve_forever, daemon=True).start()
+
+    def respond(self, method, name, body, part):
+        if self.fault == "hangs":
+            self.released.wait()
+        if method == "PUT":
+            if self.fault == "full" and len(self.files) >= 4:
+                return 507, b"<Error><Code>XMinioStorageFull</Code></Error>"
+            self.files[name] = body[:-512] if self.fault == "truncates files" else body
+        elif method == "DELETE":
+            if self.fault == "truncates files":
+                return 403, b""
+            self.files.pop(name, None)
+        elif name:
+            first, last = map(int, re.findall(r"\d+", part))
+            return (206, self.files[name][first:last + 1]) if name in self.files else (404, b"")
+        else:
+            items = [f"<Contents><Key>{key}</Key><Size>{len(data)}</Size></Contents>"
+                     for key, data in sorted(self.files.items())]
+            text = items[0] if self.fault == "truncates lists" else "".join(items) + "</ListBucketResult>"
+            return 200, f"<ListBucketResult>{text}".encode()
+        return 200, b""
+
+    def close(self):
+        self.released.set()
+        self.shutdown()
+        self.server_close()
+
+
+@pytest.mark.parametrize("fault", ["truncates files", "truncates lists", "hangs", "full"])
+def test_faulty_store(start, closing, fault):
+    store = closing(Store())
+    member = start(flags=backing_up("s3://bucket", "100"), environment={
+        "AWS_ACCESS_KEY_ID": "id", "AWS_SECRET_ACCESS_KEY": "secret",
+        "AWS_ENDPOINT_URL": f"http://127.0.0.1:{store.server_address[1]}"})
+    await_backups(2, member)
+    good = set(store.files)
+    before = metric(member, "failures_total")
+    store.fault = fault
+    name = {"hangs": "backup-overdue", "full": "backup-store-full"}.get(fault, "backups-fail")
+    eventually(lambda: name in diagnose("--endpoints", member.client), 20, name)
+    if fault == "truncates files":
+        # A file that could not be removed after its check is not the backup of its interval.
+        assert metric(member, "failures_total") - before <= metric(member, "consecutive_failures")
+    store.fault = None
+    store.released.set()
+    await_backups(1, member)
+    assert fault == "full" or good <= set(store.files)
