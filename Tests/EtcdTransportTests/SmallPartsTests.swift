@@ -33,6 +33,23 @@ struct SmallPartsTests {
         #expect(warnings(0..<1_000, atSecond: 200) == PeerTransport.remotesMax)
     }
 
+    @Test("a report is read from etcd's metrics, and from its own text")
+    func report() {
+        let page = """
+            # TYPE etcd_server_id gauge
+            etcd_network_peer_received_bytes_total{From="0"} 56
+            etcd_network_peer_received_bytes_total{From="b2"} 1.234567e+06
+            etcd_network_peer_received_bytes_total{From="no id"} 1
+            etcd_network_peer_sent_bytes_total{To="c3"} 7
+            etcd_server_id{server_id="a1"} 1
+            """
+        let expected = PeerReport(member: 0xa1, receivedBytes: [0: 56, 0xb2: 1_234_567])
+        #expect(PeerReport(metrics: Array(page.utf8)) == expected)
+        let own = PeerReport(member: 1, process: .max, receivedBytes: [2: 3])
+        #expect(PeerReport(metrics: Array(own.text.utf8)) == own)
+        #expect(PeerReport(metrics: Array("404 page not found\n".utf8)) == nil)
+    }
+
     @Test("the response of a probe is decoded")
     func probe() {
         let time = WallTime(unixNanoseconds: 1_700_000_000_123_000_000)
@@ -105,7 +122,7 @@ struct SmallPartsTests {
         }
         let mismatch = "{\"message\":\"cannot process message to mismatch member\"}"
         guard case .failed = outcome(403, mismatch), case .failed = outcome(412, "x"),
-            case .taken = outcome(204, "")
+            case .failed = outcome(403, "Forbidden by a proxy"), case .taken = outcome(204, "")
         else {
             Issue.record("wrong outcome")
             return

@@ -70,6 +70,22 @@ package struct BoundSocket: Sendable {
         }
     }
 
+    /// Returns the same socket with another descriptor, for a temporary listener. When that closes,
+    /// this socket stays bound and queues connections.
+    package func duplicate() throws(ListenError) -> BoundSocket {
+        let copy = fcntl(descriptor, F_DUPFD_CLOEXEC, 0)
+        guard copy >= 0 else {
+            throw ListenError(IOError(errnoCode: errno, reason: "fcntl"), of: address)
+        }
+        return BoundSocket(address, duplicate: copy)
+    }
+
+    private init(_ address: ListenAddress, duplicate: CInt) {
+        self.address = address
+        descriptor = duplicate
+        ownedPath = nil
+    }
+
     package func close() {
         Glibc.close(descriptor)
         if let ownedPath { unlink(ownedPath) }

@@ -125,9 +125,8 @@ enum PeerPostOutcome {
             let text = String(buffer: response.body).trimmingLineEnd()
             switch response.status {
             case 204: self = .taken
-            // A 403 also reports a message to the wrong member. That is an address error and does
-            // not mean that this member was removed.
-            case 403 where !text.contains("mismatch member"): self = .localMemberRemoved
+            // A 403 also reports a message to the wrong member, or comes from a proxy in between.
+            case 403 where text.contains(PeerRejection.removedMember): self = .localMemberRemoved
             case 412: self = .failed("request rejected by remote peer: \(text)")
             default: self = .failed("unexpected http status \(response.status): \(text)")
             }

@@ -9,6 +9,7 @@ enum PeerPath: Equatable {
     case promote(Substring)
     case hashKV
     case status
+    case report
     case leaseRenewal
     case leaseTimeToLive
     case version
@@ -25,6 +26,7 @@ enum PeerPath: Equatable {
         case "/members/hashkv": self = .hashKV
         // Not in etcd.
         case "/members/status": self = .status
+        case PeerReport.path[...]: self = .report
         case "/leases": self = .leaseRenewal
         case "/leases/internal": self = .leaseTimeToLive
         case "/version": self = .version
@@ -45,7 +47,7 @@ enum PeerPath: Equatable {
     var method: String? {
         switch self {
         case .message, .snapshot, .promote, .leaseRenewal, .leaseTimeToLive: "POST"
-        case .stream, .members, .hashKV, .status, .version, .downgradeEnabled: "GET"
+        case .stream, .members, .hashKV, .status, .report, .version, .downgradeEnabled: "GET"
         case .probing, .unknown: nil
         }
     }

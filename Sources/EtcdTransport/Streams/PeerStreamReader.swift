@@ -186,7 +186,7 @@ final class PeerStreamReader: HTTPClientStreamDelegate {
     private func rejected(_ rejection: Rejection) {
         let text = String(buffer: rejection.text).trimmingLineEnd()
         switch rejection.status {
-        case 410:
+        case 410 where text.contains(PeerRejection.removedMember):
             state = .stopped
             context.localMemberRemoved()
         case 404: retry("remote peer \(context.peer) failed to find local member")
