@@ -67,5 +67,8 @@ struct JoinRuleTests {
         let outcome = load(
             ["--join=http://10.0.0.1:2379"], host: ConfigHost(isInitialized: { _, _ in true }))
         #expect(notices(outcome).contains { $0.message.hasSuffix("--join is ignored") })
+        let left = load(["--replace=c"], host: ConfigHost(isInitialized: { _, _ in true }))
+        #expect(started(left) != nil)
+        #expect(notices(left).contains { $0.message.hasSuffix("--replace is ignored") })
     }
 }

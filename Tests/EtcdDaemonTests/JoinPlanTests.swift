@@ -3,80 +3,211 @@
 import EtcdMembership
 import EtcdNet
 import EtcdServer
+import EtcdTransport
 import Raft
+import RuntimeCore
 import Testing
 
 @testable import EtcdDaemon
 
+private func member(
+    _ id: UInt64, _ name: String, at host: String? = nil, isLearner: Bool = false
+) -> Member {
+    Member(
+        id: MemberID(id), peerURLs: ["http://\(host ?? name):2380"], isLearner: isLearner,
+        name: name)
+}
+
+private let a = member(1, "a")
+private let b = member(2, "b")
+private let c = member(3, "c")
+
+/// A cluster that `a` leads, as a newcomer observes it once a second.
+private struct Scene {
+    var members = [a, b, c]
+    /// The members that send messages to the leader.
+    var running: Set<MemberID> = [1, 2]
+    /// Running members to which the newcomer cannot connect.
+    var hidden: Set<MemberID> = []
+    /// Running members that cannot connect to the newcomer.
+    var blocked: Set<MemberID> = []
+    var leader: MemberID = 1
+    private(set) var seconds: UInt64 = 0
+    private var received: [MemberID: Double] = [:]
+
+    mutating func survey() -> JoinSurvey {
+        seconds += 1
+        var survey = JoinSurvey(
+            time: Instant(nanoseconds: seconds * 1_000_000_000), members: members, leader: leader,
+            reports: [:], links: [:])
+        for id in running { received[id, default: 0] += 100 }
+        for id in running.subtracting(hidden) {
+            survey.reports[id] = PeerReport(member: id, receivedBytes: received)
+            survey.links[id] = PeerLink(outbound: true, inbound: !blocked.contains(id))
+        }
+        return survey
+    }
+
+    /// Returns the first step that does not wait, or the last of 20.
+    mutating func step(_ plan: inout JoinPlan) throws -> JoinPlan.Step {
+        for _ in 1..<20 {
+            let step = try plan.nextStep(survey())
+            guard case .wait = step else { return step }
+        }
+        return try plan.nextStep(survey())
+    }
+
+    mutating func step(_ plan: inout PromotionPlan) -> PromotionPlan.Step {
+        for _ in 1..<20 {
+            let step = plan.nextStep(survey())
+            guard case .wait = step else { return step }
+        }
+        return plan.nextStep(survey())
+    }
+}
+
+private func plan(
+    _ name: String, at host: String? = nil, replaces: String = "", record: Replacement? = nil
+) -> JoinPlan {
+    JoinPlan(
+        name: name, peerURLs: ["http://\(host ?? name):2380"], replaces: replaces,
+        replacement: record, maxLearners: 1, electionMilliseconds: 1_000)
+}
+
+/// The first step of a plan that does not wait, or its error.
+private func outcome(_ plan: JoinPlan, _ change: (inout Scene) -> Void = { _ in }) -> String {
+    var (plan, scene) = (plan, Scene())
+    change(&scene)
+    do {
+        switch try scene.step(&plan) {
+        case .add: return "add"
+        case .remove(let member): return "remove \(member.id)"
+        case .start(let member): return "start \(member.id)"
+        case .wait(let reason): return "wait: \(reason)"
+        }
+    } catch {
+        return "error: \(error)"
+    }
+}
+
 @Suite("Joining a running cluster")
 struct JoinPlanTests {
-    private static let a = member(1, "a")
-    private static let b = member(2, "b")
-    private static let c = member(3, "c")
-
-    private static func member(
-        _ id: UInt64, _ name: String, at host: String? = nil, isLearner: Bool = false
-    ) -> Member {
-        Member(
-            id: MemberID(id), peerURLs: ["http://\(host ?? name):2380"], isLearner: isLearner,
-            name: name)
-    }
-
-    private func plan(_ name: String, replaces: String = "") -> JoinPlan {
-        JoinPlan(name: name, peerURLs: ["http://\(name):2380"], replaces: replaces)
-    }
-
     @Test("a new member is added, and the lost one stays until it has been replaced")
-    func additions() throws {
-        let members = [Self.a, Self.b, Self.c]
-        #expect(try plan("d").nextStep(members) == .add)
-        #expect(try plan("d", replaces: "c").nextStep(members) == .add)
-        #expect(try plan("d", replaces: "c").lostMember(among: members) == Self.c)
-        #expect(try plan("d", replaces: "3").lostMember(among: members) == Self.c)
-        // The new one has the name of the lost one, on another host.
-        let renamed = JoinPlan(name: "c", peerURLs: ["http://d:2380"], replaces: "c")
-        #expect(try renamed.nextStep(members) == .add)
+    func additions() {
+        #expect(outcome(plan("d")) == "add")
+        #expect(outcome(plan("d", replaces: "c")) == "add")
+        #expect(outcome(plan("d", replaces: "3")) == "add")
+        #expect(outcome(plan("c", at: "d", replaces: "c")) == "add")
     }
 
-    @Test("a lost member with the same peer URLs is removed first")
-    func sameAddress() throws {
-        #expect(try plan("c", replaces: "c").nextStep([Self.a, Self.b, Self.c]) == .remove(Self.c))
-        #expect(try plan("c", replaces: "c").nextStep([Self.a, Self.b]) == .add)
+    @Test("a lost member is removed first if it has the address, or the place of the learner")
+    func inTheWay() {
+        #expect(outcome(plan("c", replaces: "c")) == "remove 3")
+        #expect(outcome(plan("d", replaces: "c")) { $0.members[2].isLearner = true } == "remove 3")
     }
 
-    @Test("an interrupted start is continued under a new id")
-    func interrupted() throws {
-        let unstarted = Self.member(4, "", at: "d", isLearner: true)
-        #expect(try plan("d").nextStep([Self.a, unstarted]) == .remove(unstarted))
-        let started = Self.member(4, "c", at: "c", isLearner: true)
-        let members = [Self.a, Self.b, Self.member(3, "c", at: "old"), started]
-        #expect(try plan("c", replaces: "c").nextStep(members) == .remove(started))
-        #expect(try plan("c", replaces: "c").lostMember(among: members) == members[2])
+    @Test("a lost member is removed first if the cluster adds no learner beside it")
+    func rejectedAddition() throws {
+        var (replacing, adding, scene) = (plan("d", replaces: "c"), plan("d"), Scene())
+        let first = try scene.step(&replacing)
+        #expect(first == .add && scene.seconds == 6)
+        #expect(replacing.replacement == Replacement(setting: "c", lost: 3, voters: 3))
+        let changes = [
+            replacing.additionWasRejected(), replacing.additionWasRejected(),
+            adding.additionWasRejected(),
+        ]
+        #expect(changes == [true, false, false])
+        let second = try scene.step(&replacing)
+        #expect(second == .remove(c))
+    }
+
+    @Test("a member that only the newcomer cannot reach is not lost", arguments: ["c", "d"])
+    func hiddenMember(_ name: String) {
+        let follower = outcome(plan(name, replaces: "c")) {
+            ($0.running, $0.hidden) = ([1, 2, 3], [3])
+        }
+        #expect(follower.hasPrefix("error: --replace: member c (3) is running"))
+        let leader = outcome(plan(name, replaces: "c")) { $0.leader = 3 }
+        #expect(leader.hasPrefix("error: --replace: member c (3) is running"))
+    }
+
+    @Test("only the leader's reports of five seconds show that a member is lost")
+    func evidence() {
+        var (view, scene) = (ClusterView(electionMilliseconds: 1_000), Scene())
+        func states(_ count: Int) -> [ClusterView.State] {
+            (0..<count).map { _ in
+                view.add(scene.survey())
+                return view.state(of: 3)
+            }
+        }
+        let silence = [ClusterView.State](repeating: .unknown, count: 5) + [.lost]
+        #expect(states(6) == silence)
+        scene.leader = 2
+        #expect(states(6) == silence)
+        scene.hidden = [2]
+        #expect(states(1) == [.unknown])
+        (scene.running, scene.hidden) = ([1, 2, 3], [3])
+        #expect(states(1) == [.running])
+        scene.running = [1, 2]
+        #expect(states(5) == Array(silence.dropFirst()))
+    }
+
+    @Test("nothing changes without connections to all running voters", arguments: ["", "c"])
+    func links(_ replaces: String) {
+        let joining = plan(replaces.isEmpty ? "d" : "c", replaces: replaces)
+        let outbound = outcome(joining) { $0.hidden = [2] }
+        #expect(
+            outbound.hasPrefix("error: cannot connect to the peer URLs of the cluster, http://b"))
+        let inbound = outcome(joining) { $0.blocked = [2] }
+        #expect(inbound.hasPrefix("error: the peer URLs of this member cannot be reached by b (2)"))
+    }
+
+    @Test("the lost member stays while another learner keeps this one from being added")
+    func otherLearner() {
+        let step = outcome(plan("c", replaces: "c")) {
+            $0.members.append(member(4, "e", isLearner: true))
+        }
+        #expect(step.hasPrefix("wait: another member is joining"))
+    }
+
+    @Test("an interrupted start is continued under a new id, unless that learner runs")
+    func interrupted() {
+        let remnant = member(4, "c", at: "d", isLearner: true)
+        let joining = plan("c", at: "d", replaces: "c")
+        #expect(outcome(joining) { $0.members.append(remnant) } == "remove 4")
+        let step = outcome(joining) { ($0.members, $0.running) = ([a, b, c, remnant], [1, 2, 4]) }
+        #expect(step.hasPrefix("error: member c (4) is running"))
+    }
+
+    @Test("a start after the removal continues while the cluster lacks a voter")
+    func afterRemoval() {
+        #expect(outcome(plan("d", replaces: "c")) { $0.members = [a, b] } == "add")
+        let fourth = Replacement(setting: "x", lost: 9, voters: 4)
+        #expect(outcome(plan("d", replaces: "x", record: fourth)) == "add")
+        let third = Replacement(setting: "x", lost: 9, voters: 3)
+        #expect(outcome(plan("d", replaces: "x", record: third)).contains("has no member x"))
     }
 
     @Test("a voter that an operator has added starts with its id")
-    func added() throws {
-        let unstarted = Self.member(4, "", at: "d")
-        #expect(try plan("d").nextStep([Self.a, unstarted]) == .start(unstarted))
+    func added() {
+        #expect(outcome(plan("d")) { $0.members.append(member(4, "", at: "d")) } == "start 4")
     }
 
     @Test(
         "an error names the next step",
         arguments: [
             ("c", "", "If it has lost its data, add --replace c"),
+            ("c", "x", "If it has lost its data, add --replace c"),
             ("d", "x", "the cluster has no member x, only a (1), b (2), c (3)"),
             ("d", "twin", "set the id of the lost one: twin (5), twin (6)"),
             ("twin", "", "If it is lost, add --replace twin; otherwise set another --name"),
         ])
     func errors(_ name: String, _ replaces: String, _ text: String) {
-        var members = [Self.a, Self.b, Self.c]
-        if text.contains("twin") {
-            members += [Self.member(5, "twin", at: "e"), Self.member(6, "twin", at: "f")]
+        let twins = [member(5, "twin", at: "e"), member(6, "twin", at: "f")]
+        let step = outcome(plan(name, replaces: replaces)) {
+            if text.contains("twin") { $0.members += twins }
         }
-        let error = #expect(throws: BootstrapError.self) {
-            try plan(name, replaces: replaces).nextStep(members)
-        }
-        #expect(error?.description.contains(text) == true, "\(String(describing: error))")
+        #expect(step.hasPrefix("error: ") && step.contains(text), "\(step)")
     }
 
     @Test("errors of the cluster are recognised by their texts, and come with advice")
@@ -89,6 +220,39 @@ struct JoinPlanTests {
         #expect(joining.isTemporary && joining.withAdvice.contains("etcdctl member remove"))
         let denied = GRPCStatus(.permissionDenied, "etcdserver: permission denied")
         #expect(!denied.isTemporary && denied.withAdvice.contains("--join-user"))
+    }
+}
+
+@Suite("Learner that becomes a voter")
+struct PromotionPlanTests {
+    private func outcome(replaces: Bool = true, _ change: (inout Scene) -> Void = { _ in })
+        -> PromotionPlan.Step
+    {
+        var plan = PromotionPlan(
+            local: 4, replacement: replaces ? Replacement(setting: "c", lost: 3, voters: 3) : nil,
+            electionMilliseconds: 1_000)
+        var scene = Scene()
+        change(&scene)
+        scene.members.append(member(4, "d", isLearner: true))
+        return scene.step(&plan)
+    }
+
+    @Test("the lost member is removed before the promotion")
+    func order() {
+        #expect(outcome() == .remove(c))
+        #expect(outcome { $0.members = [a, b] } == .promote)
+        #expect(outcome(replaces: false) == .promote)
+    }
+
+    @Test("a learner waits if it or the cluster would be worse off")
+    func waits() {
+        let steps = [
+            ("running again", outcome { ($0.running, $0.hidden) = ([1, 2, 3], [3]) }),
+            ("cannot be reached by b", outcome { $0.blocked = [2] }),
+            ("cannot be reached by a", outcome(replaces: false) { $0.blocked = [1] }),
+            ("another member has replaced c", outcome { $0.members[2] = member(5, "c") }),
+        ]
+        for (text, step) in steps { #expect("\(step)".contains(text), "\(step)") }
     }
 }
 

@@ -90,7 +90,10 @@ package enum ManualPage {
         An invalid configuration, a failed start, a failure, an unhealthy member.
         .TP
         .B 2
-        An invalid command line.
+        An invalid command line, or a data directory of a newer release.
+        .TP
+        .B 3
+        The member has been removed from its cluster. Starting it again does not help.
         .SH EXAMPLES
         .nf
         etcd\\-swift \\-\\-name infra0 \\-\\-data\\-dir /var/lib/infra0

@@ -23,8 +23,13 @@ extension ConfigValidation {
     }
 
     mutating func checkJoin() {
+        let isInitialized = host.isInitialized(dataDirectory, settings.text("wal-dir"))
         guard let join = joinSettings else {
             for name in ["replace", "join-user", "join-password-file"] where given(name) {
+                if isInitialized {
+                    note(.info, name, "server has already been initialized; --\(name) is ignored")
+                    continue
+                }
                 error(
                     name, "--\(name) needs --join with a client URL of the running cluster",
                     corrections: [settings.line("join", "http://HOST:2379")])
@@ -49,7 +54,7 @@ extension ConfigValidation {
                 "--replace needs a member that becomes a voter",
                 corrections: [settings.line("auto-promote-learners", "true")])
         }
-        if host.isInitialized(dataDirectory, settings.text("wal-dir")) {
+        if isInitialized {
             note(
                 .info, "join", "server has already been initialized; --join is ignored",
                 ["data-dir": dataDirectory])

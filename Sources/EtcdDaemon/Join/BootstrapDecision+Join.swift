@@ -5,83 +5,128 @@ import EtcdMembership
 import EtcdNet
 import EtcdProto
 import EtcdServer
+import EtcdTransport
 import Logging
 import NIOCore
+import Raft
+import RuntimePosix
 
 extension BootstrapDecision {
-    /// At one a second, enough for an election, and for the five seconds for which etcd requires
-    /// members to be connected before a change.
-    private static let attemptsMax = 15
+    /// At one a second, enough for an election, for the five seconds for which etcd requires
+    /// members to be connected before a change, and for the check that a member is lost.
+    private static let pausesMax = 25
 
-    /// Adds this member to the cluster as a learner. Writes no files: if the start fails, the next
+    /// The state of a start that joins.
+    private struct Progress {
+        var plan: JoinPlan
+        let links: PeerLinkTest
+        var pauses = 0
+        /// The reason of the last pause.
+        var obstacle = ""
+    }
+
+    /// Adds this member to the cluster as a learner. Creates no log: if the start fails, the next
     /// one continues.
     ///
     /// Throws `BootstrapError`.
     func join(_ join: JoinSettings) async throws -> BootstrapMode {
-        var plan = JoinPlan(
-            name: config.name, peerURLs: config.initialAdvertisePeerURLs.map(\.text),
-            replaces: join.replaces)
-        var failure: GRPCStatus?
-        for attempt in 0..<Self.attemptsMax {
-            discovery.systemd.starting(status: "joining a running cluster", moreSeconds: 60)
-            do {
-                let mode = try await JoinClient.withClient(
-                    join, config, attempt: attempt, loop: queries.loop
-                ) { try await proceed(&plan, $0) }
-                if let mode { return mode }
-            } catch let status as GRPCStatus {
-                if status.message != failure?.message {
-                    logger.warning("cannot join yet", metadata: ["error": "\(status.withAdvice)"])
-                }
-                failure = status
-                if !status.isTemporary { break }
-                try await Task.sleep(for: .seconds(1))
-            }
+        if config.forceNewCluster {
+            throw BootstrapError(
+                description: "--force-new-cluster needs a data directory with a log; remove it to "
+                    + "join a cluster")
         }
-        throw BootstrapError(
-            description: "--join \(join.endpoints.joined(separator: ",")): "
-                + (failure?.withAdvice ?? "the members of the cluster keep changing; try again"))
+        let peerURLs = config.initialAdvertisePeerURLs.map(\.text)
+        var progress = Progress(
+            plan: JoinPlan(
+                name: config.name, peerURLs: peerURLs, replaces: join.replaces,
+                replacement: try config.replacementFile.read(for: join.replaces),
+                maxLearners: config.maxLearners, electionMilliseconds: config.electionMilliseconds),
+            links: PeerLinkTest(peerURLs: peerURLs, serverVersion: ownVersion))
+        let listeners = try await servePeers(progress.links)
+        let result: Result<BootstrapMode, any Error>
+        do {
+            result = .success(try await attempt(join, &progress))
+        } catch {
+            result = .failure(error)
+        }
+        await listeners.drain(graceMilliseconds: 0)
+        return try result.get()
     }
 
-    /// Takes the next step. Returns `nil` if others follow.
-    private func proceed(_ plan: inout JoinPlan, _ client: JoinClient) async throws
-        -> BootstrapMode?
+    /// Tries the endpoints in turn while errors are temporary.
+    private func attempt(_ join: JoinSettings, _ progress: inout Progress) async throws
+        -> BootstrapMode
     {
-        let cluster = try await client.members()
-        let lost = try plan.lostMember(among: cluster.members)
-        if let lost,
-            await queries.versions(from: lost.peerURLs, timeout: Self.joinTimeout) != nil
-        {
-            throw BootstrapError(
-                description: "--replace: member \(lost.name) (\(lost.id)) is running. Stop it "
-                    + "first, or omit --replace to add a further member")
-        }
-        func remove(_ member: Member) async throws {
-            try await client.remove(member.id)
-            if member == lost { plan.replaces = "" }
-            logger.info(
-                member == lost
-                    ? "removed the lost member" : "removed the entry of an earlier start",
-                metadata: ["removed-member-id": "\(member.id)", "name": "\(member.name)"])
-        }
-        switch try plan.nextStep(cluster.members) {
-        case .remove(let member):
-            try await remove(member)
-            return nil
-        case .start(let member):
-            return try enter(cluster, as: member)
-        case .add:
-            try await checkPeers(cluster.members.filter { $0.isStarted && $0 != lost })
+        var failures = 0
+        while true {
             do {
-                let (member, cluster) = try await client.add(plan.peerURLs)
-                return try enter(cluster, as: member)
+                return try await JoinClient.withClient(
+                    join, config, attempt: failures, loop: queries.loop
+                ) { try await proceed(&progress, $0) }
             } catch let status as GRPCStatus {
-                guard let lost, status.reports(.unhealthyCluster) else { throw status }
-                // etcd adds no member while another one is down.
-                try await remove(lost)
-                return nil
+                let text = "--join \(join.endpoints.joined(separator: ",")): \(status.withAdvice)"
+                guard status.isTemporary else { throw BootstrapError(description: text) }
+                failures += 1
+                try await pause(&progress, because: text)
             }
         }
+    }
+
+    /// Executes the steps of the plan until this process is a member.
+    private func proceed(_ progress: inout Progress, _ client: JoinClient) async throws
+        -> BootstrapMode
+    {
+        while true {
+            discovery.systemd.starting(status: "joining a running cluster", moreSeconds: 60)
+            let (survey, cluster) = try await client.survey(peers: queries) {
+                [links = progress.links] in
+                await links.run(
+                    $0.members, clusterID: $0.clusterID, client: queries.client, loop: queries.loop)
+            }
+            switch try progress.plan.nextStep(survey) {
+            case .wait(let reason):
+                try await pause(&progress, because: reason)
+            case .start(let member):
+                return try enter(cluster, as: member)
+            case .remove(let member):
+                try await prepareChange(progress.plan, survey)
+                try await client.remove(member.id)
+                logger.info(
+                    member.id == progress.plan.replacement?.lost
+                        ? "removed the lost member" : "removed the entry of an earlier start",
+                    metadata: ["removed-member-id": "\(member.id)", "name": "\(member.name)"])
+            case .add:
+                try await prepareChange(progress.plan, survey)
+                do {
+                    let (member, enlarged) = try await client.add(
+                        config.initialAdvertisePeerURLs.map(\.text))
+                    return try enter(enlarged, as: member)
+                } catch let status as GRPCStatus where status.reports(.unhealthyCluster) {
+                    guard progress.plan.additionWasRejected() else { throw status }
+                }
+            }
+        }
+    }
+
+    /// Checks that this release can join, and saves what a later start needs to continue.
+    private func prepareChange(_ plan: JoinPlan, _ survey: JoinSurvey) async throws {
+        let reachable = survey.members.filter { survey.links[$0.id]?.outbound == true }
+        try await checkVersions(reachable.flatMap(\.peerURLs))
+        if let replacement = plan.replacement { try config.replacementFile.write(replacement) }
+    }
+
+    /// Waits a second, or ends the start if it has waited too often.
+    private func pause(_ progress: inout Progress, because reason: String) async throws {
+        progress.pauses += 1
+        // The check that a member is lost takes longer with a long election timeout.
+        if progress.pauses > Self.pausesMax + Int(clamping: config.electionMilliseconds / 1_000) {
+            throw BootstrapError(description: reason)
+        }
+        if reason != progress.obstacle {
+            logger.warning("cannot join yet", metadata: ["error": "\(reason)"])
+        }
+        progress.obstacle = reason
+        try await Task.sleep(for: .seconds(1))
     }
 
     private func enter(_ cluster: RunningCluster, as member: Member) throws(BootstrapError)
@@ -90,18 +135,6 @@ extension BootstrapDecision {
         var local = member
         local.name = config.name
         return try enter(local, cluster.members, clusterID: cluster.clusterID)
-    }
-
-    /// Checks the peer ports and versions before the cluster is changed.
-    private func checkPeers(_ members: [Member]) async throws(BootstrapError) {
-        let urls = members.flatMap(\.peerURLs)
-        guard await queries.members(from: urls, timeout: Self.joinTimeout) != nil else {
-            throw BootstrapError(
-                description: "cannot connect to the peer URLs of the cluster, "
-                    + "\(urls.joined(separator: ", ")): check the firewall and the settings "
-                    + "--peer-cert-file, --peer-key-file and --peer-trusted-ca-file")
-        }
-        try await checkVersions(urls)
     }
 
     /// Rejects data that a single member of another cluster has left, such as a service that was
@@ -116,5 +149,13 @@ extension BootstrapDecision {
             description: "--join: the data directory \(config.dataDirectory) belongs to a member "
                 + "of another cluster. To join this one, delete \(config.dataDirectory)/member; "
                 + "to keep the data, remove --join")
+    }
+}
+
+extension ServerConfig {
+    var replacementFile: ReplacementFile {
+        ReplacementFile(
+            directory: DataDirectory(root: dataDirectory, walDirectory: walDirectory),
+            files: PosixFileSystem())
     }
 }

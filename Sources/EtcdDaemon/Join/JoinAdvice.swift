@@ -5,6 +5,12 @@ import EtcdGRPC
 import EtcdNet
 import EtcdServer
 
+enum JoinAdvice {
+    static let otherLearner =
+        "another member is joining. Wait until it is a voter, or remove it: etcdctl member remove "
+        + "ID"
+}
+
 extension GRPCStatus {
     func reports(_ error: ServerError) -> Bool { message == GRPCStatus(error).message }
 
@@ -28,11 +34,7 @@ extension GRPCStatus {
             [.unhealthyCluster],
             "a member is down. Start it, or if it is lost, add --replace with its name"
         ),
-        (
-            [.tooManyLearners],
-            "another member is joining. Wait until it is a voter, or remove it: etcdctl member "
-                + "remove ID"
-        ),
+        ([.tooManyLearners], JoinAdvice.otherLearner),
         (
             [.notEnoughStartedMembers],
             "a member has been added but not started. Start it, or remove it: etcdctl member "

@@ -7,6 +7,7 @@ import EtcdMembership
 import EtcdNet
 import EtcdProto
 import EtcdServer
+import EtcdTransport
 import NIOCore
 import Raft
 import RuntimeCore
@@ -16,7 +17,12 @@ import RuntimePosix
 /// twice: the caller reads the member list again.
 struct JoinClient: Sendable {
     private static let timeout = TimeAmount.seconds(10)
+    private static let reportTimeout = TimeAmount.seconds(2)
     private let client: Client
+    /// For `/metrics` of the client ports.
+    private let metrics: ClusterQueries
+    private let endpoints: [String]
+    private let ownURLs: [String]
 
     /// Calls `body` with a client, which is closed afterwards.
     ///
@@ -36,6 +42,7 @@ struct JoinClient: Sendable {
         let first = attempt % endpoints.count
         let client = try JoinClient(
             Array(endpoints[first...] + endpoints[..<first]), join, config, loop: loop)
+        defer { client.metrics.client.shutdown() }
         do {
             let value = try await body(client)
             await client.client.close()
@@ -59,6 +66,11 @@ struct JoinClient: Sendable {
                 name: join.user, password: try JoinClient.password(in: join.passwordFile))
         }
         client = try Client(settings, loop: loop)
+        settings.tls.dials = true
+        metrics = ClusterQueries(
+            client: HTTPClient(loops: loop, tls: try TLSContext(settings.tls)), loop: loop)
+        self.endpoints = endpoints
+        ownURLs = config.advertiseClientURLs.map(\.text)
     }
 
     private static func password(in path: String) throws(BootstrapError) -> String {
@@ -73,11 +85,58 @@ struct JoinClient: Sendable {
 
     // MARK: Requests
 
-    func members() async throws(GRPCStatus) -> RunningCluster {
+    private func members() async throws(GRPCStatus) -> RunningCluster {
         // The endpoint may not have applied the removal that another one has acknowledged.
         let response: MemberListResponse = try await call(
             "Cluster/MemberList", MemberListRequest(linearizable: true))
         return RunningCluster(response.members, response.header)
+    }
+
+    /// Requests the members, the leader and the reports of all members.
+    ///
+    /// - Parameters:
+    ///   - peers: for requests to the peer ports.
+    ///   - links: returns the state of the connections to the members.
+    func survey(
+        peers: ClusterQueries, links: @Sendable (RunningCluster) async -> [MemberID: PeerLink]
+    ) async throws(GRPCStatus) -> (JoinSurvey, RunningCluster) {
+        let cluster = try await members()
+        let leader = MemberID(try await status().leader)
+        async let reported = reports(of: cluster.members, peers: peers)
+        let linked = await links(cluster)
+        let survey = JoinSurvey(
+            time: SystemClock().monotonic(), members: cluster.members, leader: leader,
+            reports: await reported, links: linked)
+        return (survey, cluster)
+    }
+
+    private func reports(of members: [Member], peers: ClusterQueries) async
+        -> [MemberID: PeerReport]
+    {
+        let advertised = members.flatMap(\.clientURLs)
+        var sources: [(peer: [String], client: [String])] = members.map { member in
+            (member.peerURLs, member.clientURLs.filter { !ownURLs.contains($0) })
+        }
+        for url in endpoints where !advertised.contains(url) { sources.append(([], [url])) }
+        let timeout = Self.reportTimeout
+        return await withTaskGroup(of: PeerReport?.self) { group in
+            for (peer, client) in sources {
+                group.addTask {
+                    let own = await peers.report(
+                        from: peer, path: PeerReport.path, timeout: timeout)
+                    if let own { return own }
+                    return await metrics.report(from: client, path: "/metrics", timeout: timeout)
+                }
+            }
+            var reports: [MemberID: PeerReport] = [:]
+            for await report in group {
+                guard let report, members.contains(where: { $0.id == report.member }) else {
+                    continue
+                }
+                reports[report.member] = report
+            }
+            return reports
+        }
     }
 
     /// Adds a learner.

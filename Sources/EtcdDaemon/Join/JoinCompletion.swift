@@ -11,11 +11,8 @@ import Logging
 import Raft
 import RuntimeCore
 
-/// Reports how far the member has caught up. Then it removes the lost member, if it replaces one,
-/// and requests its own promotion. A restart continues: only learners have anything left to do.
-///
-/// The lost member is removed first, because it counts for the quorum: with it, three running
-/// members of four would all be needed for a write.
+/// Reports how far the member has caught up, and then executes the steps of `PromotionPlan`. A
+/// restart continues: only learners have anything left to do.
 struct JoinCompletion: Sendable {
     private static let pauseAfterFailure = Duration.seconds(3)
 
@@ -85,28 +82,50 @@ struct JoinCompletion: Sendable {
                 metadata: ["to-promote": "etcdctl member promote \(local)"])
             return
         }
-        if !join.replaces.isEmpty {
-            for lost in try await client.members().members
-            where lost.id != local && lost.isNamed(join.replaces) {
-                try await remove(lost, client)
+        var plan = PromotionPlan(
+            local: local, replacement: try config.replacementFile.read(for: join.replaces),
+            electionMilliseconds: config.electionMilliseconds)
+        var reported = ""
+        while !isVoter {
+            switch plan.nextStep(try await survey(client)) {
+            case .wait(let reason):
+                if reason != reported {
+                    logger.warning("cannot become a voter yet", metadata: ["error": "\(reason)"])
+                }
+                reported = reason
+                try await Task.sleep(for: .seconds(1))
+            case .remove(let lost):
+                try Task.checkCancellation()
+                try await client.remove(lost.id)
+                logger.info(
+                    "removed the lost member",
+                    metadata: ["removed-member-id": "\(lost.id)", "name": "\(lost.name)"])
+            case .promote:
+                try await client.promote(local)
+                config.replacementFile.remove()
+                logger.info(
+                    "caught up with the cluster; promoted to a voter",
+                    metadata: ["local-member-id": "\(local)"])
+                return
             }
         }
-        try await client.promote(local)
-        logger.info(
-            "caught up with the cluster; promoted to a voter",
-            metadata: ["local-member-id": "\(local)"])
     }
 
-    private func remove(_ lost: Member, _ client: JoinClient) async throws {
-        guard parts.transport.activeSince(lost.id) == nil else {
-            throw BootstrapError(
-                description: "--replace: member \(lost.name) (\(lost.id)) is running again. Stop "
-                    + "it, or remove this one: etcdctl member remove \(parts.members.localID)")
+    private func survey(_ client: JoinClient) async throws -> JoinSurvey {
+        let transport = parts.transport
+        let (survey, cluster) = try await client.survey(peers: parts.queries) { cluster in
+            var links: [MemberID: PeerLink] = [:]
+            for id in cluster.members.map(\.id) {
+                links[id] = PeerLink(
+                    outbound: transport.activeSince(id) != nil,
+                    inbound: transport.streamCount(id) > 0)
+            }
+            return links
         }
-        try await client.remove(lost.id)
-        logger.info(
-            "removed the lost member",
-            metadata: ["removed-member-id": "\(lost.id)", "name": "\(lost.name)"])
+        guard cluster.clusterID == parts.members.clusterID else {
+            throw BootstrapError(description: "--join has a client URL of another cluster")
+        }
+        return survey
     }
 
     /// More often on a terminal than in a log file.

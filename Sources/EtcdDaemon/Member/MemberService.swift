@@ -30,6 +30,8 @@ final class MemberService: Sendable {
     private let tls: MemberTLS
     private let wiring: RoleWiring
     private let listeners: MemberListeners
+    /// `nil` if this process is known to be the member.
+    private let unconfirmed: IdentityCheck?
     private let systemd: ServiceManager
     private let logger: Logger
     private let events: AsyncStream<ReplicaEvent>
@@ -38,8 +40,8 @@ final class MemberService: Sendable {
 
     private init(
         config: ServerConfig, parts: MemberComponents, tls: MemberTLS, wiring: RoleWiring,
-        listeners: MemberListeners, systemd: ServiceManager, logger: Logger,
-        events: AsyncStream<ReplicaEvent>,
+        listeners: MemberListeners, unconfirmed: IdentityCheck?, systemd: ServiceManager,
+        logger: Logger, events: AsyncStream<ReplicaEvent>,
         stops: AsyncStream<StopReason>, stop: AsyncStream<StopReason>.Continuation
     ) {
         self.config = config
@@ -47,6 +49,7 @@ final class MemberService: Sendable {
         self.tls = tls
         self.wiring = wiring
         self.listeners = listeners
+        self.unconfirmed = unconfirmed
         self.systemd = systemd
         self.logger = logger
         self.events = events
@@ -98,7 +101,14 @@ final class MemberService: Sendable {
             config: config,
             discovery: ClusterDiscovery(
                 config: config, loop: loops.next(), systemd: systemd, logger: logger),
-            queries: queries, ownVersion: config.serverVersion, logger: logger)
+            queries: queries, ownVersion: config.serverVersion, logger: logger,
+            servePeers: { handler in
+                try await Listeners.open(
+                    try ports.duplicatePeers(), loops: loops,
+                    settings: ListenerSettings(
+                        maxConnections: ConnectionShares(descriptors: FileDescriptors.limit).peers),
+                    tls: { tls.forPeers($0) }, handler: handler, what: "link test", logger: logger)
+            })
         let mode: BootstrapMode
         do {
             mode = try await decision.decide(hasLog: hasLog)
@@ -125,6 +135,9 @@ final class MemberService: Sendable {
         try config.checkLearners(among: known.members)
         if hasLog { try await decision.checkOrigin(of: known, clusterID: opened.clusterID) }
         try storage.forceIfWanted(&opened, applied: database.appliedIndex)
+        let committed = cluster.applying(
+            opened.entries, upTo: max(opened.hardState.commit, database.appliedIndex))
+        if committed.isRemoved(opened.localID) { throw BootstrapError.removed }
         storage.record(release)
         let replica = Replica(
             configuration: ReplicaConfiguration(config, release: release), localID: opened.localID,
@@ -157,7 +170,16 @@ final class MemberService: Sendable {
             audit: audit, config: config, log: log, logger: logger)
         let listeners = try await MemberListeners.open(
             ports, config, parts: parts, tls: tls, logger: logger)
-        for member in cluster.members { transport.add(member) }
+        let identity = IdentityCheck(
+            config: config, cluster: committed, localID: opened.localID,
+            clusterID: opened.clusterID, process: transport.process, queries: queries)
+        let isConfirmed = hasLog ? try await identity.wait(systemd: systemd, logger: logger) : true
+        // The replay of the log must not connect to members that a later entry removes: after
+        // `--force-new-cluster` on a copy, they are the peers of the original.
+        let connect: @Sendable (Member) -> Void = {
+            if !committed.isRemoved($0.id) { transport.add($0) }
+        }
+        for member in cluster.members { connect(member) }
         if case .existingCluster(_, let known, _) = mode {
             for member in known { transport.add(member) }
         }
@@ -171,7 +193,7 @@ final class MemberService: Sendable {
                 background: parts.scans, syncs: parts.syncs,
                 peers: { change in
                     switch change {
-                    case .add(let member): transport.add(member)
+                    case .add(let member): connect(member)
                     case .update(let member): transport.update(member)
                     case .remove(let id): transport.remove(id)
                     case .replaceAll(let members): transport.replaceAll(members)
@@ -186,7 +208,8 @@ final class MemberService: Sendable {
         wiring.start()
         return MemberService(
             config: config, parts: parts, tls: tls, wiring: wiring, listeners: listeners,
-            systemd: systemd, logger: logger, events: events, stops: stops, stop: stop)
+            unconfirmed: isConfirmed ? nil : identity, systemd: systemd, logger: logger,
+            events: events, stops: stops, stop: stop)
     }
 
     /// Sends messages; a snapshot message with the database that the apply role has pinned for it.
@@ -221,6 +244,11 @@ final class MemberService: Sendable {
                 let progress = StartProgress(
                     loop: self.parts.loops.next(), systemd: self.systemd, logger: self.logger)
                 await progress.reportWaiting(self.parts) { self.listeners.acceptsClients }
+            }
+            if let identity = self.unconfirmed {
+                group.addTask {
+                    if let reason = await identity.watch() { self.stop.yield(.failed(reason)) }
+                }
             }
             if let join = self.config.join {
                 let completion = JoinCompletion(
@@ -259,8 +287,9 @@ final class MemberService: Sendable {
         }
         await end(reason)
         switch reason {
-        case .signal, .removed: return 0
+        case .signal: return 0
         case .failed: return 1
+        case .removed: return Daemon.removedExitCode
         }
     }
 

@@ -87,6 +87,11 @@ struct ReservedPorts: Sendable {
         for socket in own { try socket.listen() }
     }
 
+    /// Returns the peer ports for listeners that close again before the member starts.
+    func duplicatePeers() throws -> [Port] {
+        try peers.map { Port(socket: try $0.socket.duplicate(), schemes: $0.schemes) }
+    }
+
     /// Closes the sockets after a failed start.
     func release() {
         for socket in own { socket.close() }

@@ -3,6 +3,7 @@
 
 import EtcdConfig
 import EtcdMembership
+import EtcdNet
 import EtcdServer
 import Logging
 import NIOCore
@@ -24,6 +25,8 @@ struct BootstrapDecision: Sendable {
     let queries: ClusterQueries
     let ownVersion: SemanticVersion
     let logger: Logger
+    /// Serves the peer ports with a handler until the caller drains the listeners.
+    let servePeers: @Sendable (any HTTPHandler) async throws -> Listeners
     /// Per address; the other members of a new cluster may not run yet.
     private static let requestTimeout = TimeAmount.seconds(1)
     static let joinTimeout = TimeAmount.seconds(3)
@@ -108,8 +111,22 @@ struct BootstrapDecision: Sendable {
                 description: "couldn't find local name \"\(config.name)\" among the members of "
                     + "the running cluster")
         }
+        try await checkNotRunning(joined, clusterID: running.clusterID)
         try await checkVersions(others)
         return try enter(joined, known, clusterID: running.clusterID)
+    }
+
+    /// Rejects settings that were copied from a running member, whose id this process would take.
+    private func checkNotRunning(_ local: Member, clusterID: UInt64) async throws(BootstrapError) {
+        for url in local.peerURLs {
+            let occupant = await queries.occupant(
+                of: url, member: local.id, clusterID: clusterID, process: nil,
+                timeout: BootstrapDecision.requestTimeout)
+            if occupant == nil { continue }
+            throw BootstrapError(
+                description: "member \(local.title) is already running at \(url). To add a member, "
+                    + "give it its own --name and peer URLs, and use --join")
+        }
     }
 
     func enter(_ local: Member, _ known: [Member], clusterID: UInt64) throws(BootstrapError)

@@ -12,15 +12,20 @@ package enum Daemon {
     /// The threads of a member besides its event loops: roles, pools for blocking work, and the
     /// Swift runtime's.
     private static let fixedThreads = 14
+    /// The exit code of a member that its cluster has removed. The systemd unit does not restart
+    /// after it.
+    static let removedExitCode: Int32 = 3
 
     /// Runs until a signal, a removal or a failure ends it.
     ///
     /// - Parameter arguments: the arguments without the program name.
     /// - Returns: the exit code: 0 for a requested stop, 1 for a failure, 2 for an invalid command
-    ///   line.
+    ///   line, 3 for a removed member.
     package static func run(arguments: [String]) async -> Int32 {
         // A disconnected client is an error of its connection, not of the process.
         signal(SIGPIPE, SIG_IGN)
+        // Until the member handles it. systemd takes an end by SIGHUP for a requested stop.
+        signal(SIGHUP, SIG_IGN)
         StartSignals.trap()
         let outcome = ConfigLoader.load(
             arguments: arguments, environment: environment(),

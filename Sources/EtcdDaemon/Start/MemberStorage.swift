@@ -40,11 +40,7 @@ struct MemberStorage {
                 try Bootstrap.open(directory, in: fileSystem)
             }
             let cluster = try Bootstrap.restoreState(of: opened, into: v2State)
-            if cluster.isRemoved(opened.localID) {
-                throw BootstrapError(
-                    description: "the member has been permanently removed from the cluster; the "
-                        + "data-dir used by this member must be removed")
-            }
+            if cluster.isRemoved(opened.localID) { throw BootstrapError.removed }
             logger.info(
                 "restarting local member",
                 metadata: [
@@ -163,6 +159,12 @@ struct MemberStorage {
             description: "--force-new-cluster needs a data directory with a log: there is none in "
                 + directory.log)
     }
+}
+
+extension BootstrapError {
+    static let removed = BootstrapError(
+        description: "the member has been permanently removed from the cluster; the data-dir used "
+            + "by this member must be removed", exitCode: Daemon.removedExitCode)
 }
 
 extension ReplicaConfiguration {

@@ -7,6 +7,7 @@ import EtcdTransport
 import NIOCore
 import NIOHTTP1
 import Protobuf
+import Raft
 import RuntimeCore
 
 /// The members of a running cluster, as reported by one of them.
@@ -69,15 +70,54 @@ struct ClusterQueries: Sendable {
         return false
     }
 
+    /// Returns the report of the first member that responds.
+    ///
+    /// - Parameter path: `PeerReport.path` for peer URLs, `/metrics` for client URLs.
+    func report(from urls: [String], path: String, timeout: TimeAmount) async -> PeerReport? {
+        for url in urls {
+            guard let response = await fetch(path, at: url, timeout, bodyMax: 16 << 20),
+                let report = PeerReport(metrics: Array(response.body.readableBytesView))
+            else { continue }
+            return report
+        }
+        return nil
+    }
+
+    /// Returns which process runs as `member` at one of its peer URLs; `nil` if none responds.
+    ///
+    /// - Parameter process: the number of this process; `nil` while its peer port is closed.
+    func occupant(
+        of url: String, member: MemberID, clusterID: UInt64, process: UInt64?, timeout: TimeAmount
+    ) async -> IdentityCheck.Occupant? {
+        guard let response = await fetch(PeerReport.path, at: url, timeout) else {
+            return nil
+        }
+        if response.status == 404 {
+            // etcd does not report its id here, but no two members of a cluster share a URL.
+            let running = await members(from: [url], timeout: timeout)
+            return running?.clusterID == clusterID ? .otherProcess : nil
+        }
+        guard response.headers.first(name: "X-Etcd-Cluster-ID") == String(clusterID, radix: 16),
+            let report = PeerReport(metrics: Array(response.body.readableBytesView)),
+            report.member == member
+        else { return nil }
+        return report.process == process ? .thisProcess : .otherProcess
+    }
+
     private func get(_ target: String, at origin: String, timeout: TimeAmount) async
         -> HTTPClientResponse?
     {
+        let response = await fetch(target, at: origin, timeout)
+        return response?.status == 200 ? response : nil
+    }
+
+    private func fetch(
+        _ target: String, at origin: String, _ timeout: TimeAmount,
+        bodyMax: Int = ClusterQueries.bodyMax
+    ) async -> HTTPClientResponse? {
         let request = HTTPClientRequest(origin: origin, target: target)
-        let response = try? await client.execute(
-            request, on: loop, timeout: timeout, maximumBody: ClusterQueries.bodyMax
-        ).get()
-        guard let response, response.status == 200 else { return nil }
-        return response
+        return try? await client.execute(request, on: loop, timeout: timeout, maximumBody: bodyMax)
+            .get()
     }
 
     private func bytes(of response: HTTPClientResponse) -> Bytes {

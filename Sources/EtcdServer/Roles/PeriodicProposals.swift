@@ -33,7 +33,8 @@ struct PeriodicProposals {
         now: ClockReading, v2State: V2State, members: MemberDirectory, status: ReplicaStatus,
         _ outputs: inout [ApplyOutput]
     ) {
-        guard status.leader != .none else { return }
+        // A log that lacks acknowledged entries may be an old copy, and the member will stop.
+        guard status.leader != .none, status.consensusFailure == nil else { return }
         announce(now, v2State, members, &outputs)
         endTTLs(now, v2State, members, status, &outputs)
     }

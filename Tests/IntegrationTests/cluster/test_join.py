@@ -1,12 +1,13 @@
 """Members that add themselves to a running cluster (--join), and replace a lost one (--replace)."""
 
+import pathlib
 import shutil
 import time
 
 import pytest
 
 import harness
-from releases import Writes, agree
+from releases import GO, Writes, agree
 from tls_certs import Authority
 from tls_member import SecureMember, authority_flags
 from v3_client import Client, done
@@ -195,11 +196,163 @@ def test_mistakes(three, newcomer):
     assert names(three.members[0]) == ["infra0", "infra1", "infra2"]
 
 
+def elsewhere():
+    """A URL at which nothing listens."""
+    return f"http://127.0.0.1:{harness.free_port()}"
+
+
+def ids(member):
+    return sorted(m["id"] for m in member.members())
+
+
+def isolated(member, *blocked):
+    """Only this member cannot connect to the URLs, as behind a firewall: it runs in a group whose
+    packets to their ports are rejected. Returns the command that removes the rule."""
+    group = harness.address_of(member.client)[1]
+    ports = ", ".join(str(harness.address_of(url)[1]) for url in blocked)
+    rules = (f"table ip join{group} {{ chain out {{ type filter hook output priority 0; "
+             f"meta skgid {group} ip daddr 127.0.0.1 tcp dport {{ {ports} }} reject with tcp reset; }}; }}")
+    if not shutil.which("nft") or harness.run(["nft", rules]).returncode != 0:
+        pytest.skip("needs nft, and the permission to use it")
+    member.wrapper = ["setpriv", f"--regid={group}", "--clear-groups", "--pdeathsig=keep"]
+    return ["nft", "delete", "table", "ip", f"join{group}"]
+
+
+@pytest.mark.parametrize("program", ["ours", "3.5", "3.7"])
+def test_cluster_decides_what_is_lost(newcomer, program):
+    """The newcomer reaches neither port of the member to replace, but the other members do."""
+    release = next((each for each in GO if each.name == program), None)
+    if release and not release.available:
+        pytest.skip(f"needs etcd {program}")
+    with (release.cluster(3) if release else harness.Cluster(3)) as cluster:
+        before = ids(cluster.members[0])
+        for victim in (cluster.leader(), cluster.followers()[0]):
+            member = newcomer(cluster, "new", "--replace", victim.name)
+            member.urls.remove(victim.client)
+            undo = isolated(member, victim.peer, victim.client)
+            try:
+                refused(member, f"{victim.name} ({victim.id()}) is running")
+            finally:
+                harness.run(undo)
+            assert ids(victim) == before
+
+
+def test_unreachable_newcomer(three, newcomer):
+    """The members cannot connect to the newcomer: it neither removes the lost one nor adds itself."""
+    before = ids(three.members[0])
+    lost = three.members[2]
+    lost.kill()
+    attempts = [
+        newcomer(three, lost.name, "--replace", lost.name, "--initial-advertise-peer-urls", lost.peer),
+        newcomer(three, "new", "--replace", lost.name, "--initial-advertise-peer-urls", elsewhere()),
+        newcomer(three, "further", "--initial-advertise-peer-urls", elsewhere())]
+    for member in attempts:
+        member.start()
+    harness.eventually(lambda: ids(three.members[0]) != before or not any(m.alive() for m in attempts),
+                       60, "the end of all attempts", pause=0.3)
+    assert ids(three.members[0]) == before
+    for member in attempts:
+        assert member.wait_exit() == 1 and "this member cannot be reached by" in member.log()
+
+
+def test_continues_after_removal(three, newcomer):
+    """The state that a kill after the removal leaves, if the newcomer has lost its directory, too.
+    Later the setting stays, and has no effect on a member that has the name of the lost one."""
+    lost, first = three.members[2], three.members[0]
+    assert three.remove(lost).status == 204
+    member = newcomer(three, "new", "--replace", lost.name)
+    wait_voter(member.start())
+    assert names(first) == ["infra0", "infra1", "new"]
+    namesake = newcomer(three, lost.name)
+    wait_voter(namesake.start())
+    namesake.kill()
+    before = ids(first)
+    member.kill()
+    wait_voter(member.start())
+    assert member.terminate() == 0
+    # Without --join, too.
+    wait_voter(member.start(command=member.standard_flags()[:-2] + member.flags))
+    assert ids(first) == before
+
+
+def test_killed_while_replacing(newcomer):
+    """In a cluster of four, the remaining three look complete: only the newcomer's record shows
+    that it has removed a member."""
+    with harness.Cluster(4) as cluster:
+        lost, first = cluster.members[3], cluster.members[0]
+        lost.kill()
+        member = newcomer(cluster, "new", "--replace", lost.name, peer=lost.peer).start()
+        harness.eventually(lambda: "removed the lost member" in member.log(), 40, "the removal",
+                           pause=0.002)
+        member.kill()
+        # The kill may have come too late to precede the log.
+        for name in ("wal", "snap"):
+            shutil.rmtree(pathlib.Path(member.data_dir, "member", name), ignore_errors=True)
+        wait_voter(member.start())
+        assert names(first) == ["infra0", "infra1", "infra2", "new"]
+        harness.eventually(lambda: not pathlib.Path(member.data_dir, "member/replacement").exists(),
+                           10, "the end of the record")
+
+
+@pytest.mark.parametrize("binary", [
+    pytest.param(harness.OURS, id="ours"),
+    pytest.param(ETCD35, id="3.5", marks=pytest.mark.skipif(not HAVE35, reason=WHY35))])
+def test_replace_with_tls_and_users(closing, tmp_path, binary):
+    """Three of four run. Ours accept the learner beside the lost member; it is killed meanwhile."""
+    authority = Authority(tmp_path, "authority")
+    pair = authority.leaf("member", cn="root", san="IP:127.0.0.1", usage="serverAuth,clientAuth")
+    files = {"client_flags": authority_flags(authority, pair),
+             "peer_flags": authority_flags(authority, pair, peer=True)}
+    cluster = closing(harness.Cluster(0))
+    cluster.members = [SecureMember(name, binary, **files) for name in "abcd"]
+    for member in cluster.members:
+        member.initial_cluster = ",".join(f"{m.name}={m.peer}" for m in cluster.members)
+    first = cluster.start().members[0]
+    with Client(first.client) as client:
+        done(client.call("UserAdd", name="root", password="secret"))
+        done(client.call("UserGrantRole", user="root", role="root"))
+        done(client.call("AuthEnable"))
+    cluster.members[3].kill()
+    member = closing(SecureNewcomer("e", flags=["--replace", "d"], **files))
+    member.urls = [other.secure for other in cluster.members]
+    member.start()
+    harness.eventually(lambda: "ready to serve client requests" in member.log(), 60, "a learner")
+    member.kill()
+    wait_voter(member.start())
+    assert names(first) == ["a", "b", "c", "e"]
+
+
+def test_two_newcomers(three, newcomer):
+    """Both are to replace the same member: one does, and the other one says so."""
+    lost = three.members[2]
+    lost.kill()
+    both = [newcomer(three, name, "--replace", lost.name).start() for name in ("x", "y")]
+    [late] = harness.eventually(lambda: [m for m in both if not m.alive()], 60, "the end of one")
+    assert late.wait_exit() == 1 and "if it has been replaced already" in late.log()
+    both.remove(late)
+    wait_voter(both[0])
+    assert names(three.members[0]) == ["infra0", "infra1", both[0].name]
+
+
 def test_permanent_learner(newcomer):
     with harness.Cluster(1) as cluster:
         member = newcomer(cluster, "reader", "--auto-promote-learners=false").start()
         harness.eventually(lambda: "remaining a learner" in member.log(), 40, "the end of joining")
         assert not votes(member)
+        # Its settings on another machine do not make it the remains of an interrupted start.
+        before = ids(cluster.members[0])
+        refused(newcomer(cluster, "reader", "--initial-advertise-peer-urls", member.peer),
+                "is running with the peer URLs of this one")
+        assert ids(cluster.members[0]) == before
+
+
+@pytest.mark.skipif(not GO[-1].available, reason="needs etcd 3.7")
+def test_replace_in_newest_etcd(newcomer):
+    with GO[-1].cluster(3) as cluster:
+        lost = cluster.leader()
+        lost.kill()
+        wait_voter(newcomer(cluster, "new", "--replace", lost.name).start())
+        assert names(cluster.alive()[0]) == [*(m.name for m in cluster.alive()), "new"]
 
 
 @pytest.mark.skipif(not HAVE35, reason=WHY35)

@@ -70,6 +70,8 @@ def test_stop_during_start(number):
             silent.settimeout(harness.READY_SECONDS)
             connection, _ = silent.accept()
             with connection:
+                # Its default would end the process, and systemd would not restart it.
+                waiting.signal(signal.SIGHUP)
                 waiting.signal(number)
                 assert waiting.wait_exit(15) == 0
             assert "received signal during start" in waiting.log()

@@ -117,7 +117,7 @@ def test_lintian(deb):
 SYSTEMD_219 = set("""Description Documentation After Wants WantedBy Type User Group Environment EnvironmentFile
     ExecStart ExecReload Restart RestartSec TimeoutStartSec TimeoutStopSec WatchdogSec LimitNOFILE
     OOMScoreAdjust UMask CapabilityBoundingSet ProtectSystem ProtectHome PrivateTmp PrivateDevices
-    DevicePolicy""".split())
+    DevicePolicy RestartPreventExitStatus""".split())
 
 
 def test_unit_by_version(tmp_path):
@@ -125,6 +125,8 @@ def test_unit_by_version(tmp_path):
     unit = (harness.ROOT / "packaging/systemd/etcd-swift.service").read_text()
     lines = dict(re.findall(r"(?m)^(\w+)=(.*)$", unit))
     assert set(lines) == SYSTEMD_219
+    # The exit code of a removed member (cluster/test_membership.py).
+    assert lines["Restart"] == "on-failure" and lines["RestartPreventExitStatus"] == "3"
     assert lines["TimeoutStartSec"] == "0" and lines["ProtectSystem"] == "full"
 
     def hardening(version):

@@ -1,0 +1,107 @@
+"""A copy of a member's directory or settings, started elsewhere, changes nothing in the cluster."""
+
+import shutil
+
+import pytest
+
+import harness
+from v3_reference import ETCD35, HAVE35, WHY35
+
+pytestmark = pytest.mark.skipif(harness.TESTING_REFERENCE, reason="etcd lets a copy take part")
+
+WAITS = "the cluster expects this member at another address"
+
+
+@pytest.fixture
+def three():
+    with harness.Cluster(3) as cluster:
+        yield cluster
+
+
+@pytest.fixture
+def copy_of(closing):
+    """copy_of(member, name, *flags) gives a member with other ports that is not started."""
+    def make(member, name, *flags):
+        copy = closing(harness.Member(name, flags=flags))
+        if member.alive():
+            member.pause()
+        shutil.copytree(member.data_dir, copy.data_dir)
+        if member.alive():
+            member.resume()
+        return copy
+    return make
+
+
+def rejected(copy):
+    assert copy.start().wait_exit(15) == 1 and "is already running at" in copy.log()
+    assert "added remote peer" not in copy.log()
+
+
+def test_while_the_original_runs(three, copy_of, closing):
+    leader, follower = three.leader(), three.followers()[0]
+    before = leader.members()
+    rejected(copy_of(follower, "copy"))
+    rejected(copy_of(leader, leader.name))
+    # A cloned machine, which has the same settings.
+    rejected(copy_of(follower, follower.name, "--initial-advertise-peer-urls", follower.peer))
+    # The settings alone; the corrected ones must find no log.
+    empty = closing(harness.Member(follower.name))
+    empty.initial_cluster, empty.state = follower.initial_cluster, "existing"
+    rejected(empty)
+    assert "joining a running cluster" not in empty.log()
+    assert leader.put("/after", "1").status == 201
+    assert leader.members() == before and len(three.alive()) == 3
+
+
+@pytest.mark.skipif(not HAVE35, reason=WHY35)
+def test_copy_of_etcd(copy_of):
+    with harness.Cluster(2, [ETCD35] * 2) as cluster:
+        before = cluster.members[0].members()
+        rejected(copy_of(cluster.members[1], "copy"))
+        assert cluster.members[0].members() == before
+
+
+def test_forced_copy(three, copy_of):
+    """A copy that becomes a cluster of its own does not contact the peers of its original."""
+    copy = copy_of(three.followers()[0], "staging", "--force-new-cluster")
+    copy.start().wait_ready()
+    copy.kill()
+    copy.flags = []
+    copy.start().wait_ready()
+    assert "added remote peer" not in copy.log()
+
+
+def test_while_the_original_is_down(three, copy_of):
+    """The process waits. It ends if the original returns, and continues if the member has moved."""
+    leader, original = three.leader(), three.followers()[0]
+    number, before = original.id(), leader.members()
+    original.kill()
+    copy = copy_of(original, "copy").start()
+    harness.eventually(lambda: WAITS in copy.log() or leader.members() != before, 20, "a decision")
+    assert leader.members() == before
+    original.start().wait_ready()
+    assert copy.wait_exit() == 1 and leader.members() == before
+
+    original.kill()
+    moved = copy_of(original, "moved").start()
+    harness.eventually(lambda: WAITS in moved.log(), 20, "the warning")
+    assert f"etcdctl member update {number} --peer-urls={moved.peer}" in moved.log()
+    assert leader.request("PUT", f"/v2/members/{number}",
+                          json_body={"peerURLs": [moved.peer]}).status == 204
+    moved.wait_ready()
+    # The old machine returns, with a log that does not know of the move.
+    assert original.start().wait_exit() == 1 and f"running at {moved.peer}" in original.log()
+
+
+def test_address_that_does_not_lead_back(three, copy_of):
+    """Behind NAT, a member cannot connect to the URL that it advertises. It starts, but gives way
+    to a process that does respond there."""
+    original = three.followers()[0]
+    original.kill()
+    copy = copy_of(original, original.name, "--initial-advertise-peer-urls", original.peer)
+    copy.start().wait_ready()
+    # Without peers, so that it cannot fail for the entries that the copy has acknowledged.
+    for member in three.alive():
+        member.pause()
+    original.start()
+    assert copy.wait_exit() == 1 and "is already running at" in copy.log()
