@@ -27,9 +27,10 @@ enum UserCommands {
             if !hasPassword {
                 password = ""
             } else if password.isEmpty {
-                if let colon = name.firstIndex(of: ":") {
-                    password = String(name[name.index(after: colon)...])
-                    name = String(name[..<colon])
+                // Among characters, a colon before a combining mark would not be found.
+                if let colon = name.utf8.firstIndex(of: UInt8(ascii: ":")) {
+                    password = String(decoding: name.utf8[colon...].dropFirst(), as: UTF8.self)
+                    name = String(decoding: name.utf8[..<colon], as: UTF8.self)
                     if name.isEmpty {
                         throw ToolError.arguments("empty user name is not allowed")
                     }
