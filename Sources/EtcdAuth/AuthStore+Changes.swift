@@ -29,6 +29,7 @@ extension AuthStore {
             state.isEnabled = false
             state.tokens.discardAll()
             bump(&state, backend)
+            state.loginsValidFrom = state.revision
         }
     }
 
@@ -48,6 +49,8 @@ extension AuthStore {
                 name: Bytes(request.name), password: password, roles: [], options: options)
             AuthStore.set(user, Bytes(request.name), &state, backend)
             bump(&state, backend)
+            // A deleted user may have had the same name.
+            state.loginsOfUserValidFrom[Bytes(request.name)] = state.revision
         }
     }
 
@@ -57,6 +60,7 @@ extension AuthStore {
             guard state.users.removeValue(forKey: Bytes(name)) != nil else { throw .userNotFound }
             backend.delete(AuthStore.users, key: Bytes(name))
             state.tokens.discard(user: Bytes(name))
+            state.loginsOfUserValidFrom[Bytes(name)] = nil
             bump(&state, backend)
         }
     }
@@ -73,6 +77,7 @@ extension AuthStore {
             AuthStore.set(user, Bytes(request.name), &state, backend)
             state.tokens.discard(user: Bytes(request.name))
             bump(&state, backend)
+            state.loginsOfUserValidFrom[Bytes(request.name)] = state.revision
         }
     }
 
@@ -215,17 +220,21 @@ extension AuthStore {
     }
 
     /// Returns the hash to store. Log entries of servers before 3.5 contain the password instead of
-    /// a hash.
+    /// a hash. Without either, the hash is empty, and no password matches it.
     private func hashToKeep(_ password: String, _ hashed: String, _ user: String)
         throws(AuthError) -> Bytes
     {
         if !password.isEmpty, hashed.isEmpty {
             guard let hash = PasswordHash.derive(password, user: user, cost: bcryptCost) else {
-                throw .authFailed
+                throw .noPasswordUser
             }
             return hash
         }
-        guard let hash = ProtobufJSON.readBase64(Bytes(hashed)) else { throw .authFailed }
+        // Members of etcd accept only the standard alphabet with padding, and report this error.
+        let digits = hashed.utf8.filter { $0 != 0x0A && $0 != 0x0D }
+        guard digits.count % 4 == 0, !digits.contains(UInt8(ascii: "-")),
+            !digits.contains(UInt8(ascii: "_")), let hash = ProtobufJSON.readBase64(Bytes(hashed))
+        else { throw .noPasswordUser }
         return hash
     }
 

@@ -55,6 +55,10 @@ package final class AuthStore: Sendable {
         /// Computed on first use; cleared by every change.
         var permissions: [Bytes: RangePermissions] = [:]
         var tokens = SimpleTokens()
+        /// Logins at lower auth revisions are revoked: those of all users, and those of one user.
+        /// The database has no place for these values, so that apply must not depend on them.
+        var loginsValidFrom: UInt64 = 0
+        var loginsOfUserValidFrom: [Bytes: UInt64] = [:]
     }
 
     let state = Mutex(State())
@@ -91,9 +95,16 @@ package final class AuthStore: Sendable {
             found.revision = 1
             AuthStore.write(revision: 1, to: backend)
         }
+        // Any of the changes up to this revision may have revoked a login.
+        found.loginsValidFrom = found.revision
         let recovered = found
         state.withLock { state in
+            let previous = state
             state = recovered
+            if previous.revision == recovered.revision {
+                state.loginsValidFrom = previous.loginsValidFrom
+                state.loginsOfUserValidFrom = previous.loginsOfUserValidFrom
+            }
             publish(state)
         }
     }
@@ -194,6 +205,21 @@ package final class AuthStore: Sendable {
         }
     }
 
+    /// Whether a login at the auth revision of `info` is no longer valid: since then, its user was
+    /// deleted or has got a password, or auth was disabled.
+    ///
+    /// After `recover`, this member does not know the earlier changes, and all logins before the
+    /// last of them count as revoked.
+    package func isRevoked(_ info: AuthInfo) -> Bool {
+        guard info.revision < revision else { return false }
+        return state.withLock { state in
+            let name = Bytes(info.username)
+            return state.users[name] == nil
+                || info.revision
+                    < max(state.loginsValidFrom, state.loginsOfUserValidFrom[name] ?? 0)
+        }
+    }
+
     /// The index of the log entry that created a simple token; `nil` if the token has none.
     package static func position(ofToken token: String) -> UInt64? {
         SimpleTokens.position(of: token)
@@ -216,6 +242,9 @@ package final class AuthStore: Sendable {
     package func makeTokenPrefix() -> String {
         if case .simple = tokens { SimpleTokens.makePrefix() } else { "" }
     }
+
+    /// Returns a random password, which no client knows.
+    package static func makeUnknownPassword() -> String { SimpleTokens.makePrefix() }
 
     /// The hash that is stored in the log instead of a password; `nil` if bcrypt cannot hash it.
     package func hash(_ password: String) -> Bytes? {

@@ -10,6 +10,8 @@ package enum PasswordHash {
     package static let passwordBytesMax = 72
     /// The default cost of Go's bcrypt library, and the cost of every hash of the v2 API.
     package static let standardCost = 10
+    /// The length of a hash. Go's library ignores further bytes, such as the line end of a tool.
+    private static let hashBytes = 60
 
     /// Returns a bcrypt hash with a random salt; `nil` if the password is too long or libxcrypt
     /// fails.
@@ -34,7 +36,12 @@ package enum PasswordHash {
     /// Compares only the first 72 bytes, because older servers stored the hash of those for longer
     /// passwords.
     package static func matches(_ password: String, _ hash: Bytes) -> Bool {
-        let looked = Bytes(password).prefix(passwordBytesMax)
+        matches(Bytes(password), hash)
+    }
+
+    package static func matches(_ password: Bytes, _ stored: Bytes) -> Bool {
+        let looked = password.prefix(passwordBytesMax)
+        let hash = stored.prefix(hashBytes)
         guard let computed = self.hash(looked, setting: hash.text) else { return false }
         guard computed.count == hash.count else { return false }
         // Constant time, so that the duration does not reveal how much of a guess was right.

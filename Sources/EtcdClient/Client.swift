@@ -93,6 +93,9 @@ package actor Client {
         if settings.user != nil, token == nil { try await logIn(line) }
     }
 
+    /// Lets the next call log in again, if the settings have a user.
+    package func discardToken() { if settings.user != nil { token = nil } }
+
     /// Closes the connection, which ends its calls.
     package func close() {
         loop.execute { [endpoints] in endpoints.value.close() }
@@ -178,5 +181,14 @@ package actor Client {
         } catch {
             throw error as? GRPCStatus ?? GRPCStatus(.unknown, "\(error)")
         }
+    }
+}
+
+extension GRPCStatus {
+    /// Whether a member has ended a stream because its login or a permission was revoked. The
+    /// client must log in again; another member would not help.
+    package var isRevocation: Bool {
+        code == .unavailable
+            && ["etcdserver: invalid auth token", "etcdserver: permission denied"].contains(message)
     }
 }

@@ -68,7 +68,9 @@ package final class GRPCProxy: Sendable {
         leasing =
             settings.leasingPrefix.isEmpty
             ? nil
-            : LeasingKV(client, prefix: Bytes(settings.leasingPrefix), namespace: namespace)
+            : LeasingKV(
+                client, prefix: Bytes(settings.leasingPrefix), namespace: namespace,
+                ageMax: settings.cacheAgeMax)
         let keys = ForwardedKV(
             forwarder, namespace: namespace, cache: RangeCache(ageMax: settings.cacheAgeMax),
             isOrdered: settings.isOrdered, leasing: leasing, metrics: counters)
@@ -79,7 +81,8 @@ package final class GRPCProxy: Sendable {
             keys.methods
                 + ForwardedWatch(connections, namespace: namespace, metrics: counters).methods
                 + ForwardedLease(forwarder, namespace: namespace).methods
-                + [directory.method(forwarder)] + forwarder.methods,
+                + [directory.method(forwarder)]
+                + forwarder.methods(permissionsChanged: { keys.discardResponses() }),
             memberStatus: ClusterStatus(), dispatchers: dispatchers,
             messages: settings.logsMessages ? MessageLog(logger) : nil)
         let metrics: @Sendable () -> [UInt8] = {
@@ -153,5 +156,5 @@ private struct ClusterStatus: MemberStatusSource {
     let electionMilliseconds: UInt64 = 1_000
     let serverVersion = SemanticVersion.etcd37
 
-    func mayBecomeValid(token: String) -> Bool { false }
+    var permissionGate: PermissionGate? { nil }
 }

@@ -1,6 +1,7 @@
 //  Logins and tokens over gRPC: the order of responses, tokens that a member does not know yet, and
 //  changed passwords.
 
+import EtcdFrontEnd
 import EtcdProto
 import EtcdServer
 import LoneMember
@@ -96,12 +97,14 @@ struct AuthServiceTests {
         let (root, user) = (try fixture.login("root"), try fixture.login("u"))
         let grant = AuthRoleGrantPermissionRequest(
             name: "r", perm: Permission(permType: .read, key: Bytes("z")))
-        let granted = try fixture.begin(
-            "/etcdserverpb.Auth/RoleGrantPermission", grant, token: try #require(root))
+        // The grant is in the log, but not applied, when the read arrives.
+        _ = try fixture.member.handler.auth(
+            .authRoleGrantPermission(grant), context: CallContext(token: root),
+            address: ReplyAddress(port: fixture.member.dispatchers.all[0], token: .max)
+        ).get()
         let read = try fixture.begin(
             Self.range, RangeRequest(key: Bytes("z")), token: try #require(user))
         fixture.member.run()
-        _ = try fixture.client.take(AuthRoleGrantPermissionResponse.self, stream: granted)
         let found = try fixture.client.take(RangeResponse.self, stream: read)
         #expect(found.first?.kvs.first?.value.text == "1")
     }
@@ -125,26 +128,12 @@ struct AuthServiceTests {
         #expect(responses[1].cancelReason.contains("permission denied"))
     }
 
-    @Test("a call waits for a token that the member has yet to apply")
-    func lagging() throws {
+    @Test("a member that has applied everything rejects a token of a later entry at once")
+    func futureToken() throws {
         let fixture = try ServiceFixture()
         try fixture.enableAuth()
-        let now = fixture.member.handler.status.applied.rawValue
-        // Another member has processed the login; this one is two entries behind.
-        _ = try fixture.begin(
-            Self.range, RangeRequest(key: Bytes("a")), token: "abcdefghijklmnop.\(now + 2)")
-        fixture.member.run()
-        fixture.member.loop.advanceTime(by: .milliseconds(100))
-        #expect(try fixture.client.responses().isEmpty)
-        for _ in 0..<2 { _ = try? fixture.login("u") }
-        fixture.member.loop.advanceTime(by: .milliseconds(20))
-        fixture.member.run()
-        #expect(try status(fixture).contains("invalid auth token"))
-        // The wait has a limit.
         _ = try fixture.begin(
             Self.range, RangeRequest(key: Bytes("a")), token: "abc.18446744073709551615")
-        fixture.member.run()
-        for _ in 0..<600 { fixture.member.loop.advanceTime(by: .milliseconds(10)) }
         fixture.member.run()
         #expect(try status(fixture).contains("invalid auth token"))
     }

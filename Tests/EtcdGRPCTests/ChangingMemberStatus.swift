@@ -12,5 +12,5 @@ final class ChangingMemberStatus: MemberStatusSource {
     var isLearner: Bool { false }
     var electionMilliseconds: UInt64 { 1_000 }
     var serverVersion: SemanticVersion { .etcd37 }
-    func mayBecomeValid(token: String) -> Bool { false }
+    var permissionGate: PermissionGate? { nil }
 }

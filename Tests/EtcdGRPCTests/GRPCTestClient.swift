@@ -18,7 +18,7 @@ struct TestMemberStatus: MemberStatusSource {
     var electionMilliseconds: UInt64 = 1_000
     var serverVersion = SemanticVersion.etcd37
 
-    func mayBecomeValid(token: String) -> Bool { false }
+    var permissionGate: PermissionGate? { nil }
 }
 
 struct CallsOnly: HTTPHandler {

@@ -27,6 +27,8 @@ struct AuthModel: Hashable {
         let access: KeyAccess
         let key: Bytes
         let end: Bytes
+        /// The key belongs to a revoked lease, which an administrator may end at any auth revision.
+        var isOfLease = false
     }
 
     private(set) var isEnabled = false
@@ -40,6 +42,7 @@ struct AuthModel: Hashable {
     func rejection(of wishes: [Wish], by sender: AuthInfo) -> String? {
         guard isEnabled else { return nil }
         for wish in wishes {
+            if wish.isOfLease, adminPermissionError(by: sender) == nil { continue }
             if sender.revision == 0 { return "etcdserver: user name is empty" }
             if sender.revision < revision { return "etcdserver: revision of auth store is old" }
             if !allows(wish, sender.username) { return "etcdserver: permission denied" }

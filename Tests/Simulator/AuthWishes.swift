@@ -12,7 +12,8 @@ extension AuthModel {
         case .deleteRange(let request): wishes(of: request)
         case .range(let request): [wish(request)]
         case .txn(let request): wishes(of: request, keys)
-        case .leaseRevoke(let request): keys(request.id).map { write($0) }
+        case .leaseRevoke(let request):
+            keys(request.id).map { Wish(access: .write, key: $0, end: .empty, isOfLease: true) }
         default: []
         }
     }

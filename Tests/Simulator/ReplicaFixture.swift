@@ -66,6 +66,8 @@ package final class RecordingReplyPort: ReplyPort {
     package let number = 0
     private let received = Mutex<[AddressedReply]>([])
 
+    package init() {}
+
     package var replies: [AddressedReply] { received.withLock { $0 } }
     package func deliver(_ replies: [AddressedReply]) { received.withLock { $0 += replies } }
 }

@@ -22,11 +22,14 @@ package struct AuditInterceptor: Sendable {
 
     func user(_ metadata: CallMetadata) -> String { handler.userName(metadata.context) }
 
-    /// Whether the rate limits allow one more request.
-    func admits(_ user: String, _ metadata: CallMetadata, _ keys: [NamedKeys]) -> Bool {
+    /// Whether the rate limits allow one more request. The logins from an address have a limit of
+    /// their own, which its other unauthenticated requests do not use up.
+    func admits(_ user: String, _ metadata: CallMetadata, _ keys: [NamedKeys], isLogin: Bool)
+        -> Bool
+    {
         guard let limits else { return true }
-        let name =
-            user.isEmpty ? metadata.connection.remoteAddress.withoutPort : "user \(user)"
+        let host = metadata.connection.remoteAddress.withoutPort
+        let name = !user.isEmpty ? "user \(user)" : isLogin ? "login \(host)" : host
         return limits.admits(user: name, keys: keys, now: handler.clock.monotonic())
     }
 }

@@ -66,7 +66,12 @@ extension IncomingCall {
     static let tooMuch = GRPCStatus(.resourceExhausted, "etcdserver: too many requests")
 
     /// Runs all checks before a call with these keys. Errors that it throws are already recorded.
-    func admit(_ keys: @autoclosure () -> [NamedKeys]) throws(GRPCStatus) -> PendingAudit? {
+    ///
+    /// - Parameter isPermitted: if false, the call counts for its caller's rate limit only, so that
+    ///   it cannot use up that of a prefix.
+    func admit(_ keys: @autoclosure () -> [NamedKeys], isPermitted: Bool = true) throws(GRPCStatus)
+        -> PendingAudit?
+    {
         guard let supervision = interceptor.supervision else {
             try interceptor.check(endpoint, metadata)
             return nil
@@ -83,7 +88,9 @@ extension IncomingCall {
         }
         do throws(GRPCStatus) {
             try interceptor.check(endpoint, metadata)
-            guard supervision.admits(user, metadata, keys) else { throw IncomingCall.tooMuch }
+            let isLogin = endpoint.method.name == "Authenticate"
+            guard supervision.admits(user, metadata, isPermitted ? keys : [], isLogin: isLogin)
+            else { throw IncomingCall.tooMuch }
         } catch {
             audit?.note(error.code)
             throw error

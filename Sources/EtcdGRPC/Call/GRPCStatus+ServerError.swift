@@ -18,6 +18,10 @@ extension GRPCStatus {
         self.init(code, GRPCStatus.text(of: error))
     }
 
+    /// The end of a stream whose `StreamPermit` is revoked. After this code, and no other, etcd's
+    /// client logs in again and resumes the watches that are still permitted.
+    init(revocation error: ServerError) { self.init(.unavailable, error.text) }
+
     /// Some texts of the v3 API differ from those of the v2 API, which `ServerError` contains.
     private static func text(of error: ServerError) -> String {
         switch error {

@@ -2,6 +2,7 @@
 //  time (Protocol/grpc-v3.md 3). It does not end them at once, because reconnecting to another
 //  member costs more than a short wait.
 
+import EtcdAuth
 import EtcdFrontEnd
 import EtcdNet
 import EtcdServer
@@ -15,14 +16,17 @@ package protocol MemberStatusSource: Sendable {
     var electionMilliseconds: UInt64 { get }
     /// The release of etcd whose behaviour the member has.
     var serverVersion: SemanticVersion { get }
-    /// Whether an unknown token may become valid when this member applies further log entries.
-    func mayBecomeValid(token: String) -> Bool
+    /// `nil` while calls need no permissions.
+    var permissionGate: PermissionGate? { get }
 }
 
 extension RequestHandler: MemberStatusSource {
     package var knowsLeader: Bool { status.leader != .none }
     package var electionMilliseconds: UInt64 { settings.electionMilliseconds }
     package var serverVersion: SemanticVersion { settings.serverVersion }
+    package var permissionGate: PermissionGate? {
+        v3.auth.isEnabled ? PermissionGate(handler: self) : nil
+    }
 }
 
 /// A call that can be ended from outside its service.

@@ -93,19 +93,19 @@ package struct MethodDescriptor: Sendable {
             .single { payload, incoming throws(GRPCStatus) in
                 let request: Request = try payload.decoded(
                     orSaying: "grpc: error unmarshalling request:")
-                let audit = try incoming.admit(NamedKeys.all(in: request))
+                let gate = incoming.interceptor.memberStatus.permissionGate
+                let decision = gate?.decide(request, incoming.metadata.context)
+                let audit = try incoming.admit(
+                    NamedKeys.all(in: request), isPermitted: decision?.error == nil)
                 incoming.counters.messageReceived()
                 let call = ServerCall<Response>(incoming, audit: audit)
                 call.log(request)
                 incoming.trace?.request = request
                 if kind == .unary { call.request = (payload, Request.self) }
-                guard let token = incoming.metadata.token,
-                    case let memberStatus = incoming.interceptor.memberStatus,
-                    memberStatus.mayBecomeValid(token: token)
-                else { return body(request, call) }
-                TokenWait(call: call, token: token, memberStatus: memberStatus) {
-                    body(request, call)
-                }.look()
+                guard let gate, let decision, decision.needsBarrier else {
+                    return body(request, call)
+                }
+                gate.confirm(decision, request, call) { body(request, call) }
             })
     }
 }

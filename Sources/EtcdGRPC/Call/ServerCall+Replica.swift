@@ -19,6 +19,8 @@ struct PendingReply {
 struct PendingRead {
     let barrier: ReadIndexBatch
     let body: () -> Void
+    /// Receives the error of the barrier; `nil` to fail the call with it.
+    var onFailure: ((ServerError) -> Void)?
 }
 
 extension ServerCall {
@@ -86,6 +88,31 @@ extension ServerCall {
             pendingRead = PendingRead(barrier: barrier, body: read)
         case .failure(let error): fail(error)
         }
+    }
+
+    /// Calls `body` when this member has applied all changes of users and roles that were
+    /// acknowledged before now, which may be at once.
+    ///
+    /// - Parameter isLocal: whether the call works without a quorum. If the member cannot catch up,
+    ///   `body` is then called nevertheless; otherwise the call fails.
+    func catchUp(on handler: RequestHandler, isLocal: Bool, then body: @escaping () -> Void) {
+        let isBlocked = !handler.knowsLeader || handler.status.isStorageFull
+        if handler.status.leadsUndisputed
+            || isLocal && isBlocked && !handler.mayBecomeValid(context)
+        {
+            return body()
+        }
+        pendingRead = PendingRead(
+            barrier: dispatcher.awaitBarrier(self, of: handler), body: body,
+            onFailure: { error in
+                if error == .leaderChanged {
+                    self.catchUp(on: handler, isLocal: isLocal, then: body)
+                } else if isLocal, error != .stopped {
+                    body()
+                } else {
+                    self.fail(error)
+                }
+            })
     }
 
     /// The replica has accepted the request that the call waits for.

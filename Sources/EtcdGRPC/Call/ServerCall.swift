@@ -195,9 +195,10 @@ package final class ServerCall<Response: ProtobufMessage>: CallTransportDelegate
 
     package func barrierEnded(_ failure: ServerError?) {
         // The call may have ended, while others wait for the same barrier.
-        guard let read = pendingRead?.body else { return }
+        guard let read = pendingRead else { return }
         pendingRead = nil
-        if let failure { fail(failure) } else { read() }
+        guard let failure else { return read.body() }
+        if let onFailure = read.onFailure { onFailure(failure) } else { fail(failure) }
     }
 
     /// Returns false if the call had already ended. Releases the callbacks, which breaks their

@@ -1,6 +1,7 @@
 //  The Election service: elections as in etcd's client library, run by the server
 //  (Protocol/grpc-v3.md 14).
 
+import EtcdNet
 import EtcdProto
 package import EtcdServer
 import RuntimeCore
@@ -21,9 +22,14 @@ package enum ElectionService {
                 (request: ProclaimRequest, call: ServerCall<ProclaimResponse>) in
                 let session = RecipeSession(call, handler)
                 guard let leader = request.leader else { return session.fail(missingLeader) }
-                session.txn(proclamation(leader, request.value)) { response in
-                    guard response.succeeded else { return session.fail(notLeader) }
-                    session.respond(ProclaimResponse(header: response.header))
+                // A key without a lease would keep its candidate the leader indefinitely.
+                session.lease(leader.lease) { lease in
+                    var leader = leader
+                    leader.lease = lease
+                    session.txn(proclamation(leader, request.value)) { response in
+                        guard response.succeeded else { return session.fail(notLeader) }
+                        session.respond(ProclaimResponse(header: response.header))
+                    }
                 }
             },
             .unary(service, "Leader", gateway: "/v3/election/leader") {
@@ -53,14 +59,14 @@ package enum ElectionService {
         ]
     }
 
-    private static func proclamation(_ leader: LeaderKey, _ value: Bytes) -> TxnRequest {
+    static func proclamation(_ leader: LeaderKey, _ value: Bytes) -> TxnRequest {
         let put = PutRequest(key: leader.key, value: value, lease: leader.lease)
         return TxnRequest(
             compare: [RecipeKey.isCreated(leader.key, at: leader.rev)],
             success: [RequestOp(request: .put(put))])
     }
 
-    private static func resignation(_ key: Bytes, _ createRevision: Int64) -> TxnRequest {
+    static func resignation(_ key: Bytes, _ createRevision: Int64) -> TxnRequest {
         TxnRequest(
             compare: [RecipeKey.isCreated(key, at: createRevision)],
             success: [RequestOp(request: .deleteRange(DeleteRangeRequest(key: key)))])
@@ -119,6 +125,8 @@ private final class ElectionObservation {
     private let session: RecipeSession<LeaderResponse>
     private let handler: RequestHandler
     private let prefix: Bytes
+    /// `nil` until the first read has shown that the client is permitted.
+    private var permit: StreamPermit?
 
     init(
         _ session: RecipeSession<LeaderResponse>, _ handler: RequestHandler, _ prefix: Bytes
@@ -132,6 +140,7 @@ private final class ElectionObservation {
     /// Reports the leader, or waits for one.
     func look() {
         session.range(RecipeKey.oldest(under: prefix)) { response in
+            self.permit = self.handler.permit(self.session.call.context)
             let revision = response.header?.revision ?? 0
             if let leader = response.kvs.first(where: { _ in true }) {
                 self.send(response.header, leader)
@@ -166,12 +175,22 @@ private final class ElectionObservation {
     ) {
         session.watch(request) { change in
             switch change {
-            case .event(let event): if let kv = event.kv { take(event, kv) }
+            case .event(let event): if let kv = event.kv, self.checkPermit() { take(event, kv) }
             case .compacted: self.look()
             case .ended(let reason): self.session.fail(reason)
             }
         }
         session.holdWatchWhileUnwritable()
+    }
+
+    /// Ends the call and returns false if the client may no longer read the election.
+    private func checkPermit() -> Bool {
+        guard var permit else { return false }
+        let error = handler.revocation(
+            of: &permit, keys: [(key: prefix, end: RecipeKey.end(of: prefix))])
+        self.permit = permit
+        if let error { session.call.interrupt(GRPCStatus(revocation: error)) }
+        return error == nil
     }
 
     private func send(_ header: ResponseHeader?, _ leader: KeyValue) {

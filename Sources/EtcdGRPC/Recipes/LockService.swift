@@ -23,11 +23,16 @@ package enum LockService {
         ]
     }
 
+    /// Takes a place in the queue, and reads the key of the owner.
+    static func acquisition(_ key: RecipeKey) -> TxnRequest {
+        let owner = RequestOp(request: .range(RecipeKey.oldest(under: key.prefix)))
+        return key.acquisition(value: .empty, also: [owner])
+    }
+
     private static func lock(_ request: LockRequest, _ session: RecipeSession<LockResponse>) {
         session.lease(request.lease) { lease in
             let key = RecipeKey(name: request.name, lease: lease)
-            let owner = RequestOp(request: .range(RecipeKey.oldest(under: key.prefix)))
-            session.txn(key.acquisition(value: .empty, also: [owner])) { response in
+            session.txn(acquisition(key)) { response in
                 guard let place = RecipePlace(key, response) else {
                     return session.fail(.unknownMethod)
                 }

@@ -1,6 +1,7 @@
-//  The Auth service: users and roles. The replica checks its requests.
+//  The Auth service: users and roles. `PermissionGate` and apply check its requests.
 
 import EtcdFrontEnd
+import EtcdNet
 import EtcdProto
 package import EtcdServer
 import RuntimeCore
@@ -27,14 +28,16 @@ package enum AuthService {
                 }
             },
             .unary(service, "AuthStatus", gateway: "/v3/auth/status") {
-                (request: AuthStatusRequest, call: ServerCall<AuthStatusResponse>) in
-                send(call, handler, .authStatus(request)) {
-                    if case .status(let message) = $0 { message } else { nil }
+                (_: AuthStatusRequest, call: ServerCall<AuthStatusResponse>) in
+                // A read, unlike in etcd, because any client may request it.
+                call.waitToRead(on: handler, handler.startLinearizableRead()) {
+                    call.respond(handler.authStatus())
                 }
             },
             .unary(service, "Authenticate", gateway: "/v3/auth/authenticate") {
                 (request: AuthenticateRequest, call: ServerCall<AuthenticateResponse>) in
                 let login = Login(request)
+                call.onClose = { login.abandon() }
                 // The user may just have been added on another member.
                 call.waitToRead(on: handler, handler.startLinearizableRead()) {
                     authenticate(login, call, handler)
@@ -48,7 +51,7 @@ package enum AuthService {
             .unary(service, "UserAdd", gateway: "/v3/auth/user/add") {
                 (request: AuthUserAddRequest, call: ServerCall<AuthUserAddResponse>) in
                 wait(call, handler) {
-                    handler.addUser(request, context: call.context, address: $0)
+                    handler.addUser(request, context: call.context, for: $0, address: $1)
                 } message: {
                     if case .userAdd(let message) = $0 { message } else { nil }
                 }
@@ -77,7 +80,7 @@ package enum AuthService {
                     call: ServerCall<AuthUserChangePasswordResponse>
                 ) in
                 wait(call, handler) {
-                    handler.changePassword(request, context: call.context, address: $0)
+                    handler.changePassword(request, context: call.context, for: $0, address: $1)
                 } message: {
                     if case .userChangePassword(let message) = $0 { message } else { nil }
                 }
@@ -151,7 +154,8 @@ package enum AuthService {
         call.waitUnnumbered(
             on: handler, timeoutMilliseconds: handler.requestTimeoutMilliseconds
         ) { address in
-            handler.authenticate(login, address: address)
+            handler.authenticate(
+                login, remoteAddress: call.metadata.connection.remoteAddress, address: address)
             return nil
         } then: { reply in
             guard case .v3(.success(.auth(.authenticate(let applied)))) = reply else {
@@ -177,13 +181,14 @@ package enum AuthService {
 
     /// For requests with a password, which is hashed in the background first.
     private static func wait<Response: ProtobufMessage>(
-        _ call: ServerCall<Response>, _ handler: RequestHandler, _ start: (ReplyAddress) -> Void,
+        _ call: ServerCall<Response>, _ handler: RequestHandler,
+        _ start: (PasswordRequester, ReplyAddress) -> Void,
         message: @escaping (AuthResult) -> Response?
     ) {
         call.waitUnnumbered(
             on: handler, timeoutMilliseconds: handler.requestTimeoutMilliseconds
         ) { address in
-            start(address)
+            start(PasswordRequester(remoteAddress: call.metadata.connection.remoteAddress), address)
             return nil
         } then: { reply in
             if case .v3(.success(.auth(let outcome))) = reply, let response = message(outcome) {

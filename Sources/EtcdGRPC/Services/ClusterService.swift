@@ -65,7 +65,8 @@ package enum ClusterService {
         var added: Member?
         call.wait(on: handler) { address in
             handler.addMember(
-                peerURLs: request.peerURLs, isLearner: request.isLearner, address: address
+                peerURLs: request.peerURLs.map(normalized), isLearner: request.isLearner,
+                address: address
             ).map { member, id in
                 added = member
                 return id
@@ -81,9 +82,17 @@ package enum ClusterService {
         }
     }
 
-    private static func areValid(_ urls: [String]) -> Bool {
+    /// Removes whitespace around a URL, and writes its scheme in lower case, as etcd does.
+    private static func normalized(_ url: String) -> String {
+        var rest = url.drop(while: \.isWhitespace)
+        while rest.last?.isWhitespace == true { rest.removeLast() }
+        let colon = rest.firstIndex(of: ":") ?? rest.startIndex
+        return rest[..<colon].lowercased() + String(rest[colon...])
+    }
+
+    static func areValid(_ urls: [String]) -> Bool {
         !urls.isEmpty
-            && urls.allSatisfy { url in
+            && urls.map(normalized).allSatisfy { url in
                 // The v2 API accepts these URLs.
                 if url.hasPrefix("unix"), url.split(separator: "/").count > 2 { return false }
                 do throws(PeerURLError) {

@@ -107,14 +107,25 @@ private final class KeepAliveStream: RequestStreamHandler {
         self.handler = handler
         self.relay = relay
         // Even if the client can read more, requests wait until the pending one has its response.
-        call.onWritable = { if self.query == nil { call.resumeRequests() } }
+        call.onWritable = {
+            if self.query == nil, call.pendingRead == nil { call.resumeRequests() }
+        }
     }
 
     func receive(_ request: LeaseKeepAliveRequest) {
         let id = request.id
-        if let rejection = handler.leaseRenewalPermissionError(id, call.context) {
-            return call.fail(rejection)
+        guard handler.leaseRenewalPermissionError(id, call.context) != nil else { return renew(id) }
+        // This member may lag behind the client's login or a grant.
+        call.holdRequests()
+        call.catchUp(on: handler, isLocal: true) { [self] in
+            if let rejection = handler.leaseRenewalPermissionError(id, call.context) {
+                return call.fail(rejection)
+            }
+            renew(id)
         }
+    }
+
+    private func renew(_ id: Int64) {
         let header = handler.header(revision: handler.v3.reader.currentRevision)
         let relay = relay
         let loop = call.eventLoop

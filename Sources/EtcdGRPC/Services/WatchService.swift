@@ -28,8 +28,6 @@ package struct WatchService: Sendable {
 private final class ServerWatchStream: RequestStreamHandler, ReplyReceiver {
     /// Maximum number of deliveries taken from the outbox at once.
     private static let batchMax = 64
-    /// Checks, every 10 ms, for a token that the member does not know yet.
-    private static let tokenLooksMax = 500
 
     private let call: ServerCall<WatchResponse>
     private let handler: RequestHandler
@@ -38,8 +36,8 @@ private final class ServerWatchStream: RequestStreamHandler, ReplyReceiver {
     private var token: UInt64?
     private var holdsRequests = false
     private let eventHeader = EncodedHeader()
-    private var tokenLooks = 0
-    private var awaitsToken = false
+    private var awaitsBarrier = false
+    private var permissions = WatchPermissions()
     /// `nil` unless the call is traced.
     private var spans: WatchSpans?
 
@@ -65,13 +63,23 @@ private final class ServerWatchStream: RequestStreamHandler, ReplyReceiver {
     // MARK: RequestStreamHandler
 
     func receive(_ request: WatchRequest) {
-        guard let handle, let request = request.request else { return }
+        guard handle != nil, let request = request.request else { return }
         call.countExpensiveRequest()
-        var rejection: ServerError?
-        if case .create(let create) = request {
-            rejection = handler.watchPermissionError(create, call.context)
-            if rejection == .auth(.invalidToken), waitForToken(request) { return }
+        guard case .create(let create) = request,
+            handler.watchPermissionError(create, call.context) != nil
+        else { return serve(request, rejection: nil) }
+        // This member may lag behind the client's login or a grant.
+        awaitsBarrier = true
+        holdRequests()
+        call.catchUp(on: handler, isLocal: true) { [self] in
+            awaitsBarrier = false
+            serve(request, rejection: handler.watchPermissionError(create, call.context))
+            resumeRequests()
         }
+    }
+
+    private func serve(_ request: WatchRequest.Request, rejection: ServerError?) {
+        guard let handle else { return }
         let isTaken =
             switch request {
             case .create(let create): self.create(create, handle, rejection)
@@ -104,6 +112,9 @@ private final class ServerWatchStream: RequestStreamHandler, ReplyReceiver {
     private func drain() {
         while call.isWritable, let handle {
             let batch = handle.outbox.take(max: ServerWatchStream.batchMax)
+            if let error = permissions.revocation(before: batch, handler) {
+                return call.interrupt(GRPCStatus(revocation: error))
+            }
             send(batch)
             if handle.outbox.takeWantsDrainNotice(), !handle.drained() {
                 // Without this notification, stalled watchers would wait indefinitely.
@@ -124,27 +135,9 @@ private final class ServerWatchStream: RequestStreamHandler, ReplyReceiver {
     }
 
     private func resumeRequests() {
-        guard holdsRequests, !awaitsToken, let handle, !handle.outbox.isOverfull else { return }
+        guard holdsRequests, !awaitsBarrier, let handle, !handle.outbox.isOverfull else { return }
         holdsRequests = false
         call.resumeRequests()
-    }
-
-    /// Retries the request later if this member may still learn of the client's token; otherwise
-    /// returns false.
-    private func waitForToken(_ request: WatchRequest.Request) -> Bool {
-        guard tokenLooks < ServerWatchStream.tokenLooksMax, let token = call.context.token,
-            handler.mayBecomeValid(token: token)
-        else { return false }
-        tokenLooks += 1
-        awaitsToken = true
-        holdRequests()
-        call.eventLoop.assumeIsolated().scheduleTask(in: .milliseconds(10)) {
-            self.awaitsToken = false
-            guard self.handle != nil else { return }
-            self.receive(WatchRequest(request: request))
-            self.resumeRequests()
-        }
-        return true
     }
 
     private func create(
@@ -152,6 +145,7 @@ private final class ServerWatchStream: RequestStreamHandler, ReplyReceiver {
     ) -> Bool {
         spans?.requested(request)
         let keys = NamedKeys(request.key, rangeEnd: request.rangeEnd)
+        permissions.requested(rejection == nil ? keys : nil, handler, call.context)
         guard let rejection else {
             call.note(keys, .ok)
             return handle.create(request)

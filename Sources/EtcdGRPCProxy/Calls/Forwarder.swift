@@ -97,7 +97,15 @@ package struct Forwarder: Sendable {
     /// Methods that may wait without a limit, and therefore end when the proxy stops.
     private static let endless: Set = ["Lock", "Campaign", "Observe", "Watch"]
 
-    var methods: [MethodDescriptor] {
+    /// Methods after which the proxy's own identity may have lost a permission.
+    private static let restricting: Set = [
+        "AuthEnable", "UserDelete", "UserRevokeRole", "RoleDelete", "RoleGrantPermission",
+        "RoleRevokePermission",
+    ]
+
+    /// - Parameter permissionsChanged: called before the client receives the response of a method
+    ///   that may have taken a permission away.
+    func methods(permissionsChanged: @escaping @Sendable () -> Void) -> [MethodDescriptor] {
         Forwarder.unchanged.flatMap { service, names in
             names.map { name in
                 .unary(service, name) { (request: OpaqueMessage, call: ServerCall<OpaqueMessage>) in
@@ -105,7 +113,10 @@ package struct Forwarder: Sendable {
                     self.request(
                         "/\(service)/\(name)", request, for: call,
                         isRepeatable: MethodDescriptor.reads.contains(name)
-                    ) { call.respond($0) }
+                    ) { (response: OpaqueMessage) in
+                        if Forwarder.restricting.contains(name) { permissionsChanged() }
+                        call.respond(response)
+                    }
                 }
             }
         }

@@ -58,9 +58,10 @@ final class ForwardedKV: Sendable {
             }
             metrics.cacheMisses.add()
         }
+        let sent = NIODeadline.now()
         perform(.range(request), for: call) { response in
             guard case .range(let response) = response else { return }
-            if isCached { self.cache.add(response, to: request) }
+            if isCached { self.cache.add(response, to: request, now: sent) }
             call.respond(response)
         }
     }
@@ -154,6 +155,12 @@ final class ForwardedKV: Sendable {
             forward("DeleteRange", delete, ResponseOp.Response.deleteRange)
         case .txn(let txn): forward("Txn", txn, ResponseOp.Response.txn)
         }
+    }
+
+    /// Discards all responses that the proxy would repeat, because permissions have changed.
+    func discardResponses() {
+        cache.removeAll()
+        leasing?.discardResponses()
     }
 
     /// Notes the revision of a response that the proxy has received for itself.

@@ -12,6 +12,7 @@ import EtcdProto
 import NIOCore
 import NIOHTTP1
 import RuntimeCore
+import Synchronization
 
 actor LeasingKV {
     private struct Owned {
@@ -19,6 +20,8 @@ actor LeasingKV {
         let revision: Int64
         /// The response to a read of the key; `nil` after a write.
         var response: RangeResponse?
+        /// When that read began, and the member checked its permission.
+        let requested: ContinuousClock.Instant
     }
 
     /// A read whose response may be repeated, unless the key is written meanwhile.
@@ -52,7 +55,13 @@ actor LeasingKV {
     private var lastWrite: UInt64 = 0
     private var revocations: [Bytes: ContinuousClock.Instant] = [:]
 
-    init(_ client: Client, prefix: Bytes, namespace: KeyNamespace) {
+    /// How long a response is repeated: the proxy does not notice all changes of permissions.
+    private let ageMax: Duration
+    /// When permissions have last changed.
+    private let discarded = Mutex(ContinuousClock.now)
+
+    init(_ client: Client, prefix: Bytes, namespace: KeyNamespace, ageMax: Duration) {
+        self.ageMax = ageMax
         self.client = client
         self.namespace = namespace
         leasing = KeyNamespace(prefix)
@@ -121,6 +130,9 @@ actor LeasingKV {
 
     // MARK: Reads
 
+    /// Keeps the responses to all earlier reads from being repeated.
+    nonisolated func discardResponses() { discarded.withLock { $0 = .now } }
+
     private var isLeased: Bool { lease != 0 && .now < leaseEnd }
 
     private func read(
@@ -128,7 +140,12 @@ actor LeasingKV {
     ) async throws(GRPCStatus) -> RangeResponse {
         // A repeated response would bypass the check of the user's permissions.
         let mayRepeat = isLeased && !metadata.contains(name: "token")
-        if mayRepeat, let response = owned[key]?.response { return response }
+        let now = ContinuousClock.now
+        if mayRepeat, let own = owned[key], let response = own.response,
+            now - own.requested < ageMax, own.requested > discarded.withLock({ $0 })
+        {
+            return response
+        }
         let get = RequestOp(request: .range(RangeRequest(key: key)))
         let isRecent = revocations[key].map { .now - $0 < Self.revokeDelay } ?? false
         guard mayRepeat, !isRecent else {
@@ -152,11 +169,12 @@ actor LeasingKV {
         let range = try Self.range(response)
         if read.isOutdated || lease != self.lease { return range }
         if response.succeeded {
-            owned[key] = Owned(revision: response.header?.revision ?? 0, response: range)
+            owned[key] = Owned(
+                revision: response.header?.revision ?? 0, response: range, requested: now)
         } else if case .range(let found)? = response.responses.last?.response,
             let record = found.kvs.first, record.lease == lease, range.kvs.first?.lease ?? 0 == 0
         {
-            owned[key] = Owned(revision: record.createRevision, response: range)
+            owned[key] = Owned(revision: record.createRevision, response: range, requested: now)
         }
         return range
     }

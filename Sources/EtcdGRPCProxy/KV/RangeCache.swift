@@ -27,6 +27,8 @@ final class RangeCache: Sendable {
         /// The revision of the latest write through the proxy. A member that lags behind may still
         /// return older responses.
         var written: Int64 = 0
+        /// When all responses were removed. Those to earlier requests may still arrive.
+        var cleared = NIODeadline.distantPast
     }
 
     private let ageMax: TimeAmount
@@ -51,16 +53,19 @@ final class RangeCache: Sendable {
         }
     }
 
+    /// - Parameter now: when the request was sent.
     func add(_ response: RangeResponse, to request: RangeRequest, now: NIODeadline = .now()) {
         let bytes = response.kvs.encodedBytes
         guard bytes <= RangeCache.bytesMax / 16 else { return }
         let entry = Entry(response: response, added: now)
         content.withLock { content in
-            guard response.header?.revision ?? 0 >= content.written else { return }
+            guard response.header?.revision ?? 0 >= content.written, now >= content.cleared else {
+                return
+            }
             if content.count == RangeCache.entriesMax
                 || content.bytes + bytes > RangeCache.bytesMax
             {
-                content = Content(written: content.written)
+                content = Content(written: content.written, cleared: content.cleared)
             }
             content.count += 1
             content.bytes += bytes
@@ -93,8 +98,8 @@ final class RangeCache: Sendable {
         }
     }
 
-    /// Removes everything, because the history has changed.
-    func removeAll() { content.withLock { $0 = Content(written: $0.written) } }
+    /// Removes everything, because the history or the permissions have changed.
+    func removeAll() { content.withLock { $0 = Content(written: $0.written, cleared: .now()) } }
 }
 
 /// The keys that a request names: one key without an end, otherwise a range, to the last key if the

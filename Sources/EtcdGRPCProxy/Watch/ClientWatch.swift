@@ -44,8 +44,9 @@ final class ClientWatch {
             self,
             keys: WatchedKeys(
                 key: namespace.key(request.key), end: namespace.end(request.rangeEnd),
-                requiresLeader: stream.call.metadata.requiresLeader),
-            from: next, token: stream.call.metadata.token, loop: stream.call.eventLoop)
+                requiresLeader: stream.call.metadata.requiresLeader,
+                token: stream.call.metadata.token),
+            from: next, loop: stream.call.eventLoop)
         subscription = made
         stream.service.onHub { $0.add(made) }
     }

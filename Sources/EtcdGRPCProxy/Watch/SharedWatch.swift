@@ -38,7 +38,7 @@ final class SharedWatch: GRPCClientCallDelegate {
         // The member checks the permissions of each client, since each begins with its own watch.
         hub.connection.begin(
             "/etcdserverpb.Watch/Watch",
-            metadata: .forMember(token: first.token, requiresLeader: keys.requiresLeader),
+            metadata: .forMember(token: keys.token, requiresLeader: keys.requiresLeader),
             timeout: nil, receiver: self
         ) { call in
             guard !self.isOver else { return call.abort() }
@@ -96,7 +96,7 @@ final class SharedWatch: GRPCClientCallDelegate {
         call = nil
         if isOver { return }
         let lacksLeader = keys.requiresLeader && status.message == GRPCStatus.noLeader.message
-        guard status.isLoss, !lacksLeader else {
+        guard status.isLoss, !lacksLeader, !status.isRevocation else {
             return finish(.failed(status))
         }
         if hasBegun { hub.connection.leave(line) }

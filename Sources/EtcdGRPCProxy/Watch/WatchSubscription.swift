@@ -12,6 +12,9 @@ struct WatchedKeys: Sendable, Hashable {
     let end: Bytes
     /// Whether the watch ends if its member has no leader.
     let requiresLeader: Bool
+    /// The member ends a watch when its credentials are revoked. A client that had joined the watch
+    /// of another token would not notice.
+    let token: String?
 }
 
 /// Identified by reference. A watch that subscribes again has another one, so that it can ignore
@@ -20,17 +23,15 @@ final class WatchSubscription: Sendable {
     let keys: WatchedKeys
     /// The revision of the first event; 0 for the next change.
     let revision: Int64
-    let token: String?
     let watch: NIOLoopBound<ClientWatch>
 
     /// Call it on `loop`.
     init(
-        _ watch: ClientWatch, keys: WatchedKeys, from revision: Int64, token: String?,
+        _ watch: ClientWatch, keys: WatchedKeys, from revision: Int64,
         loop: any EventLoop
     ) {
         self.keys = keys
         self.revision = revision
-        self.token = token
         self.watch = NIOLoopBound(watch, eventLoop: loop)
     }
 }

@@ -118,7 +118,10 @@ final class V2Access: Sendable {
         let password = credentials.password.text
         guard Bytes(password) == credentials.password else { return then(.unauthenticated) }
         ReplyWait.forWork(exchange, handler, dispatchers) { address in
-            handler.compare(password, with: user.password, address: address)
+            let requester = PasswordRequester(
+                remoteAddress: exchange.head.connection.remoteAddress, user: user.name.text)
+            handler.compare(password, with: user.password, for: requester, address: address)
+            return nil
         } then: { reply in
             guard case .passwordMatches(true) = reply else { return then(.unauthenticated) }
             self.verified.insert(credentials.password, user.password)

@@ -3,6 +3,7 @@
 
 import EtcdAuth
 import EtcdFrontEnd
+import EtcdNet
 import EtcdProto
 import EtcdServer
 import EtcdV2Store
@@ -185,7 +186,9 @@ struct V2AuthChanges: Sendable {
         if user.password.isEmpty { return then(.success(nil)) }
         let password = user.password.text
         ReplyWait.forWork(exchange, handler, dispatchers) { address in
-            handler.hashForV2(password, address: address)
+            let requester = PasswordRequester(remoteAddress: exchange.head.connection.remoteAddress)
+            handler.hashForV2(password, for: requester, address: address)
+            return nil
         } then: { reply in
             switch reply {
             case .passwordHash(let hash?): then(.success(hash))

@@ -41,10 +41,10 @@ final class V2KeysHandler: Sendable {
             responses.respond(exchange.client, error: error)
             return
         }
-        guard access.isEnabled else { return perform(exchange, request) }
+        guard access.isEnabled else { return perform(exchange, request, key: key) }
         access.checkKey(exchange, key: key, recursive: request.operation.recursive) { isAllowed in
             if isAllowed {
-                self.perform(exchange, request)
+                self.perform(exchange, request, key: key)
             } else {
                 self.responses.respond(
                     exchange.client,
@@ -53,9 +53,9 @@ final class V2KeysHandler: Sendable {
         }
     }
 
-    private func perform(_ exchange: Exchange, _ request: V2KeysRequest) {
+    private func perform(_ exchange: Exchange, _ request: V2KeysRequest, key: Bytes) {
         switch request.operation.method {
-        case .get where request.operation.wait: watch(exchange, request)
+        case .get where request.operation.wait: watch(exchange, request, key: key)
         case .get: respondLocally(exchange.client, request.operation)
         case .quorumGet: readAfterBarrier(exchange, request)
         default: write(exchange, request)
@@ -105,10 +105,14 @@ final class V2KeysHandler: Sendable {
         }
     }
 
-    private func watch(_ exchange: Exchange, _ request: V2KeysRequest) {
+    private func watch(_ exchange: Exchange, _ request: V2KeysRequest, key: Bytes) {
+        let recursive = request.operation.recursive
         let waiter = V2WatchWaiter(
             v2State: handler.v2State, dispatcher: dispatchers.dispatcher(of: exchange.eventLoop),
-            responder: exchange.client.responder, isStream: request.operation.stream)
+            responder: exchange.client.responder, isStream: request.operation.stream,
+            checkAccess: { [access] in
+                access.checkKey(exchange, key: key, recursive: recursive, then: $0)
+            })
         switch waiter.begin(request.operation) {
         case .success(let storeIndex):
             responses.startWatch(exchange.client, storeIndex: storeIndex)

@@ -20,10 +20,19 @@ final class V2WatchWaiter: ReplyReceiver, EndlessResponse {
     /// at the start.
     private var backlog: [V2Event] = []
     private var backlogMax = Limits.v2StreamBacklogMax
+    /// `nil` once the watch has ended.
+    private var checkAccess: AccessCheck?
+    /// Whether the backlog waits for the result of `checkAccess`.
+    private var isChecking = false
+
+    /// Reports, now or later on the event loop, whether the client may still read the key.
+    typealias AccessCheck = (@escaping (Bool) -> Void) -> Void
 
     init(
-        v2State: V2State, dispatcher: ReplyDispatcher, responder: any HTTPResponder, isStream: Bool
+        v2State: V2State, dispatcher: ReplyDispatcher, responder: any HTTPResponder, isStream: Bool,
+        checkAccess: @escaping AccessCheck
     ) {
+        self.checkAccess = checkAccess
         self.v2State = v2State
         self.dispatcher = dispatcher
         self.responder = responder
@@ -68,7 +77,7 @@ final class V2WatchWaiter: ReplyReceiver, EndlessResponse {
         switch reply {
         case .v2Watch(let event):
             backlog.append(event)
-            flush()
+            flushIfPermitted()
             // Ends the response to a slow client without an error, as in etcd.
             if backlog.count > backlogMax { end() }
         // Clients treat an empty long poll as a malformed response. A broken connection makes them
@@ -86,8 +95,19 @@ final class V2WatchWaiter: ReplyReceiver, EndlessResponse {
         responder.abort()
     }
 
+    /// The client's password or roles may have changed since the watch began. A client whose watch
+    /// ends repeats its request, and receives the error then.
+    private func flushIfPermitted() {
+        if isChecking { return }
+        isChecking = true
+        checkAccess? { [self] isPermitted in
+            isChecking = false
+            if isPermitted { flush() } else if isStream { end() } else { memberStops() }
+        }
+    }
+
     private func flush() {
-        if backlog.isEmpty || token == nil { return }
+        if backlog.isEmpty || token == nil || isChecking { return }
         if !isStream {
             responder.write(V2Responses.body(backlog[0]))
             end()
@@ -115,6 +135,7 @@ final class V2WatchWaiter: ReplyReceiver, EndlessResponse {
         dispatcher.remove(self)
         watch = nil
         token = nil
+        checkAccess = nil
         backlog.removeAll()
         responder.onClose = nil
         responder.onWritable = nil

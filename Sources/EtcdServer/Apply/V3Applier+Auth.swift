@@ -14,28 +14,7 @@ extension V3Applier {
     func rejection(of kind: InternalRaftRequest.Kind) -> ServerError? {
         guard v3State.auth.isEnabled else { return nil }
         let checks = PermissionChecks(auth: v3State.auth, lessor: v3State.lessor, info: sender)
-        let rejection: AuthError? =
-            switch kind {
-            case .put(let request): checks.rejection(of: request)
-            case .range(let request): checks.rejection(of: request)
-            case .deleteRange(let request): checks.rejection(of: request)
-            case .txn(let request): checks.rejection(of: request)
-            case .leaseRevoke(let request): checks.writeError(toLease: request.id)
-            // The status changes nothing, so members of different releases may decide differently.
-            case .authStatus where v3State.settings.serverVersion >= .etcd37: nil
-            case .authEnable, .authDisable, .authStatus, .authUserAdd, .authUserDelete,
-                .authUserChangePassword, .authUserGrantRole, .authUserRevokeRole, .authUserList,
-                .authRoleAdd, .authRoleDelete, .authRoleList, .authRoleGrantPermission,
-                .authRoleRevokePermission:
-                v3State.auth.adminPermissionError(sender)
-            case .authUserGet(let request) where !request.name.isExactly(sender.username):
-                v3State.auth.adminPermissionError(sender)
-            case .authRoleGet(let request)
-            where !v3State.auth.hasRole(sender.username, request.role):
-                v3State.auth.adminPermissionError(sender)
-            default: nil
-            }
-        return rejection.map { .auth($0) }
+        return checks.rejection(of: kind, in: v3State.settings.serverVersion).map { .auth($0) }
     }
 
     // MARK: users and roles

@@ -5,24 +5,25 @@ package import RuntimeCore
 
 extension RequestHandler {
     /// Compares a password with a bcrypt hash. Reply: `.passwordMatches`.
-    package func compare(_ password: String, with hash: Bytes, address: ReplyAddress)
-        -> ServerError?
-    {
-        let isTaken = passwords.submit {
+    package func compare(
+        _ password: String, with hash: Bytes, for requester: PasswordRequester,
+        address: ReplyAddress
+    ) {
+        passwords.submit(for: requester, address: address) {
             let matches = PasswordHash.matches(password, hash)
             address.port.deliver([
                 AddressedReply(token: address.token, reply: .passwordMatches(matches))
             ])
         }
-        return isTaken ? nil : .tooManyRequests
     }
 
     /// Hashes a password for the v2 API. Reply: `.passwordHash`.
-    package func hashForV2(_ password: String, address: ReplyAddress) -> ServerError? {
-        let isTaken = passwords.submit {
+    package func hashForV2(
+        _ password: String, for requester: PasswordRequester, address: ReplyAddress
+    ) {
+        passwords.submit(for: requester, address: address) {
             let hash = PasswordHash.make(password, cost: PasswordHash.standardCost)
             address.port.deliver([AddressedReply(token: address.token, reply: .passwordHash(hash))])
         }
-        return isTaken ? nil : .tooManyRequests
     }
 }

@@ -1,5 +1,5 @@
-//  Checks the permissions that a request needs (Protocol/grpc-v3.md 11): at apply for writes,
-//  before serving for reads.
+//  Checks the permissions that a request needs (Protocol/grpc-v3.md 11): before it is served or
+//  proposed, and again at apply.
 
 import EtcdAuth
 import EtcdLease
@@ -10,6 +10,29 @@ struct PermissionChecks {
     let auth: AuthStore
     let lessor: Lessor
     let info: AuthInfo
+
+    /// The decision of apply.
+    func rejection(of kind: InternalRaftRequest.Kind, in release: SemanticVersion) -> AuthError? {
+        switch kind {
+        case .put(let request): rejection(of: request)
+        case .range(let request): rejection(of: request)
+        case .deleteRange(let request): rejection(of: request)
+        case .txn(let request): rejection(of: request)
+        case .leaseRevoke(let request): writeError(toLease: request.id)
+        // The status changes nothing, so members of different releases may decide differently.
+        case .authStatus where release >= .etcd37: nil
+        case .authEnable, .authDisable, .authStatus, .authUserAdd, .authUserDelete,
+            .authUserChangePassword, .authUserGrantRole, .authUserRevokeRole, .authUserList,
+            .authRoleAdd, .authRoleDelete, .authRoleList, .authRoleGrantPermission,
+            .authRoleRevokePermission:
+            auth.adminPermissionError(info)
+        case .authUserGet(let request) where !request.name.isExactly(info.username):
+            auth.adminPermissionError(info)
+        case .authRoleGet(let request) where !auth.hasRole(info.username, request.role):
+            auth.adminPermissionError(info)
+        default: nil
+        }
+    }
 
     func rejection(of request: RangeRequest) -> AuthError? {
         auth.rejection(info, .read, request.key, request.rangeEnd)
@@ -65,13 +88,15 @@ struct PermissionChecks {
     }
 
     /// The end of a lease deletes its keys, so using or revoking it requires write permission for
-    /// them.
+    /// them. As in etcd, an administrator has it at any auth revision.
     func writeError(toLease lease: Int64) -> AuthError? {
-        rejection(.write, ofKeys: lessor.unorderedKeys(of: lease))
+        if auth.adminPermissionError(info) == nil { return nil }
+        return rejection(.write, ofKeys: lessor.unorderedKeys(of: lease))
     }
 
     func readError(ofLease lease: Int64) -> AuthError? {
-        rejection(.read, ofKeys: lessor.unorderedKeys(of: lease))
+        if auth.adminPermissionError(info) == nil { return nil }
+        return rejection(.read, ofKeys: lessor.unorderedKeys(of: lease))
     }
 
     func rejection(_ access: KeyAccess, ofKeys keys: some Sequence<Bytes>) -> AuthError? {

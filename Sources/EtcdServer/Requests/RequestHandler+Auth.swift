@@ -1,6 +1,7 @@
 //  The v3 auth requests, and the identity of callers.
 
 import EtcdAuth
+import EtcdMVCC
 import EtcdMembership
 package import EtcdProto
 import Protobuf
@@ -17,6 +18,11 @@ extension RequestHandler {
             guard
                 let info = v3.auth.info(ofToken: token, now: clock.now())
             else { return .failure(.auth(.invalidToken)) }
+            // A signed token cannot be withdrawn. One with a future revision, as from the time
+            // before a restore, would outlast all changes up to that revision.
+            guard info.revision <= v3.auth.revision, !v3.auth.isRevoked(info) else {
+                return .failure(.auth(.revisionOld))
+            }
             return .success(info)
         }
         if let name = context.commonName {
@@ -44,6 +50,14 @@ extension RequestHandler {
         }
     }
 
+    /// Returns the error with which apply would reject this request of the caller, if the users and
+    /// roles were those that this member has now.
+    package func permissionError(of kind: InternalRaftRequest.Kind, _ context: CallContext)
+        -> ServerError?
+    {
+        rejection(context) { $0.rejection(of: kind, in: settings.serverVersion) }
+    }
+
     /// Returns an error if auth is enabled and the caller is not an administrator.
     package func adminPermissionError(_ context: CallContext) -> ServerError? {
         rejection(context) { $0.auth.adminPermissionError($0.info) }
@@ -62,69 +76,89 @@ extension RequestHandler {
         return rejection(context) { $0.auth.rejection($0.info, .read, key, request.rangeEnd) }
     }
 
+    /// Call it when a linearizable read is permitted.
+    package func authStatus() -> AuthStatusResponse {
+        var response = AuthStatusResponse(
+            enabled: v3.auth.isEnabled, authRevision: v3.auth.revision)
+        response.header = header(revision: v3.reader.currentRevision)
+        return response
+    }
+
     // MARK: requests of the Auth service; reply: `.v3(.auth)`
 
     /// Proposes any request of the Auth service that has no password.
     package func auth(
         _ kind: InternalRaftRequest.Kind, context: CallContext, address: ReplyAddress
     ) -> Result<RequestID, ServerError> {
-        if case .authStatus = kind, let error = versionError("AuthStatus", needs: .etcd35) {
-            return .failure(error)
-        }
-        return propose(kind, context, address)
+        propose(kind, context, address)
     }
 
-    /// Returns what the log contains of a new password beside its hash. Releases before 3.5 read
-    /// only the password itself, and would set the empty one without it.
-    private func loggedPassword(_ password: String) -> String {
-        oldestRelease < .etcd35 ? password : ""
-    }
-
-    /// Hashes the password in the background. Errors are delivered to `address` as well.
+    /// Hashes the password in the background. Errors are delivered to `address` as well. As in
+    /// etcd, a hash in the request is ignored, and the password may be empty.
     package func addUser(
-        _ request: AuthUserAddRequest, context: CallContext, address: ReplyAddress
+        _ request: AuthUserAddRequest, context: CallContext, for requester: PasswordRequester,
+        address: ReplyAddress
     ) {
-        var request = request
-        let password = request.password
-        // No password may get into the log without need, not even an unused one.
-        request.password = ""
-        request.hashedPassword = ""
         if request.options?.noPassword == true {
             // etcd 3.3 would accept the empty password for this user.
             if let error = versionError("a user without a password", needs: .etcd34) {
                 return deliver(.failure(error), address)
             }
+            var request = request
+            request.password = passwordForLog(nil)
+            request.hashedPassword = ""
             return deliver(propose(.authUserAdd(request), context, address), address)
         }
-        request.password = loggedPassword(password)
-        let prepared = request
-        hash(password, address) { handler, hash in
-            var request = prepared
+        hash(request.password, requester, address) { handler, hash in
+            var request = request
+            request.password = handler.passwordForLog(request.password)
             request.hashedPassword = hash
             return handler.propose(.authUserAdd(request), context, address)
         }
     }
 
+    /// Like `addUser`. Without a password, the user gets the hash of the request; if that is empty
+    /// as well, no password is valid.
     package func changePassword(
-        _ request: AuthUserChangePasswordRequest, context: CallContext, address: ReplyAddress
+        _ request: AuthUserChangePasswordRequest, context: CallContext,
+        for requester: PasswordRequester, address: ReplyAddress
     ) {
-        var request = request
-        let password = request.password
-        request.password = loggedPassword(password)
-        let prepared = request
-        hash(password, address) { handler, hash in
-            var request = prepared
+        if request.password.isEmpty {
+            var request = request
+            request.password = passwordForLog(nil)
+            return deliver(propose(.authUserChangePassword(request), context, address), address)
+        }
+        hash(request.password, requester, address) { handler, hash in
+            var request = request
+            request.password = handler.passwordForLog(request.password)
             request.hashedPassword = hash
             return handler.propose(.authUserChangePassword(request), context, address)
         }
     }
 
+    /// Returns the field `password` of a log entry, which is normally empty. Members of etcd before
+    /// 3.5 know no other field, and would make the empty password valid.
+    ///
+    /// - Parameter password: `nil` if the request has none.
+    private func passwordForLog(_ password: String?) -> String {
+        guard members.clusterRelease ?? oldestRelease < .etcd35 else { return "" }
+        return password ?? AuthStore.makeUnknownPassword()
+    }
+
     // MARK: logging in
 
     /// Compares the password in the background, and proposes the login if it is correct.
-    package func authenticate(_ login: Login, address: ReplyAddress) {
+    package func authenticate(_ login: Login, remoteAddress: String, address: ReplyAddress) {
+        // A login that needs no comparison takes no place in the queue.
+        do throws(AuthError) {
+            _ = try v3.auth.credentials(of: login.name)
+        } catch {
+            return deliver(.failure(.auth(error)), address)
+        }
         let handler = self
-        let isTaken = passwords.submit {
+        let requester = PasswordRequester(remoteAddress: remoteAddress, user: login.name)
+        passwords.submit(for: requester, address: address) {
+            if login.isAbandoned { return }
             let outcome: Result<RequestID, ServerError>
             do throws(AuthError) {
                 let (hash, revision) = try handler.v3.auth.credentials(of: login.name)
@@ -141,7 +175,6 @@ extension RequestHandler {
             }
             handler.deliver(outcome, address)
         }
-        if !isTaken { deliver(.failure(.tooManyRequests), address) }
     }
 
     /// The response to an applied login. `nil` if users or roles have changed since the password
@@ -164,23 +197,24 @@ extension RequestHandler {
         }
     }
 
-    /// Whether this member may know a token once it has applied more entries.
-    package func mayBecomeValid(token: String) -> Bool {
-        guard case .simple = v3.auth.tokens, v3.auth.isEnabled,
-            let position = AuthStore.position(ofToken: token)
-        else { return false }
-        return position > status.applied.rawValue
+    /// Whether the caller's token is of a login that this member has yet to apply.
+    package func mayBecomeValid(_ context: CallContext) -> Bool {
+        guard let token = context.token else { return false }
+        if case .simple = v3.auth.tokens {
+            return AuthStore.position(ofToken: token) ?? 0 > status.applied.rawValue
+        }
+        return v3.auth.info(ofToken: token, now: clock.now())?.revision ?? 0 > v3.auth.revision
     }
 
     private func hash(
-        _ password: String, _ address: ReplyAddress,
+        _ password: String, _ requester: PasswordRequester, _ address: ReplyAddress,
         then propose:
             @escaping @Sendable (RequestHandler, String) -> Result<
                 RequestID, ServerError
             >
     ) {
         let handler = self
-        let isTaken = passwords.submit {
+        passwords.submit(for: requester, address: address) {
             guard let hash = handler.v3.auth.hash(password) else {
                 return handler.deliver(.failure(.other(PasswordHash.rejection(password))), address)
             }
@@ -189,7 +223,6 @@ extension RequestHandler {
             let text = String(decoding: quoted.dropFirst().dropLast(), as: UTF8.self)
             handler.deliver(propose(handler, text), address)
         }
-        if !isTaken { deliver(.failure(.tooManyRequests), address) }
     }
 
     /// Replies to a request that could not be proposed.
@@ -204,13 +237,20 @@ extension RequestHandler {
 /// The credentials of a login in progress.
 package final class Login: Sendable {
     let name: String
-    let password: String
+    /// Only the bytes that are compared, so that a queued login holds little memory.
+    let password: Bytes
     private let checkedRevision = Atomic<UInt64>(0)
+    private let abandoned = Atomic<Bool>(false)
 
     package init(_ request: AuthenticateRequest) {
         name = request.name
-        password = request.password
+        password = Bytes(Array(request.password.utf8.prefix(PasswordHash.passwordBytesMax)))
     }
+
+    /// Saves the comparison of the password, because the client no longer waits.
+    package func abandon() { abandoned.store(true, ordering: .relaxed) }
+
+    var isAbandoned: Bool { abandoned.load(ordering: .relaxed) }
 
     /// The auth revision at which the password was compared.
     var revision: UInt64 { checkedRevision.load(ordering: .acquiring) }

@@ -59,7 +59,7 @@ package final class RequestHandler: Sendable {
     let consensus: any Port<ConsensusInput>
     let apply: any Port<ApplyInput>
     /// Hashes and compares passwords.
-    let passwords: BoundedExecutor
+    let passwords: PasswordQueue
     /// Computes hashes of the database.
     let scans: BoundedExecutor
     /// Reads that may take so long that other requests of the event loop should not wait for them.
@@ -85,7 +85,7 @@ package final class RequestHandler: Sendable {
         self.v3 = v3
         self.consensus = consensus
         self.apply = apply
-        passwords = BoundedExecutor(on: pools.passwords, limit: Limits.passwordWorkMax)
+        passwords = PasswordQueue(on: pools.passwords, limit: Limits.passwordWorkMax)
         scans = BoundedExecutor(on: pools.scans, limit: Limits.scansMax)
         longReads = BoundedExecutor(on: pools.reads, limit: Limits.longReadsMax)
         coldReads = BoundedExecutor(on: pools.coldReads, limit: Limits.coldReadsMax)

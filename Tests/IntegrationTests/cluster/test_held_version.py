@@ -174,7 +174,7 @@ def test_requests_of_later_releases(release, closing):
     theirs, ours = created(release, 2, closing).members
     swap(ours, PROGRAM)
     with Client(ours.client) as client, Client(theirs.client) as old:
-        assert client.call("AuthStatus").code == "UNIMPLEMENTED"
+        assert client.call("AuthStatus").ok
         assert client.call("Downgrade", action="ENABLE", version="3.3").code == "UNIMPLEMENTED"
         without = client.call("UserAdd", name="certified", options={"no_password": True})
         assert without.ok == (release is ETCD34), without

@@ -39,6 +39,9 @@ struct ClusterClient: Sendable {
         }
     }
 
+    /// Lets the next call log in again.
+    func discardToken() async { await client.discardToken() }
+
     /// Sends one request and returns its response.
     ///
     /// - Parameters:

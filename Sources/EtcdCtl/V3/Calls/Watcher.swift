@@ -31,6 +31,7 @@ actor Watcher {
             } catch {
                 guard [.unavailable, .internal].contains(error.code) else { throw error }
                 stream = nil
+                if error.isRevocation { await cluster.discardToken() }
                 try? await Task.sleep(for: Self.reopenPause)
                 if Task.isCancelled { throw .canceled }
             }
