@@ -10,6 +10,8 @@ import Synchronization
 /// that TLS sessions can be resumed.
 package final class TLSContext: Sendable {
     private struct Contexts: Sendable {
+        var serverConfiguration: TLSConfiguration?
+        /// Holds the sessions of clients. Replaced to end them.
         var server: NIOSSLContext?
         var client: NIOSSLContext?
         /// Verifies clients and dialled servers, because BoringSSL's rules differ from etcd's.
@@ -62,9 +64,14 @@ package final class TLSContext: Sendable {
     /// Creates the first handler of an accepted connection. Checks all files for changes, with one
     /// system call each, and reloads changed ones.
     ///
-    /// - Parameter rejected: called during the handshake with the reason for rejecting the client.
-    ///   If its certificate is revoked, the handshake nevertheless continues.
-    func serverHandler(rejected: @escaping (TLSError) -> Void) throws(TLSError)
+    /// A resumed session has no chain to check. Therefore only a chain that passes all checks gets
+    /// a session, and all sessions end when the result for a chain may change: with the
+    /// authorities, with the revocation list, and when an authority expires. `TLSHandshake` checks
+    /// the leaf of every connection.
+    ///
+    /// - Parameter rejected: called before the handshake fails, with the reason, and with the
+    ///   client's certificate if an authority has signed it.
+    func serverHandler(rejected: @escaping (TLSError, X509Certificate?) -> Void) throws(TLSError)
         -> NIOSSLServerHandler
     {
         let contexts = refresh()
@@ -75,15 +82,15 @@ package final class TLSContext: Sendable {
         return NIOSSLServerHandler(context: context) { shown, promise in
             do throws(TLSError) {
                 let chain = try Self.certificates(shown, of: "client")
-                // Not called for resumed sessions; therefore a change of the revocation list and
-                // the expiry of an authority invalidate them.
-                self.endSessions(at: try verifier.verify(chain, as: .client))
+                let end = try verifier.verify(chain, as: .client)
                 if let rejection = chain.lazy.compactMap(self.listRejection).first {
-                    rejected(TLSError(rejection))
+                    rejected(TLSError(rejection), chain.first)
+                    return promise.succeed(.failed)
                 }
+                self.endSessions(at: end)
                 promise.succeed(.certificateVerified)
             } catch {
-                rejected(error)
+                rejected(error, nil)
                 promise.succeed(.failed)
             }
         }
@@ -195,18 +202,18 @@ package final class TLSContext: Sendable {
             let second = state.revoked.refresh(isForced: isForced) { () throws(TLSError) in
                 try Self.makeRevoked(options)
             }
-            var first = state.contexts.refresh(isForced: isForced) { () throws(TLSError) in
+            let first = state.contexts.refresh(isForced: isForced) { () throws(TLSError) in
                 try Self.makeContexts(options)
             }
             var endsSessions = time(nil) > state.sessionsEnd
             if endsSessions { state.sessionsEnd = .max }
             if case .reloaded? = second, options.verifiesClients { endsSessions = true }
-            if first == nil, endsSessions {
-                // A new context has new ticket keys, so that no earlier session is resumed.
-                first = state.contexts.refresh(isForced: true) { () throws(TLSError) in
-                    try Self.makeContexts(options)
+            state.contexts.amend { contexts in
+                guard endsSessions || contexts.server == nil else { return }
+                // Not from the files, which may be invalid at this moment.
+                contexts.server = contexts.serverConfiguration.flatMap {
+                    try? TLSContextMaker(options).server($0)
                 }
-                if case .reloaded? = first { first = nil }
             }
             return (state.contexts.value, [first, second])
         }
@@ -221,8 +228,12 @@ package final class TLSContext: Sendable {
         // Without files the client trusts the system's authorities. Their list is long and read
         // only when needed.
         if options.files.isEmpty { return contexts }
-        if options.hasCertificate { contexts.server = try TLSContextMaker(options).server() }
         let maker = TLSContextMaker(options)
+        if options.hasCertificate {
+            let configuration = try maker.serverConfiguration()
+            contexts.serverConfiguration = configuration
+            contexts.server = try maker.server(configuration)
+        }
         if options.verifiesClients || options.dials { contexts.verifier = try maker.verifier() }
         if options.dials { contexts.client = try maker.client() } else { try maker.checkClient() }
         return contexts

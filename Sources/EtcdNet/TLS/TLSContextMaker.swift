@@ -11,7 +11,7 @@ struct TLSContextMaker {
     /// How long to wait for the other side's close_notify after sending ours.
     private static let shutdownTimeout = TimeAmount.milliseconds(500)
 
-    func server() throws(TLSError) -> NIOSSLContext {
+    func serverConfiguration() throws(TLSError) -> TLSConfiguration {
         let (chain, key) = try pair(options.certificateFile, options.keyFile)
         var configuration = TLSConfiguration.makeServerConfiguration(
             certificateChain: chain, privateKey: key)
@@ -28,7 +28,13 @@ struct TLSContextMaker {
                     })
             configuration.sendCANameList = true
         }
-        return try context(configuration, options.certificateFile, options.keyFile)
+        return configuration
+    }
+
+    /// Reads no file. The context has ticket keys of its own, so that it resumes no session of
+    /// another one.
+    func server(_ configuration: TLSConfiguration) throws(TLSError) -> NIOSSLContext {
+        try context(configuration, options.certificateFile, options.keyFile)
     }
 
     private var hasOwnClientPair: Bool {
@@ -80,9 +86,10 @@ struct TLSContextMaker {
     private func apply(to configuration: inout TLSConfiguration) {
         configuration.minimumTLSVersion = options.minimumVersion == .tls13 ? .tlsv13 : .tlsv12
         configuration.maximumTLSVersion = options.maximumVersion == .tls12 ? .tlsv12 : .tlsv13
-        if !options.cipherSuites.isEmpty {
-            configuration.cipherSuites = options.cipherSuites.joined(separator: ":")
-        }
+        // RSA key exchange has no forward secrecy. As in etcd 3.7, it must be listed to be used.
+        configuration.cipherSuites =
+            options.cipherSuites.isEmpty
+            ? defaultCipherSuites + ":!kRSA" : options.cipherSuites.joined(separator: ":")
         // BoringSSL's defaults and P-521, which self-signed certificates use.
         configuration.curves = [.x25519_MLKEM768, .x25519, .secp256r1, .secp384r1, .secp521r1]
         configuration.verifySignatureAlgorithms = [

@@ -25,8 +25,8 @@ final class TLSHandshake: ChannelDuplexHandler, RemovableChannelHandler, ServerC
     /// Data that the client sent before it was accepted.
     private var received = ByteBuffer()
     private var holdsRead = false
-    /// The error found by verifying the client's certificates during the handshake.
-    private var certificateRejection: TLSError?
+    /// Why the client's certificates have failed the handshake.
+    private var certificateRejection: (error: TLSError, certificate: X509Certificate?)?
 
     init(loop: ListenerLoop, handler: any HTTPHandler, tls: ListenerTLS) {
         self.loop = loop
@@ -40,8 +40,8 @@ final class TLSHandshake: ChannelDuplexHandler, RemovableChannelHandler, ServerC
         position: ChannelPipeline.SynchronousOperations.Position, _ handshake: TLSHandshake
     ) throws {
         let library = try handshake.tls.context.serverHandler {
-            [weak handshake] certificateRejection in
-            handshake?.certificateRejection = certificateRejection
+            [weak handshake] error, certificate in
+            handshake?.certificateRejection = (error, certificate)
         }
         handshake.library = library
         // In this order this handler receives all events of `NIOSSLServerHandler`.
@@ -62,7 +62,9 @@ final class TLSHandshake: ChannelDuplexHandler, RemovableChannelHandler, ServerC
 
     func errorCaught(context: ChannelHandlerContext, error: any Error) {
         let addresses = (remoteAddress, localAddress)
-        reject(TLSFailure.text(certificateRejection ?? error, addresses: addresses))
+        reject(
+            TLSFailure.text(certificateRejection?.error ?? error, addresses: addresses),
+            certificateRejection?.certificate)
     }
 
     func userInboundEventTriggered(context: ChannelHandlerContext, event: Any) {
@@ -128,8 +130,8 @@ final class TLSHandshake: ChannelDuplexHandler, RemovableChannelHandler, ServerC
             return reject(error.description)
         }
         // The certificate may have expired since the start of a resumed session.
-        if let certificateRejection = certificateRejection ?? certificate.expiry(now: time(nil)) {
-            return reject(certificateRejection.description, certificate)
+        if let expiry = certificate.expiry(now: time(nil)) {
+            return reject(expiry.description, certificate)
         }
         if let reason = tls.context.rejection(ofClient: certificate) {
             return reject(reason, certificate)

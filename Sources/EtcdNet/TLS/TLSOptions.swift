@@ -23,7 +23,8 @@ package struct TLSOptions: Sendable, Hashable {
     package var allowedCommonNames: [String] = []
     /// The other side's certificate must be valid for one of these host names.
     package var allowedHostNames: [String] = []
-    /// IANA names of TLS 1.2 cipher suites, all supported by BoringSSL; its defaults if empty.
+    /// IANA names of TLS 1.2 cipher suites, all supported by BoringSSL; those with ECDHE if
+    /// empty.
     package var cipherSuites: [String] = []
     package var minimumVersion = Version.tls12
     package var maximumVersion = Version.tls13

@@ -140,6 +140,11 @@ struct TLSContextTests {
         let second = try context.server()
         #expect(second !== first)
         #expect(try context.server() === second)
+        // Also while the files cannot be read.
+        try directory.write("cert.pem", "")
+        #expect(try context.server() === second)
+        context.endSessions(at: 1)
+        #expect(try context.server() !== second)
     }
 
     @Test(
