@@ -1,6 +1,7 @@
 //  Measures a running cluster through etcd's standard interfaces.
 
 import EtcdClient
+import EtcdConfig
 import EtcdNet
 import EtcdProto
 import NIOCore
@@ -98,7 +99,10 @@ struct ClusterSurvey: Sendable {
         } else {
             await measureMembers(contacts, &found)
         }
+        let measured = found
+        async let access = peerPortAccess(measured)
         found.certificates = await certificates(found.members)
+        found.peerPortAccess = await access
         found.endpointClusters = contacts.map { ($0.endpoint, $0.status.header?.clusterID ?? 0) }
         // The endpoint of a member that is down has its own finding.
         let down = found.members.filter { $0.status == nil }.flatMap(\.clientURLs)
@@ -363,12 +367,56 @@ struct ClusterSurvey: Sendable {
             ])
     }
 
+    /// Tries the peer ports as a client would: with the certificate of this command, and without
+    /// any. Loopback addresses may be open, because the machine is trusted.
+    private func peerPortAccess(_ found: Measurements) async -> [String] {
+        let hasCertificate = !settings.tls.clientCertificateFile.isEmpty
+        let hasUsers =
+            !settings.token.isEmpty || found.gaps.contains { $0.next == Self.loginCommand }
+        guard hasCertificate || hasUsers else { return [] }
+        let ports = found.responding.flatMap { member in
+            member.peerURLs.compactMap { try? ConfigURL($0) }.filter { !$0.scheme.isUnix }
+                .map { (url: $0, client: settings.origin(member.endpoint)) }
+        }
+        return await concurrently(ports) { port -> String? in
+            let url = port.url
+            guard url.scheme.isSecure || !url.hostIsLoopback,
+                await serves(url.text, showingCertificate: true)
+            else { return nil }
+            if hasCertificate, await !serves(url.text, showingCertificate: false) {
+                return "\(url) accepts the client certificate \(settings.tls.clientCertificateFile)"
+            }
+            if url.hostIsLoopback { return nil }
+            if !hasUsers, await serves(port.client, showingCertificate: false) { return nil }
+            return "\(url) needs no certificate, while clients need "
+                + (hasUsers ? "a user" : "one")
+        }.compactMap(\.self)
+    }
+
+    /// Whether the server responds to `/version`. Its own certificate is not verified, because the
+    /// authority of members is unknown to clients.
+    private func serves(_ origin: String, showingCertificate: Bool) async -> Bool {
+        var options = showingCertificate ? settings.tls : TLSOptions()
+        options.dials = true
+        options.trustsAnyServer = true
+        guard let tls = try? TLSContext(options) else { return false }
+        let client = HTTPClient(loops: loop, tls: tls)
+        defer { client.shutdown() }
+        let response = try? await client.execute(
+            HTTPClientRequest(origin: origin, target: "/version"), on: loop, timeout: timeout,
+            maximumBody: Self.pageBytesMax
+        ).get()
+        return response?.status == 200
+    }
+
+    private static let loginCommand = Finding.Command.program("diagnose --user root")
+
     private func gap(_ subject: String, _ status: GRPCStatus) -> Measurements.Gap {
         let endpoints = settings.endpoints.map { settings.origin($0) }.joined(separator: ",")
         return Measurements.Gap(
             subject: subject, reason: status.message,
-            next: .program(
-                status.isDenied ? "diagnose --user root" : "healthcheck --endpoints \(endpoints)"))
+            next: status.isDenied
+                ? Self.loginCommand : .program("healthcheck --endpoints \(endpoints)"))
     }
 
     // MARK: Calls

@@ -22,13 +22,17 @@ enum DirectorySurvey {
     static func run(_ root: String, walDirectory: String, settings file: String)
         async throws(ToolError) -> Measurements
     {
-        let config = file.isEmpty ? nil : try settings(file)
+        let loaded = file.isEmpty ? nil : try settings(file)
+        let config = loaded?.config
         let directory = DataDirectory(
             root: root.isEmpty ? config?.dataDirectory ?? "" : root,
             walDirectory: walDirectory.isEmpty ? config?.walDirectory ?? "" : walDirectory)
         var found = Measurements()
         found.now = Int(SystemClock().now().wall.unixNanoseconds / 1_000_000_000)
         found.directory = directory.root
+        found.peerPortAccess = (loaded?.notices ?? []).map(\.message).filter {
+            $0.contains(ServerConfig.peerPortPower)
+        }
         if let config {
             let paths = [config.clientTLS, config.peerTLS].flatMap {
                 [$0.certFile, $0.clientCertFile, $0.trustedCAFile]
@@ -51,13 +55,16 @@ enum DirectorySurvey {
         return found
     }
 
-    private static func settings(_ path: String) throws(ToolError) -> ServerConfig {
+    private static func settings(_ path: String) throws(ToolError)
+        -> (config: ServerConfig, notices: [ConfigNotice])
+    {
         let outcome = ConfigLoader.load(
             arguments: ["--config-file", path], environment: [:],
             readFile: { try PosixFileSystem().readToEnd($0) },
-            host: ConfigHost(isInitialized: { _, _ in true }))
+            host: ConfigHost(
+                isInitialized: { _, _ in true }, sharesAuthority: SharedAuthority.exists))
         switch outcome {
-        case .run(let config, _): return config
+        case .run(let config, let notices): return (config, notices)
         case .failure(let message, _): throw ToolError(message.trimmingBlanks)
         default: throw ToolError("\(path) contains no settings")
         }

@@ -80,6 +80,8 @@ struct Measurements: Sendable {
     var alarms: [AlarmMember] = []
     var leases = Leases()
     var certificates: [Certificate] = []
+    /// How clients can use peer ports, and so bypass their restrictions.
+    var peerPortAccess: [String] = []
     /// The largest groups of keys, if space runs low.
     var prefixes: [PrefixSize] = []
     /// The data directory; empty for a cluster.

@@ -10,6 +10,9 @@ package struct ConfigHost {
     /// Returns the addresses of a host name, or an empty list. Called only if names must be
     /// compared, possibly several times for one name.
     package var resolve: (_ host: String) -> [String]
+    /// Whether certificates that a CA of the first file has signed are valid for the CAs of the
+    /// second. An empty path stands for those of the system.
+    package var sharesAuthority: (_ issuers: String, _ trusted: String) -> Bool
 
     package init(
         defaultAddress: @escaping () -> String? = { nil },
@@ -17,8 +20,10 @@ package struct ConfigHost {
             _, _ in false
         },
         invalidVariables: [String] = [],
-        resolve: @escaping (_ host: String) -> [String] = { _ in [] }
+        resolve: @escaping (_ host: String) -> [String] = { _ in [] },
+        sharesAuthority: @escaping (_ issuers: String, _ trusted: String) -> Bool = { $0 == $1 }
     ) {
+        self.sharesAuthority = sharesAuthority
         self.invalidVariables = invalidVariables
         self.defaultAddress = defaultAddress
         self.isInitialized = isInitialized

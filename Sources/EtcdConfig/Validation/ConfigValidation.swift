@@ -38,7 +38,9 @@ struct ConfigValidation {
         useDefaultHost()
         checkAddresses()
         let cluster = checkCluster()
-        return config(cluster, checkTLS())
+        let result = config(cluster, checkTLS())
+        checkPeerPort(result)
+        return result
     }
 
     // MARK: Names and paths

@@ -141,7 +141,7 @@ package enum Daemon {
                 (try? Bootstrap.hasLog(
                     DataDirectory(root: data, walDirectory: wal), in: PosixFileSystem())) ?? true
             }, invalidVariables: environmentEntries().filter { !$0.contains("=") },
-            resolve: HostNames.resolve)
+            resolve: HostNames.resolve, sharesAuthority: SharedAuthority.exists)
     }
 
     static func environment() -> [String: String] {

@@ -83,6 +83,17 @@ extension Diagnosis {
         }
     }
 
+    static let peerPort: Rule = { measured in
+        if measured.peerPortAccess.isEmpty { return [] }
+        let check = "config check --config-file /etc/etcd-swift/etcd-swift.conf"
+        return [
+            Finding(
+                .warning, "peer-port",
+                "clients can use the peer port: they can act as members and disable authentication",
+                evidence: measured.peerPortAccess.joined(separator: "; "), next: .program(check))
+        ]
+    }
+
     static let versions: Rule = { measured in
         let members = measured.responding
         // The release of etcd-swift is known only of members whose metrics could be read.

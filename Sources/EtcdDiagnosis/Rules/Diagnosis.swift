@@ -7,7 +7,7 @@ enum Diagnosis {
     static let rules: [Rule] = [
         unreachable, membersDown, leaderMissing, illness, leaderChanges, evenVoters, unstarted,
         learners, lag, alarms, contents, damages, fullDatabase, history, freePages, slowDisk,
-        clocks,
+        clocks, peerPort,
         certificates, versions, downgrade, polling, watches, leases, failedProposals, slowRequests,
         brokenLinks, slowLinks, otherClusters, stalled, failingBackups, oldBackup, backupStore,
         failures, descriptors, slowWatchers, readOnlyV2Keys, uncompared, heldVersion, gaps,

@@ -273,10 +273,12 @@ def test_certificate(closing, tmp_path):
     member.start().wait_ready()
     found = diagnose("--endpoints", member.secure, "--cacert", authority.cert, "--cert", pair.cert,
                      "--key", pair.key)
-    assert list(found) == ["certificate"]
+    # One authority signs the certificates of clients and members here.
+    assert list(found) == ["certificate", "peer-port"]
     for place in (member.secure, member.peer, pair.cert):
         assert place in found["certificate"]["evidence"]
-    assert "rejected" not in member.log()
+    # Only the attempt to use the peer port without a certificate.
+    assert member.log().count("rejected") == 1
 
 
 def test_history(start, tmp_path):
