@@ -114,6 +114,7 @@ client-transport-security:
 peer-transport-security:
   cert-file:
   key-file:
+  # A CA for members only: any certificate that it signs gives full control over the cluster.
   trusted-ca-file:
   client-cert-auth: false
   ca-file:
@@ -130,9 +131,11 @@ tls-min-version: TLS1.2
 tls-max-version:
 cipher-suites: []
 
-# Origins that web pages may call from, host names that requests may be sent to; * is all.
-cors: '*'
-host-whitelist: '*'
+# Other origins whose web pages may send requests; * is all.
+cors:
+# Host names that requests without TLS may be sent to; * is all. Empty is all, but from browsers
+# only the member's own.
+host-whitelist:
 # Auth tokens: simple (in memory, valid for this many seconds after the last use), or signed ones:
 # jwt,sign-method=RS256,pub-key=FILE,priv-key=FILE,ttl=5m with the same keys on every member.
 auth-token: simple

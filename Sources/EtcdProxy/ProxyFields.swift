@@ -17,6 +17,7 @@ enum ProxyFields {
         // The proxy has received the whole body, and sends its length itself.
         fields.remove(name: "Expect")
         fields.remove(name: "Content-Length")
+        CORSPolicy.markAdmitted(&fields)
         if let client = address(of: head.connection.remoteAddress) {
             let chain = fields["X-Forwarded-For"] + [client]
             fields.replaceOrAdd(name: "X-Forwarded-For", value: chain.joined(separator: ", "))

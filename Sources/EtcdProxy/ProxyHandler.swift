@@ -15,7 +15,7 @@ package final class ProxyHandler: HTTPHandler {
     package struct Settings: Sendable {
         /// Whether all methods but GET are rejected.
         package var isReadOnly: Bool
-        /// Web origins that browsers may send requests from. Empty or `*` allows all.
+        /// Web origins that receive CORS headers; `*` for all.
         package var crossOrigins: [String]
         /// Maximum size of a request's body, which is held in memory until a member has responded.
         package var bodyBytesMax: Int

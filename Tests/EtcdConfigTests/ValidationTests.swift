@@ -256,7 +256,7 @@ struct ValidationTests {
         #expect(config.isNewCluster && config.initialClusterToken == "etcd-cluster")
         #expect(config.logFormat == .json && config.logLevel == .info)
         #expect(config.logOutputs == [.standardError])
-        #expect(config.cors == ["*"] && config.hostWhitelist == ["*"])
+        #expect(config.cors.isEmpty && config.hostWhitelist.isEmpty)
     }
 
     @Test("treat zero snapshots as the default")

@@ -103,8 +103,10 @@ struct ProxyHarness {
         director.replace(listeners.map { "http://\($0.localAddress)" } + others)
         forwarding = HTTPClient(loops: loops, idleConnectionsMax: 128)
         client = HTTPClient(loops: loops)
+        var settings = ListenerSettings()
+        settings.origins = CORSPolicy(["http://ok"])
         proxy = try await Listener.bind(
-            .tcp(host: "127.0.0.1", port: 0), loops: loops,
+            .tcp(host: "127.0.0.1", port: 0), loops: loops, settings: settings,
             handler: ProxyHandler(
                 settings: ProxyHandler.Settings(
                     isReadOnly: isReadOnly, crossOrigins: ["http://ok"], bodyBytesMax: 1_000,

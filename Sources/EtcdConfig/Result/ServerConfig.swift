@@ -187,7 +187,7 @@ package struct ServerConfig: Sendable, Hashable {
 
     // Service
     package let enableV2: Bool
-    /// Empty or `*` for every origin.
+    /// Origins of web pages besides the member's own; `*` for every origin.
     package let cors: [String]
     /// Empty or `*` for every host.
     package let hostWhitelist: [String]

@@ -44,11 +44,12 @@ extension Setting {
             "self-signed-cert-validity", .uint(bits: 64), "1", .security,
             "Years for which generated certificates are valid."),
         Setting(
-            "cors", .list, "*", .security,
-            "Origins that browsers may call from, comma separated (empty or * for all)."),
+            "cors", .list, "", .security,
+            "Other origins whose web pages may send requests, comma separated (* for all)."),
         Setting(
-            "host-whitelist", .list, "*", .security,
-            "Host names accepted in requests without TLS, comma separated (empty or * for all)."),
+            "host-whitelist", .list, "", .security,
+            "Host names accepted in requests without TLS, comma separated (* for all; empty for "
+                + "all, but from browsers only the member's own)."),
     ]
 
     static let peerSecurity: [Setting] = [

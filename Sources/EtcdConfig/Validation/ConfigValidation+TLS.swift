@@ -15,6 +15,12 @@ extension ConfigValidation {
         checkPeerListeners(peer)
         tolerating(if: client.isEmpty) { $0.checkNames(client, "client-cert-allowed-hostname") }
         tolerating(if: peer.isEmpty) { $0.checkNames(peer, "peer-cert-allowed-cn") }
+        if settings.list("cors").contains("*") {
+            note(
+                .warning, "cors",
+                "--cors lists *: any web page can use this member through the browser that shows it"
+            )
+        }
         return (client, peer)
     }
 

@@ -39,7 +39,8 @@ export function logOut() {
 
 /** Responds to a request; fails with the member's own text. */
 async function send(path, credentials, options = {}) {
-    const headers = credentials ? { Authorization: credentials } : {};
+    // Pages of other origins cannot send this field. It works behind any reverse proxy.
+    const headers = { 'X-Etcd-Console': '1', ...(credentials && { Authorization: credentials }) };
     // Relative, so that a proxy can serve the member below a path of its own.
     const response = await fetch('../' + path, { cache: 'no-store', headers, ...options });
     if (response.ok) return response;

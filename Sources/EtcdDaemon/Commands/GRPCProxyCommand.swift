@@ -77,11 +77,13 @@ package enum GRPCProxyCommand {
         let clients = try await Listeners.open(
             ports, loops: loops,
             settings: ListenerSettings(clientsOf: listener, maxConnections: shares.clients),
+            heldBytesMax: Listeners.clientHeldBytesMax(requestBytes: options.sendBytesMax),
             tls: { _ in tls }, handler: proxy.clientHandler, what: "gRPC proxy client",
             logger: logger)
         let metrics = try await Listeners.open(
             metricsPorts.map { [$0] } ?? [], loops: loops,
             settings: ListenerSettings(maxConnections: shares.metrics),
+            heldBytesMax: Listeners.metricsHeldBytesMax,
             tls: { $0.contains(where: \.isSecure) ? tls : nil }, handler: proxy.pageHandler,
             what: "gRPC proxy metrics", logger: logger)
         let background = Task { await proxy.run() }

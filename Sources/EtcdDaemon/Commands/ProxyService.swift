@@ -98,11 +98,14 @@ final class ProxyService: Sendable {
             client: forwarding, logger: logger, metricsPage: page)
         let clients = try await Listeners.open(
             ports.clients, loops: loops,
-            settings: ListenerSettings(maxConnections: room), tls: { tls.forClients($0) },
+            settings: ListenerSettings(config, maxConnections: room),
+            heldBytesMax: Listeners.clientHeldBytesMax(requestBytes: config.maxRequestBytes),
+            tls: { tls.forClients($0) },
             handler: handler, what: "client", logger: logger)
         let metrics = try await Listeners.open(
             ports.metrics, loops: loops,
-            settings: ListenerSettings(maxConnections: shares.metrics),
+            settings: ListenerSettings(config, maxConnections: shares.metrics),
+            heldBytesMax: Listeners.metricsHeldBytesMax,
             tls: { tls.forMetrics($0) },
             handler: ProxyMetricsHandler(page: page), what: "metrics", logger: logger)
         for listener in clients.all {

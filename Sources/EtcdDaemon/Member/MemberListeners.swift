@@ -1,5 +1,6 @@
 //  The listeners of one member, and when they open and close.
 
+import EtcdAuth
 import EtcdConfig
 import EtcdFrontEnd
 import EtcdHTTP
@@ -32,27 +33,38 @@ final class MemberListeners: Sendable {
         held.startsClosed = true
         held.memoryMonitor = parts.memoryMonitor
         var peerSettings = ListenerSettings(maxConnections: shares.peers)
+        // No other origin, not even a listed one: members are no web pages.
+        peerSettings.origins = CORSPolicy(hosts: config.ownHosts)
         // The loop of the connections that this member opens to peers (MemberService).
         peerSettings.usesFirstLoop = true
         let peers = try await Listeners.open(
-            ports.peers, loops: parts.loops, settings: peerSettings, tls: { tls.forPeers($0) },
+            ports.peers, loops: parts.loops, settings: peerSettings,
+            heldBytesMax: Listeners.peerHeldBytesMax, tls: { tls.forPeers($0) },
             handler: PeerHTTPHandler(
                 transport: parts.transport, versionJSON: { parts.handler.versionJSON() },
                 services: ReplicaPeerServices(
                     handler: parts.handler, loop: parts.loops.next())),
             what: "peer", logger: logger)
         let clients = try await Listeners.open(
-            ports.clients, loops: parts.loops, settings: held, tls: { tls.forClients($0) },
+            ports.clients, loops: parts.loops, settings: held,
+            heldBytesMax: Listeners.clientHeldBytesMax(requestBytes: config.maxRequestBytes),
+            tls: { tls.forClients($0) },
             handler: HTTPRouter(
                 settings: parts.routerSettings, surface: .clients, services: parts.services),
             what: "client", logger: logger)
         let metrics = try await Listeners.open(
             ports.metrics, loops: parts.loops,
-            settings: ListenerSettings(maxConnections: shares.metrics),
+            settings: ListenerSettings(config, maxConnections: shares.metrics),
+            heldBytesMax: Listeners.metricsHeldBytesMax,
             tls: { tls.forMetrics($0) },
             handler: HTTPRouter(
                 settings: parts.routerSettings, surface: .metrics, services: parts.services),
             what: "metrics", logger: logger)
+        if parts.handler.v3.auth.isEnabled, let url = config.openPeerURLs.first {
+            logger.warning(
+                "users are enabled, but the peer port needs no certificate",
+                metadata: ["peer-url": "\(url)", "risk": "\(ServerConfig.peerPortPower)"])
+        }
         return MemberListeners(peers: peers, clients: clients, metrics: metrics)
     }
 
@@ -102,9 +114,15 @@ final class MemberListeners: Sendable {
 }
 
 extension ListenerSettings {
+    /// The settings for a listener that the listed web pages may use.
+    init(_ config: ServerConfig, maxConnections: Int) {
+        self.init(maxConnections: maxConnections)
+        origins = CORSPolicy(config.cors, hosts: config.ownHosts)
+    }
+
     /// The settings for connections of clients.
     init(clientsOf config: ServerConfig, maxConnections: Int) {
-        self.init(maxConnections: maxConnections)
+        self.init(config, maxConnections: maxConnections)
         readBytesMax = 32 << 10
         http2.concurrentStreams = min(http2.concurrentStreams, config.maxConcurrentStreams)
         http2.clientPingMilliseconds = config.keepAliveMinMilliseconds
@@ -112,5 +130,16 @@ extension ListenerSettings {
         http2.limitsPingsOverTLS = !config.listenClientHTTPURLs.isEmpty
         http2.pingMilliseconds = config.keepAliveIntervalMilliseconds
         http2.pingTimeoutMilliseconds = config.keepAliveTimeoutMilliseconds
+    }
+}
+
+extension ServerConfig {
+    /// The names by which browsers may address this process without TLS.
+    var ownHosts: [String] {
+        let urls = [
+            advertiseClientURLs, initialAdvertisePeerURLs, listenClientURLs, listenClientHTTPURLs,
+            listenMetricsURLs,
+        ]
+        return hostWhitelist + urls.joined().map(\.host)
     }
 }

@@ -107,7 +107,8 @@ final class MemberService: Sendable {
                     try ports.duplicatePeers(), loops: loops,
                     settings: ListenerSettings(
                         maxConnections: ConnectionShares(descriptors: FileDescriptors.limit).peers),
-                    tls: { tls.forPeers($0) }, handler: handler, what: "link test", logger: logger)
+                    heldBytesMax: Listeners.peerHeldBytesMax, tls: { tls.forPeers($0) },
+                    handler: handler, what: "link test", logger: logger)
             })
         let mode: BootstrapMode
         do {

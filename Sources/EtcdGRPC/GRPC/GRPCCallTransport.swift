@@ -35,7 +35,10 @@ final class GRPCCallTransport: CallTransport, GRPCServerStreamDelegate {
     }
 
     func begin() {
-        guard endpoint.method.kind == .bidirectional else { return }
+        guard endpoint.method.kind == .bidirectional else {
+            stream?.expectEnd()
+            return
+        }
         requestStream = endpoint.open(on: self, metadata: metadata, dispatcher: dispatcher)
     }
 

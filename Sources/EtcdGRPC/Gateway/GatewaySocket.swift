@@ -65,6 +65,8 @@ final class GatewaySocket: HTTPResponder, HTTPBodySink {
         return requests.receive(line)
     }
 
+    var heldBytes: Int { requests?.heldBytes ?? 0 }
+
     func complete() { requests?.complete() }
 
     func fail(_ error: any Error) {

@@ -55,7 +55,7 @@ package final class HTTPRouter: HTTPHandler {
     package struct Settings: Sendable {
         /// Host names that plain-text requests may use. Empty or `*` allows all.
         package var hostWhitelist: [String]
-        /// Web origins that browsers may send requests from. Empty or `*` allows all.
+        /// Web origins that receive CORS headers; `*` for all.
         package var crossOrigins: [String]
         /// Whether the v2 API is enabled.
         package var servesV2: Bool
@@ -163,7 +163,7 @@ package final class HTTPRouter: HTTPHandler {
         if let (gateway, responder) = gateway(for: head, responder) {
             return gateway.plan(for: head, responder: responder)
         }
-        if head.method == "PUT" || head.method == "POST" {
+        if head.method == "PUT" || head.method == "POST", readsBody(of: head) {
             let type = head.headers.first(name: "content-type")
             let isWanted =
                 MediaType.formReading(of: type) == .isForm
@@ -174,7 +174,7 @@ package final class HTTPRouter: HTTPHandler {
             if isWanted, length ?? .max > HTTPRouter.formBytesMax, head.target.hasPrefix("/v2/keys")
             {
                 return .stream(
-                    LongForm(responder.eventLoop) {
+                    LongForm(head, responder.eventLoop) {
                         self.handle(head, body: $0, responder: responder)
                     })
             }
@@ -184,6 +184,18 @@ package final class HTTPRouter: HTTPHandler {
         }
         return .ignore
     }
+
+    /// Whether the request will reach a handler that can use a body. Those of the v2 API do.
+    private func readsBody(of head: HTTPRequestHead) -> Bool {
+        guard surface == .clients, settings.servesV2, case .serve = gate.check(head),
+            case .clean(let path, _) = RequestPath.resolve(head.target)
+        else { return false }
+        return HTTPRouter.pathsWithBody.contains { path.prefix($0.count) == $0 }
+    }
+
+    private static let pathsWithBody: [Bytes] = [
+        Bytes("/v2/keys"), Bytes("/v2/members"), Bytes("/v2/auth/"), Bytes("/config/local/log"),
+    ]
 
     package func handle(
         _ head: HTTPRequestHead, body: ByteBuffer, responder: any HTTPResponder
@@ -225,8 +237,13 @@ private final class LongForm: HTTPBodySink {
     private var body = ByteBuffer()
     /// `nil` once it has been called.
     private var handle: ((ByteBuffer) -> Void)?
+    /// The size of the head, which `handle` retains.
+    private let headBytes: Int
 
-    init(_ loop: any EventLoop, _ handle: @escaping (ByteBuffer) -> Void) {
+    init(
+        _ head: HTTPRequestHead, _ loop: any EventLoop, _ handle: @escaping (ByteBuffer) -> Void
+    ) {
+        headBytes = head.headers.reduce(head.target.utf8.count) { $0 + $1.value.utf8.count }
         self.loop = loop
         self.handle = handle
     }
@@ -249,5 +266,5 @@ private final class LongForm: HTTPBodySink {
         body = ByteBuffer()
     }
 
-    var heldBytes: Int { body.readableBytes }
+    var heldBytes: Int { handle == nil ? 0 : headBytes + body.readableBytes }
 }

@@ -76,8 +76,8 @@ package protocol HTTPBodySink: AnyObject {
     /// The connection was closed, or the body is malformed or exceeds the connection's memory
     /// limit.
     func fail(_ error: any Error)
-    /// Received bytes that the sink retains (0 by default). They count against the memory limit of
-    /// an HTTP/2 connection, which can have many concurrent request bodies.
+    /// Received bytes that the sink retains (0 by default). They count against the memory limits
+    /// of listener and HTTP/2 connection. While there are any, the client must continue to send.
     var heldBytes: Int { get }
 }
 

@@ -24,6 +24,8 @@ struct HTTP1ErrorResponse: Error, Equatable {
     static let headerValue = badRequest("invalid header value")
     static let tooLarge = HTTP1ErrorResponse("431 Request Header Fields Too Large")
     static let bodyTooLarge = HTTP1ErrorResponse("413 Request Entity Too Large")
+    static let unfinished = HTTP1ErrorResponse(
+        "408 Request Timeout", body: "408 Request Timeout: the body did not arrive in time")
     static let transferEncoding = HTTP1ErrorResponse(
         "501 Not Implemented", body: "Unsupported transfer encoding")
     static let version = HTTP1ErrorResponse(

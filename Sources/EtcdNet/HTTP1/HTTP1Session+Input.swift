@@ -66,6 +66,7 @@ extension HTTP1Session {
             }
         }.get()
         input.moveReaderIndex(forwardBy: length)
+        headBytes = length
         lineStart = 0
         scanned = 0
         requestLineIsChecked = false
@@ -133,6 +134,7 @@ extension HTTP1Session {
     }
 
     private func serve(_ request: HTTPRequestHead, _ exchange: HTTP1Exchange) {
+        guard loop.settings.origins.admits(request, responder: exchange) else { return }
         switch handler.plan(for: request, responder: exchange) {
         case .collect, .ignore:
             guard exchange.isOpen else { return }

@@ -27,6 +27,8 @@ final class HTTP1Session: BufferedConnection, RemovableChannelHandler {
     /// scanned bytes, both relative to the reader index.
     var lineStart = 0
     var scanned = 0
+    /// The size of the newest complete head.
+    var headBytes = 0
     var lastMethodWasPOST = false
     /// `keepAlive` of a request whose response ended before its body.
     var bodyOwnerKeepsAlive = true
@@ -57,6 +59,7 @@ final class HTTP1Session: BufferedConnection, RemovableChannelHandler {
             if output.readableBytes >= HTTPServerLimits.outputHighWater { flush() }
         }
         isProcessing = false
+        reportHeldBytes()
         guard closing == .no, context != nil else { return }
         if inputEnded, case .body = phase, !sinkIsBusy {
             closeNow()
@@ -107,6 +110,37 @@ final class HTTP1Session: BufferedConnection, RemovableChannelHandler {
         }
     }
 
+    // MARK: Unfinished requests
+
+    override var requestBytes: Int {
+        switch phase {
+        case .head, .stopped: waitingHead == nil ? 0 : headBytes
+        case .body(_, .collector(let collector)): headBytes + collector.body.readableBytes
+        case .body(_, .sink(let sink)): sink.heldBytes
+        case .body(_, .nowhere): headBytes
+        }
+    }
+
+    override var awaitsClient: Bool {
+        switch phase {
+        case .head: waitingHead == nil && mayParseHead
+        case .body(_, .collector): true
+        // A sink that holds nothing may be a stream between two messages.
+        case .body(_, .sink(let sink)): !sinkIsBusy && sink.heldBytes > 0
+        // The response does not depend on this body, and may be a stream.
+        case .body(_, .nowhere): exchanges.isEmpty
+        case .stopped: false
+        }
+    }
+
+    override func dropUnfinished() {
+        if closing == .no, case .body(_, let target) = phase, exchanges.first?.state == .waiting {
+            return fail(target, .unfinished)
+        }
+        stopReading(.connectionClosed)
+        closeNow()
+    }
+
     // MARK: Closing
 
     override func drain() {
@@ -143,6 +177,7 @@ final class HTTP1Session: BufferedConnection, RemovableChannelHandler {
         phase = .stopped
         input = ByteBuffer()
         waitingHead = nil
+        reportHeldBytes()
         if case .body(_, let target) = interrupted { target.fail(error) }
     }
 

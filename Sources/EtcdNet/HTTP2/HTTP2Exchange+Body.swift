@@ -22,6 +22,7 @@ extension HTTP2Exchange {
             respond(status: 200, headers: [:], body: ByteBuffer())
             return
         }
+        guard loop.settings.origins.admits(request, responder: self) else { return }
         self.request = request
         let plan = session.handler.plan(for: request, responder: self)
         guard isOpen else { return }
@@ -33,6 +34,7 @@ extension HTTP2Exchange {
                 session.handler.handle(request, body: ByteBuffer(), responder: self)
             } else {
                 body = .collector(ByteBuffer(), maximum: maximum)
+                expectEnd()
                 session.sendContinue(self)
             }
         case .stream(let sink):
@@ -40,6 +42,7 @@ extension HTTP2Exchange {
                 sink.complete()
             } else {
                 body = .sink(sink)
+                _ = mayHold(sink.heldBytes)
                 session.sendContinue(self)
             }
         }

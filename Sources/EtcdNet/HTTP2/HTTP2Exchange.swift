@@ -58,6 +58,7 @@ final class HTTP2Exchange: HTTP2Stream, HTTPTrailersResponder {
         let allowsBody = HTTPStatus.allowsBody(status)
         let sendsBody = allowsBody && !isHEAD && body.readableBytes > 0
         if sendsBody { append(body) }
+        holdResponse(bytes: unsentBytes)
         session.submitHead(
             self, status: status, headers: headers,
             contentLength: allowsBody ? body.readableBytes : nil, hasBody: sendsBody)
@@ -119,6 +120,8 @@ final class HTTP2Exchange: HTTP2Stream, HTTPTrailersResponder {
     override func received(_ bytes: UnsafeRawBufferPointer) { take(bytes) }
 
     override func requestEnded() { finishBody() }
+
+    override var awaitsClient: Bool { !sinkIsBusy && super.awaitsClient }
 
     override var abandonedBytes: Int {
         waitingParts.reduce(bytesInSink) { $0 + $1.readableBytes }

@@ -12,6 +12,8 @@ enum HTTP2Limits {
     static let headerListBytes = 1 << 20
     /// Bytes of incomplete requests held for one connection.
     static let collectedBytesMax = 256 << 20
+    /// The memory of a stream without its fields and body.
+    static let streamBytes = 1 << 10
     /// Queued acknowledgements of PING and SETTINGS for a client that does not read.
     static let outboundAcknowledgements = 1_000
     /// Entries of one SETTINGS frame.

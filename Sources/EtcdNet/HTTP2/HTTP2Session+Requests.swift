@@ -17,21 +17,33 @@ extension HTTP2Session {
         guard fieldCheck.isValid(endsStream: endsStream) else {
             return reset(id, NGHTTP2_PROTOCOL_ERROR)
         }
-        if let grpcHandler, !fields.isTooLarge, fields.isRemoteCall {
+        if let grpcHandler, !fields.isTooLarge, fields.isRemoteCall, admitsCall {
             let stream = GRPCServerStream(id: id, session: self)
             stream.bytesOwed = fieldCheck.statedLength
             add(stream)
             grpcHandler.begin(stream, fields: fields)
             if endsStream { stream.endRequest() }
         } else {
-            var copy = HTTP2RequestFields(isTooLarge: fields.isTooLarge)
-            fields.forEach { name, value in copy.add(name: name, value: value) }
-            let exchange = HTTP2Exchange(id: id, session: self, fields: copy)
+            work += 1
+            let exchange = HTTP2Exchange(id: id, session: self, fields: copiedFields())
             exchange.bytesOwed = fieldCheck.statedLength
             add(exchange)
             exchange.requestHasEnded = endsStream
             exchange.begin(endsStream: endsStream)
         }
+    }
+
+    /// False for a call of a web page that is not allowed, which is rejected like other requests.
+    private var admitsCall: Bool {
+        guard fields.value(of: "origin") != nil else { return true }
+        guard let head = copiedFields().head(info) else { return false }
+        return loop.settings.origins.rejection(of: head) == nil
+    }
+
+    private func copiedFields() -> HTTP2RequestFields {
+        var copy = HTTP2RequestFields(isTooLarge: fields.isTooLarge)
+        fields.forEach { name, value in copy.add(name: name, value: value) }
+        return copy
     }
 
     /// Handles a part of a body; `stream` is `nil` if it has been closed.
@@ -44,6 +56,7 @@ extension HTTP2Session {
             consume(bytes.count, streamID)
             return reject(stream)
         }
+        progress += bytes.count
         stream.requestIsEnding = isOfLastFrame
         stream.received(bytes)
     }

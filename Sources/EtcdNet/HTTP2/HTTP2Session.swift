@@ -5,7 +5,7 @@ import CNGHTTP2
 import NIOCore
 import RuntimeCore
 
-final class HTTP2Session: ChannelDuplexHandler, ServerConnection {
+final class HTTP2Session: ChannelDuplexHandler, ServerConnection, RequestHolder {
     typealias InboundIn = ByteBuffer
     typealias OutboundIn = ByteBuffer
     typealias OutboundOut = ByteBuffer
@@ -30,6 +30,10 @@ final class HTTP2Session: ChannelDuplexHandler, ServerConnection {
     /// Held bytes of incomplete requests, counted by the streams (`HTTP2Stream.mayHold`).
     var collectedBytes = 0
     let collectedBytesMax: Int
+    /// Held bytes of heads and responses (`HTTP2Stream.expectEnd`, `holdResponse`).
+    var streamBytes = 0
+    /// Received bytes of bodies. Pings are no progress.
+    var progress = 0
     var clientPings: ClientPings
     var serverPings: ServerPings
     var pingTimer: Scheduled<Void>?
@@ -183,6 +187,8 @@ final class HTTP2Session: ChannelDuplexHandler, ServerConnection {
         while pump(), !isTurnOver {}
         isFlushing = false
         guard !isClosing, self.context != nil else { return }
+        loop.unfinished.update(
+            self, bytes: collectedBytes + streamBytes + openBlockBytes, progress: progress)
         if holdsRead { read(context: context) }
         defer { work = 0 }
         if isTurnOver, hasBacklog || nghttp2_session_want_write(session) != 0 {
@@ -240,6 +246,33 @@ final class HTTP2Session: ChannelDuplexHandler, ServerConnection {
     }
 
     func becameWritable(_ stream: HTTP2Stream) { writableStreams.append(stream) }
+
+    // MARK: Unfinished requests
+
+    /// The size of an incomplete header block, before whose end no other frame can follow.
+    private var openBlockBytes: Int {
+        fields.isEmpty ? 0 : min(fieldAllowance.blockBytes, HTTP2Limits.headerListBytes)
+    }
+
+    var clientAddress: String { info.remoteAddress }
+
+    var awaitsClient: Bool {
+        isClosing || !holdsRead && (openBlockBytes > 0 || streams.contains { $0.awaitsClient })
+    }
+
+    /// Resets only the streams with unfinished requests, if they are what the connection holds.
+    func dropUnfinished() {
+        let unfinished = streams.filter { $0.awaitsClient }
+        guard !isClosing, openBlockBytes == 0, !unfinished.isEmpty else {
+            closeNow()
+            return connectionLost()
+        }
+        for stream in unfinished where stream.session != nil {
+            reset(stream, NGHTTP2_ENHANCE_YOUR_CALM)
+            // Now, because the reset cannot be sent to a client that does not read.
+            streamClosed(stream)
+        }
+    }
 
     // MARK: Closing
 
@@ -321,6 +354,7 @@ final class HTTP2Session: ChannelDuplexHandler, ServerConnection {
         pause = nil
         input = ByteBuffer()
         loop.remove(self)
+        loop.unfinished.update(self, bytes: 0, progress: progress)
         while let stream = streams.last {
             remove(stream)
             stream.close()

@@ -22,6 +22,10 @@ package class HTTP2Stream {
     final var bytesOwed: Int?
     /// Held bytes of the request, which count against the connection's limit.
     private(set) final var collectedBytes = 0
+    /// The memory of the head, while the request cannot be served before its end.
+    private final var headBytes = 0
+    /// What a complete response counts until it is sent.
+    private final var responseBytes = 0
     /// Whether libnghttp2 has deferred the response body because there was no output.
     final var isWaitingForOutput = false
 
@@ -63,6 +67,26 @@ package class HTTP2Stream {
     /// Bytes that will not be processed, and have not been returned to the flow-control window.
     var abandonedBytes: Int { 0 }
 
+    // MARK: Unfinished requests
+
+    /// States that the request is not served before its end, so that the client must send it.
+    /// Call it while the head is passed to the handler.
+    package final func expectEnd() {
+        guard let session, !requestHasEnded, headBytes == 0 else { return }
+        headBytes = HTTP2Limits.streamBytes + session.fieldAllowance.blockBytes
+        session.streamBytes += headBytes
+    }
+
+    /// Counts a complete response until the stream closes, since a client can request thousands
+    /// and receive none. A single long one counts little: its client may read at any pace.
+    final func holdResponse(bytes: Int) {
+        responseBytes = HTTP2Limits.streamBytes + min(bytes, HTTP2Limits.streamHighWater)
+        session?.streamBytes += responseBytes
+    }
+
+    /// Whether the stream holds a part of a request whose rest the client owes.
+    var awaitsClient: Bool { !requestHasEnded && headBytes + collectedBytes > 0 }
+
     // MARK: called by the session
 
     /// Counts a part of the body. Returns false if the body exceeds its Content-Length.
@@ -88,12 +112,15 @@ package class HTTP2Stream {
     final func endRequest() {
         guard !requestHasEnded else { return }
         requestHasEnded = true
+        session?.streamBytes -= headBytes
+        headBytes = 0
         requestEnded()
     }
 
     final func close() {
-        guard session != nil else { return }
+        guard let owner = session else { return }
         release()
+        owner.streamBytes -= headBytes + responseBytes
         session = nil
         closed()
     }

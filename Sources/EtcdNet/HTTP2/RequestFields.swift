@@ -39,6 +39,8 @@ package final class RequestFields {
         nameLengths |= 1 &<< name.bytes.count
     }
 
+    var isEmpty: Bool { fields.isEmpty }
+
     /// Marks the block as too large, because further fields were ignored.
     func stop() { isTooLarge = true }
 

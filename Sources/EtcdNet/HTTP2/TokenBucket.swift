@@ -59,7 +59,7 @@ struct HeaderBlockLimiter {
     private static let perSecond = 256 << 10
 
     private(set) var excess = TokenBucket(burst: burst, perSecond: perSecond)
-    private var blockBytes = 0
+    private(set) var blockBytes = 0
 
     mutating func beginBlock() { blockBytes = 0 }
 

@@ -5,7 +5,7 @@ import NIOCore
 
 /// The base class of the handlers. Use on `loop` only. NIO calls only the methods that are declared
 /// here, and overrides of them.
-class BufferedConnection: ChannelDuplexHandler, ServerConnection {
+class BufferedConnection: ChannelDuplexHandler, ServerConnection, RequestHolder {
     typealias InboundIn = ByteBuffer
     typealias InboundOut = ByteBuffer
     typealias OutboundIn = ByteBuffer
@@ -27,6 +27,7 @@ class BufferedConnection: ChannelDuplexHandler, ServerConnection {
     final var holdsRead = false
     /// Whether the receiver of a body or message is not ready for more.
     final var sinkIsBusy = false
+    private final var receivedBytes = 0
 
     // Output.
     final var output = ByteBuffer()
@@ -60,7 +61,26 @@ class BufferedConnection: ChannelDuplexHandler, ServerConnection {
         context = nil
         closing = .closed
         loop.remove(self)
+        reportHeldBytes()
         output = ByteBuffer()
+    }
+
+    // MARK: Unfinished requests
+
+    /// The memory of the unfinished request, without `input`.
+    var requestBytes: Int { 0 }
+
+    var awaitsClient: Bool { false }
+
+    func dropUnfinished() { closeNow() }
+
+    final var clientAddress: String { context?.channel.remoteAddress?.endpointText ?? "" }
+
+    /// Call it after input was processed or discarded.
+    final func reportHeldBytes() {
+        let bytes =
+            closing == .no ? requestBytes + (input.readableBytes > 0 ? input.capacity : 0) : 0
+        loop.unfinished.update(self, bytes: bytes, progress: receivedBytes)
     }
 
     // MARK: ChannelHandler
@@ -75,6 +95,7 @@ class BufferedConnection: ChannelDuplexHandler, ServerConnection {
         isReading = true
         guard closing == .no else { return }
         var received = unwrapInboundIn(data)
+        receivedBytes += received.readableBytes
         if input.readableBytes == 0 {
             input = received
         } else {

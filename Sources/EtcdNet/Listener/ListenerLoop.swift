@@ -41,6 +41,7 @@ final class ListenerLoop {
     /// Used by HTTP/2 sessions, which must not outlive this object.
     let callFields = CallFieldBlocks()
     let handshakes: TLSHandshakeQueue
+    let unfinished: UnfinishedRequests
     var certificates = PeerCertificateMemo()
     private(set) var isDraining = false
     private var dates = DateCache()
@@ -72,6 +73,7 @@ final class ListenerLoop {
         self.eventLoop = eventLoop
         self.settings = settings
         handshakes = TLSHandshakeQueue(eventLoop: eventLoop)
+        unfinished = UnfinishedRequests(eventLoop: eventLoop, budget: settings.budget)
     }
 
     /// `HTTPDate.length` bytes.

@@ -18,6 +18,10 @@ package struct ListenerSettings: Sendable {
     package var usesFirstLoop = false
     /// Records the memory that is held for connections.
     package var memoryMonitor: ClientMemoryMonitor?
+    /// The web pages that may use the listener; by default only its own.
+    package var origins = CORSPolicy()
+    /// Limits the memory of the unfinished requests of all connections; `nil` for no limit.
+    package var budget: RequestBudget?
     /// Bytes that one event loop iteration reads from a connection, and then serves before others
     /// have their turn.
     package var readBytesMax = 64 << 10
@@ -42,6 +46,9 @@ package struct ListenerTLS: Sendable {
     package var identifiesUsers = false
     /// Called on event loops for each connection that fails during the TLS handshake.
     package var rejected: @Sendable (TLSRejection) -> Void
+
+    /// Whether only clients with a trusted certificate can send requests.
+    package var authenticatesAll: Bool { context.options.verifiesClients && !acceptsPlainText }
 
     package init(context: TLSContext, rejected: @escaping @Sendable (TLSRejection) -> Void) {
         self.context = context

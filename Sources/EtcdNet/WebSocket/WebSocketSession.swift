@@ -60,8 +60,13 @@ final class WebSocketSession: BufferedConnection, WebSocketWriter {
             if output.readableBytes >= HTTPServerLimits.outputHighWater { flush() }
         }
         isProcessing = false
+        reportHeldBytes()
         resumeReading()
     }
+
+    override var requestBytes: Int { (fragments?.readableBytes ?? 0) + (sink?.heldBytes ?? 0) }
+
+    override var awaitsClient: Bool { !mustNotRead }
 
     private func nextFrame(_ context: ChannelHandlerContext) throws(WebSocketProtocolError)
         -> WebSocketFrame?
@@ -185,6 +190,7 @@ final class WebSocketSession: BufferedConnection, WebSocketWriter {
         closing = state
         input = ByteBuffer()
         fragments = nil
+        reportHeldBytes()
         resumeReading()
     }
 

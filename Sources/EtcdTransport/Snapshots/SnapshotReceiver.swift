@@ -74,6 +74,9 @@ final class SnapshotReceiver: HTTPBodySink {
         return accepted
     }
 
+    /// The database is never held, only the message before it.
+    var heldBytes: Int { isOver ? 0 : buffer.count }
+
     func complete() {
         if isOver { return }
         guard let incoming else {

@@ -79,7 +79,7 @@ def test_update_peer_url(three):
 def changes(binary):
     """A script of member changes with every kind of refusal; answers without ids."""
     lines = []
-    with harness.Cluster(3, [binary] * 3) as cluster:
+    with harness.Cluster(3, [binary] * 3, flags=["--cors", "*"]) as cluster:
         first = cluster.members[0]
         urls = [f"http://127.0.0.1:{harness.free_port()}" for _ in range(3)]
 

@@ -23,6 +23,8 @@ from watching import Watch
 PROGRAMS = {"ours": OURS, "reference": REFERENCE}
 # Who stands in front of whom.
 PAIRS = [("ours", "reference"), ("reference", "ours"), ("ours", "ours")]
+# The default of etcd.
+ALL_ORIGINS = ["--cors", "*"]
 PERMISSIONS = ["Access-Control-Allow-Headers", "Access-Control-Allow-Methods",
                "Access-Control-Allow-Origin"]
 
@@ -78,8 +80,8 @@ def plain(answer, dropped=()):
 def pair(request, start, closing, reference):
     """A member and a proxy in front of it, by the names of their programs."""
     front, behind = request.param
-    member = start(binary=PROGRAMS[behind])
-    proxy = closing(Proxy(PROGRAMS[front], f"{member.name}={member.peer}")).start()
+    member = start(binary=PROGRAMS[behind], flags=ALL_ORIGINS)
+    proxy = closing(Proxy(PROGRAMS[front], f"{member.name}={member.peer}", flags=ALL_ORIGINS)).start()
     return member, proxy.wait_endpoints()
 
 
@@ -144,7 +146,7 @@ def test_answers_as_from_etcds_proxy(start, closing, reference):
     """What a proxy says itself, beside what etcd's says; in front of one member."""
     member = start(binary=REFERENCE)
     listing = f"{member.name}={member.peer}"
-    theirs, ours = (closing(Proxy(PROGRAMS[name], listing)).start() for name in
+    theirs, ours = (closing(Proxy(PROGRAMS[name], listing, flags=ALL_ORIGINS)).start() for name in
                     ("reference", "ours"))
     for proxy in (theirs, ours):
         proxy.wait_endpoints()

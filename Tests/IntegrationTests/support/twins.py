@@ -20,14 +20,15 @@ class Pair:
     """Two single members that believe to have the same URLs. Without a reference, or without ours,
     the other one alone."""
 
-    def __init__(self, reference, ours=harness.OURS, advertised=None):
+    def __init__(self, reference, ours=harness.OURS, advertised=None, cors="*"):
+        """`cors` is the default of etcd, not ours."""
         advertised_peer, advertised_client = advertised or (
             f"http://127.0.0.1:{harness.free_port()}" for _ in range(2))
         self.members = []
         for binary in filter(None, (reference, ours)):
             member = harness.Member("twin", binary)
             member.flags = ["--initial-advertise-peer-urls", advertised_peer,
-                            "--advertise-client-urls", advertised_client]
+                            "--advertise-client-urls", advertised_client, "--cors", cors]
             member.initial_cluster = f"twin={advertised_peer}"
             self.members.append(member)
         self.theirs, self.ours = self.members[0], self.members[-1]

@@ -206,15 +206,16 @@ def test_http_1_0(member, request_line, keeps):
 
 ORIGINS = ["http://good.example:8080", "http://bad.example:8080", None]
 FLAGS = {
-    "one origin": ["--cors", "http://good.example:8080"],
-    "two origins": ["--cors", "http://other.example:80,http://good.example:8080"],
-    "host list": ["--host-whitelist", "localhost,good.example"],
+    "one origin": ("http://good.example:8080", []),
+    "two origins": ("http://other.example:80,http://good.example:8080", []),
+    "host list": ("*", ["--host-whitelist", "localhost,good.example"]),
 }
 
 
 @pytest.mark.parametrize("name", FLAGS)
 def test_cors_and_hosts(reference, name):
-    """The same answers as the reference with the same flag, for known and unknown names."""
+    """The same answers as the reference with the same flag, for known and unknown names. Only an
+    origin that is not listed differs: the reference serves it."""
     cases = []
     for origin in ORIGINS:
         for host in ("localhost:2379", "good.example", "evil.example:80", "127.0.0.1"):
@@ -222,9 +223,10 @@ def test_cors_and_hosts(reference, name):
                 headers = [("Host", host)] + ([("Origin", origin)] if origin else [])
                 cases.append((method, headers))
     found = []
-    pair = Pair(reference)
+    cors, flags = FLAGS[name]
+    pair = Pair(reference, cors=cors)
     for each in pair.members:
-        each.flags += FLAGS[name]
+        each.flags += flags
     try:
         for each in pair.members:
             each.start()
@@ -235,6 +237,9 @@ def test_cors_and_hosts(reference, name):
         for method, headers in cases:
             theirs, ours = (each.request(method, "/v2/keys/", headers=headers)
                             for each in pair.members)
+            if cors != "*" and ("Origin", ORIGINS[1]) in headers and not harness.TESTING_REFERENCE:
+                assert (theirs.status, ours.status) == (200, 403), (method, headers)
+                continue
             lines = compare.difference(theirs, ours)
             if lines:
                 found.append(f"{method} {headers}\n" + "\n".join(lines))

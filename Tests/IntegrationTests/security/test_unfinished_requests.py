@@ -1,0 +1,110 @@
+"""What a client can hold with requests that it never finishes, and that others are not affected.
+The timeouts are tested in virtual time, by UnfinishedRequestsTests."""
+
+import contextlib
+import select
+import struct
+
+import pytest
+
+import harness
+import rawhttp
+import v3_wire
+from v3_client import Client
+
+pytestmark = pytest.mark.skipif(harness.TESTING_REFERENCE, reason="etcd has no such limits")
+MIB = 1 << 20
+FORM = ("Content-Type", "application/x-www-form-urlencoded")
+# Requests that have stalled may hold 32 MiB on the client port.
+STALLED_MIB = 32
+
+
+@pytest.fixture(scope="module")
+def member():
+    metrics = ("127.0.0.1", harness.free_port())
+    with contextlib.closing(harness.single(flags=["--listen-metrics-urls", "http://%s:%d" % metrics])) as made:
+        made.metrics = metrics
+        yield made
+
+
+def post(target, length):
+    return rawhttp.encode("POST", target, [FORM, ("Content-Length", str(length))])
+
+
+def test_bodies_without_use_are_not_read(member):
+    places = [(member.metrics, path) for path in ("/metrics", "/health", "/v2/keys/a", "/v2/auth/a")]
+    places += [(member.address, path) for path in ("/metrics", "/version", "/nothing", "/console/")]
+    for address, path in places:
+        with rawhttp.Wire(address) as wire:
+            wire.send(post(path, 10 * MIB - 1))
+            assert wire.head().header("Connection") == "close", path
+
+
+SOCKET = rawhttp.encode("GET", "/v3/watch", [
+    ("Connection", "Upgrade"), ("Upgrade", "websocket"), ("Sec-WebSocket-Version", "13"),
+    ("Sec-WebSocket-Key", "a")])
+# What precedes the bytes that are held, and how many MiB of them.
+BEGINNINGS = {
+    "form": (post("/v2/keys/a", 5 * MIB), 4),
+    "form of unknown length": (rawhttp.encode(
+        "POST", "/v2/keys/a", [FORM, ("Transfer-Encoding", "chunked")]) + b"500000\r\n", 4),
+    "gateway": (post("/v3/kv/put", 5 * MIB), 4),
+    "WebSocket": (SOCKET + b"\x81\xff" + struct.pack(">Q", 5 * MIB) + bytes(4), 4),
+    "head": (b"GET / HTTP/1.1\r\nX: ", 0.9),
+}
+
+
+@pytest.mark.parametrize("kind", BEGINNINGS)
+def test_stalled_requests_are_dropped(member, closing, kind):
+    beginning, size = BEGINNINGS[kind]
+    slow = closing(rawhttp.Wire(member.address))
+    slow.send(post("/v2/keys/slow", 100_006) + b"value=")
+    wires = [closing(rawhttp.Wire(member.address)) for _ in range(int(48 / size))]
+    for wire in wires:
+        wire.send(beginning + b"x" * int(size * MIB))
+        if kind == "WebSocket":
+            assert wire.head().status == 101
+    sockets = [wire.socket for wire in wires]
+    harness.eventually(
+        lambda: (len(wires) - len(select.select(sockets, [], [], 0)[0])) * size <= STALLED_MIB,
+        20, "less held memory")
+    slow.send(b"x" * 100_000)
+    assert slow.response().status == 201
+    harness.eventually(lambda: "dropped unfinished requests" in member.log(), 20, "a warning")
+
+
+def test_stalled_calls_are_reset_beside_a_watch(member):
+    with v3_wire.Connection(member.address) as wire, Client(member.client) as client:
+        wire.headers(1, v3_wire.grpc_headers("/etcdserverpb.Watch/Watch"))
+        wire.data(1, v3_wire.message(b"\x0a\x03\x0a\x01w"), end=False)
+        numbers = range(3, 83, 2)
+        for number in numbers:
+            wire.headers(number, v3_wire.grpc_headers("/etcdserverpb.KV/Put"))
+            wire.data(number, v3_wire.message(bytes(MIB + 1))[:-1], end=False)
+        # ENHANCE_YOUR_CALM
+        assert all(wire.finish(number, 20).reset == 11 for number in numbers)
+        client.put("w", "1")
+        harness.eventually(lambda: wire.read(0.1) and len(wire.streams[1].messages()) == 2,
+                           20, "the event")
+
+
+def test_responses_that_are_never_received(member):
+    """With a window of zero, each page of metrics would stay in memory."""
+    with v3_wire.Connection(member.metrics, preface=v3_wire.PREFACE + v3_wire.settings(window=0)) as wire:
+        page = len(rawhttp.request(member.metrics, "GET", "/metrics").body)
+        for number in range(1, 2 * (40 * MIB // page), 2):
+            wire.headers(number, [(":method", "GET"), (":scheme", "http"), (":path", "/metrics")], end=True)
+        wire.finish(1, 60)
+        assert wire.closed
+
+
+def test_large_requests_at_once(member, closing):
+    """More than stalled requests may hold, from clients that take turns."""
+    body = b"value=" + b"x" * MIB
+    wires = [closing(rawhttp.Wire(member.address, 60)) for _ in range(40)]
+    for wire in wires:
+        wire.send(post("/v2/keys/large?prevIndex=x", len(body)))
+    for start in range(0, len(body), 16384):
+        for wire in wires:
+            wire.send(body[start:start + 16384])
+    assert {wire.response().json()["errorCode"] for wire in wires} == {203}
