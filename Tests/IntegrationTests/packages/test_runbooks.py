@@ -78,7 +78,8 @@ def machines(set_up):
 
 
 def copy_certificate(source, target):
-    for name in ("ca.crt", f"{target.name}.crt", f"{target.name}.key"):
+    for name in ("ca.crt", "peer-ca.crt", *(f"{side}{target.name}.{kind}" for side in ("", "peer-")
+                                            for kind in ("crt", "key"))):
         shutil.copy(source.file("/root/tls") / name, target.file("/root"))
 
 
@@ -215,6 +216,7 @@ def test_without_a_package(alone, tmp_path_factory):
 
 def test_form_a_cluster(machines):
     assert "Hello world" in machines[0].do("check")
+    assert "peer-port" not in machines[0].ask("etcd-swift diagnose --write-out=json || :")
 
 
 def test_rotate_certificates(machines):
@@ -222,17 +224,20 @@ def test_rotate_certificates(machines):
     # The authority is a new one too; both are trusted meanwhile, as the manual says.
     machines[0].do("authority")
     machines[0].do("certificates")
-    old = machines[0].file("/etc/etcd-swift/tls/ca.crt").read_text()
-    new = machines[0].file("/root/tls/ca.crt").read_text()
+    names = ("ca.crt", "peer-ca.crt")
+    old = {name: machines[0].file(f"/etc/etcd-swift/tls/{name}").read_text() for name in names}
+    new = {name: machines[0].file(f"/root/tls/{name}").read_text() for name in names}
     for machine in machines:
         copy_certificate(machines[0], machine)
-        machine.file("/etc/etcd-swift/tls/ca.crt").write_text(old + new)
+        for name in names:
+            machine.file(f"/etc/etcd-swift/tls/{name}").write_text(old[name] + new[name])
     for machine in machines:
         machine.do("rotate")
     machines[0].wait_healthy()
     assert all(a != b for a, b in zip(before, [served_certificate(m) for m in machines]))
     for machine in machines:
-        machine.file("/etc/etcd-swift/tls/ca.crt").write_text(new)
+        for name in names:
+            machine.file(f"/etc/etcd-swift/tls/{name}").write_text(new[name])
         machine.shell("systemctl reload etcd-swift")
     machines[0].wait_healthy()
 
