@@ -161,6 +161,9 @@ private let faults: [Fault] = [
     Fault("certificate", .warning) {
         $0.add("renew", lifetime: 365 * Measurements.day, left: 20 * Measurements.day)
     },
+    Fault("peer-port", .warning, "http://a:2380 needs no certificate") {
+        $0.peerPortAccess = ["http://a:2380 needs no certificate"]
+    },
     Fault("versions-differ", .warning, "a 3.7.1", "c 3.6.14") {
         $0.members[2].status?.version = "3.6.14"
     },

@@ -24,12 +24,14 @@ extension HTTP2Session {
             grpcHandler.begin(stream, fields: fields)
             if endsStream { stream.endRequest() }
         } else {
-            work += 1
             let exchange = HTTP2Exchange(id: id, session: self, fields: copiedFields())
             exchange.bytesOwed = fieldCheck.statedLength
             add(exchange)
             exchange.requestHasEnded = endsStream
+            let before = streamBytes
             exchange.begin(endsStream: endsStream)
+            // Long responses end the turn, so that the limit of memory applies in time.
+            work += max(0, streamBytes - before) * HTTP2Limits.outputWork / HTTP2Limits.writtenBytes
         }
     }
 

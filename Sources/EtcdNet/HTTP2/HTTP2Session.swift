@@ -257,7 +257,9 @@ final class HTTP2Session: ChannelDuplexHandler, ServerConnection, RequestHolder 
     var clientAddress: String { info.remoteAddress }
 
     var awaitsClient: Bool {
-        isClosing || !holdsRead && (openBlockBytes > 0 || streams.contains { $0.awaitsClient })
+        if isClosing { return true }
+        guard channelIsWritable, pause == nil, !hasBacklog else { return false }
+        return openBlockBytes > 0 || streams.contains { $0.awaitsClient }
     }
 
     /// Resets only the streams with unfinished requests, if they are what the connection holds.
