@@ -79,6 +79,31 @@ extension [UInt8] {
     }
 }
 
+extension Bytes {
+    /// The number of bytes that `appendEscaped` appends.
+    var escapedCount: Int {
+        withBuffer { text in
+            var count = text.count
+            var position = 0
+            while position < text.count {
+                let byte = text[position]
+                if byte.isPlainInJSON {
+                    position += 1
+                    continue
+                }
+                let length = UTF8Text.sequenceLength(text, at: position)
+                switch byte {
+                case UInt8(ascii: "\""), UInt8(ascii: "\\"), 0x09, 0x0A, 0x0D: count += 1
+                case _ where length <= 1: count += 5
+                default: if UTF8Text.isLineSeparator(text, at: position) { count += 3 }
+                }
+                position += Swift.max(length, 1)
+            }
+            return count
+        }
+    }
+}
+
 extension UInt8 {
     fileprivate var isPlainInJSON: Bool {
         self >= 0x20 && self < 0x80 && self != UInt8(ascii: "\"") && self != UInt8(ascii: "\\")

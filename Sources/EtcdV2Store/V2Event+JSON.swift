@@ -27,7 +27,7 @@ extension V2Event {
         bytes.append(UInt8(ascii: "}"))
     }
 
-    private func writeAction(into bytes: inout [UInt8]) {
+    func writeAction(into bytes: inout [UInt8]) {
         bytes.append("{\"action\":\"")
         bytes.append(action.text)
         bytes.append(UInt8(ascii: "\""))
@@ -57,7 +57,7 @@ extension V2Event.Action {
         }
     }
 
-    fileprivate var isKnownToItsWriter: Bool {
+    var isKnownToItsWriter: Bool {
         switch self {
         case .set, .create, .update, .compareAndSwap: true
         case .get, .delete, .expire, .compareAndDelete: false
@@ -66,7 +66,28 @@ extension V2Event.Action {
 }
 
 extension V2NodeView {
-    fileprivate func writeJSON(into bytes: inout [UInt8], strippingPrefixLength: Int) {
+    func writeJSON(into bytes: inout [UInt8], strippingPrefixLength: Int) {
+        writeKey(into: &bytes, strippingPrefixLength: strippingPrefixLength)
+        if let value {
+            bytes.append("\"value\":")
+            bytes.appendJSONString(value)
+            bytes.append(UInt8(ascii: ","))
+        }
+        writeAttributes(into: &bytes)
+        if !nodes.isEmpty {
+            bytes.append("\"nodes\":[")
+            for child in nodes {
+                child.writeJSON(into: &bytes, strippingPrefixLength: strippingPrefixLength)
+                bytes.append(UInt8(ascii: ","))
+            }
+            bytes[bytes.count - 1] = UInt8(ascii: "]")
+            bytes.append(UInt8(ascii: ","))
+        }
+        writeIndexes(into: &bytes)
+    }
+
+    /// Begins the object.
+    func writeKey(into bytes: inout [UInt8], strippingPrefixLength: Int) {
         bytes.append(UInt8(ascii: "{"))
         let shownKey =
             key.count >= strippingPrefixLength
@@ -76,11 +97,9 @@ extension V2NodeView {
             bytes.appendJSONString(shownKey)
             bytes.append(UInt8(ascii: ","))
         }
-        if let value {
-            bytes.append("\"value\":")
-            bytes.appendJSONString(value)
-            bytes.append(UInt8(ascii: ","))
-        }
+    }
+
+    func writeAttributes(into bytes: inout [UInt8]) {
         if isDirectory { bytes.append("\"dir\":true,") }
         if let expiration {
             bytes.append("\"expiration\":\"")
@@ -92,15 +111,10 @@ extension V2NodeView {
             bytes.appendDecimal(ttl)
             bytes.append(UInt8(ascii: ","))
         }
-        if !nodes.isEmpty {
-            bytes.append("\"nodes\":[")
-            for child in nodes {
-                child.writeJSON(into: &bytes, strippingPrefixLength: strippingPrefixLength)
-                bytes.append(UInt8(ascii: ","))
-            }
-            bytes[bytes.count - 1] = UInt8(ascii: "]")
-            bytes.append(UInt8(ascii: ","))
-        }
+    }
+
+    /// Ends the object.
+    func writeIndexes(into bytes: inout [UInt8]) {
         if modifiedIndex != 0 {
             bytes.append("\"modifiedIndex\":")
             bytes.appendDecimal(modifiedIndex)

@@ -6,6 +6,10 @@ import RuntimeCore
 /// wraps.
 struct V2History {
     static let capacity = Limits.v2EventHistoryMax
+    /// Beyond this size the oldest events are removed: overwritten values are outside the quota.
+    static let bytesMax = 64 << 20
+    /// The size up to which a refresh is kept as it is, as in etcd.
+    private static let refreshBytesMax = 2 << 10
 
     private(set) var slots: [V2Event?] = []
     /// The slot of the oldest event.
@@ -13,7 +17,9 @@ struct V2History {
     /// The slot of the next event.
     private(set) var back = 0
     private(set) var count = 0
-    /// The index of the oldest event; 0 if there is none.
+    /// The approximate size of the saved events.
+    private(set) var bytes = 0
+    /// The index of the oldest event. Without one, that of the next event, or 0 before the first.
     private(set) var startIndex: UInt64 = 0
     /// The index of the latest event; 0 if there is none.
     private(set) var lastIndex: UInt64 = 0
@@ -37,22 +43,49 @@ struct V2History {
         back = (self.front + self.count) % Self.capacity
         startIndex = self.count > 0 ? self.slots[self.front]?.node.modifiedIndex ?? 0 : 0
         lastIndex = events.last?.node.modifiedIndex ?? 0
+        bytes = events.suffix(self.count).reduce(0) { $0 + $1.savedBytes }
+    }
+
+    /// Restores the start of a saved history whose events were all too large to be saved.
+    mutating func noteRemoved(before index: UInt64) {
+        if count == 0, index > 0 { (startIndex, lastIndex) = (index, index - 1) }
     }
 
     mutating func append(_ event: V2Event) {
+        var event = event
+        var size = event.savedBytes
+        // No watcher receives a refresh, whose short request would add two copies of a long value.
+        if event.isRefresh, size > Self.refreshBytesMax {
+            event.node.value = nil
+            event.previous = nil
+            size = event.savedBytes
+        }
+        while count == Self.capacity || count > 0 && bytes + size > Self.bytesMax { removeOldest() }
         if back < slots.count {
             slots[back] = event
         } else {
             slots.append(event)
         }
         back = back + 1 == Self.capacity ? 0 : back + 1
-        if count == Self.capacity {
-            front = front + 1 == Self.capacity ? 0 : front + 1
-        } else {
-            count += 1
-        }
+        count += 1
+        bytes += size
         lastIndex = event.node.modifiedIndex
         startIndex = slots[front]?.node.modifiedIndex ?? lastIndex
+    }
+
+    /// Returns the history with the newest events that fit into `bytesMax`.
+    func limited(to bytesMax: Int) -> V2History {
+        var history = self
+        while history.bytes > bytesMax { history.removeOldest() }
+        return history
+    }
+
+    private mutating func removeOldest() {
+        bytes -= slots[front]?.savedBytes ?? 0
+        slots[front] = nil
+        front = front + 1 == Self.capacity ? 0 : front + 1
+        count -= 1
+        startIndex = (count > 0 ? slots[front]?.node.modifiedIndex : nil) ?? lastIndex + 1
     }
 
     /// Returns the event at `offset` after the oldest; `offset` must be less than `count`.

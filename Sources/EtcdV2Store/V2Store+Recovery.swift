@@ -9,6 +9,7 @@ extension V2Store {
         try reader.read()
         guard let root = reader.root else { throw reader.json.error("no root") }
         self.root = root
+        treeBytes = Self.size(ofContentOf: root, pathBytes: 0)
         currentIndex = reader.currentIndex
         statistics = reader.statistics
         history = reader.history
@@ -20,6 +21,7 @@ extension V2Store {
     /// watches.
     package func replace(by other: V2Store) {
         root = other.root
+        treeBytes = other.treeBytes
         currentIndex = other.currentIndex
         statistics = other.statistics
         history = other.history
@@ -144,8 +146,13 @@ private struct SavedStoreReader {
         try object { (reader, name) throws(V2FormatError) in
             guard name == "EventHistory" else { return try reader.json.skipValue() }
             try reader.object { (reader, name) throws(V2FormatError) in
-                guard name == "Queue" else { return try reader.json.skipValue() }
-                try reader.queue()
+                switch name {
+                case "Queue": try reader.queue()
+                case "StartIndex":
+                    let index = try reader.index()
+                    reader.history.noteRemoved(before: index)
+                default: try reader.json.skipValue()
+                }
             }
         }
     }

@@ -9,14 +9,14 @@ extension V2Store {
     /// Go's zero time, which means no expiration.
     static let noTime: StaticString = "0001-01-01T00:00:00Z"
 
-    /// Returns the saved store, identical to etcd's.
+    /// Returns the saved store, identical to etcd's unless the history is very large.
     package func save() -> [UInt8] {
         var bytes: [UInt8] = []
         bytes.append("{\"Root\":")
         var path: [UInt8] = []
         Self.write(root, at: &path, into: &bytes)
         bytes.append(",\"WatcherHub\":{\"EventHistory\":")
-        history.writeJSON(into: &bytes)
+        history.limited(to: savedHistoryBytesMax).writeJSON(into: &bytes)
         bytes.append("},\"CurrentIndex\":")
         bytes.appendDecimal(currentIndex)
         bytes.append(",\"Stats\":")

@@ -181,9 +181,9 @@ extension V2Store {
         let previous = view(of: node, at: path, now: now)
         if isDirectory {
             node.children = [:]
-            node.value = .empty
+            setValue(.empty, of: node)
         } else if !refresh {
-            node.value = value.compacted
+            setValue(value, of: node)
         }
         node.createdIndex = currentIndex + 1
         node.modifiedIndex = currentIndex + 1
@@ -204,7 +204,7 @@ extension V2Store {
         let node = insert(path, lookup, at: currentIndex + 1)
         if !isDirectory {
             node.children = nil
-            node.value = value.compacted
+            setValue(value, of: node)
         }
         setDeadline(expiration, of: node, at: path)
         return node
@@ -217,7 +217,7 @@ extension V2Store {
     ) -> V2Event {
         let previous = view(of: node, at: path, now: now)
         if !node.isDirectory {
-            if let value { node.value = value.compacted }
+            if let value { setValue(value, of: node) }
             node.modifiedIndex = currentIndex + 1
         }
         setDeadline(expiration, of: node, at: path)
@@ -230,8 +230,11 @@ extension V2Store {
         let previous = view(of: node, at: path, now: now)
         expiries.removeTree(node)
         var parent = root
+        var pathBytes = 0
         for name in path.components {
+            let ownBytes = Self.size(ofChild: name, after: &pathBytes)
             guard let child = parent.child(name), child !== node else {
+                treeBytes -= ownBytes + Self.size(ofContentOf: node, pathBytes: pathBytes)
                 parent.children?[name] = nil
                 break
             }

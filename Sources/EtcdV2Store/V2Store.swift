@@ -24,6 +24,8 @@ package final class V2Store {
     var history = V2History()
     var hub = V2WatchHub()
     var expiries = V2ExpiryHeap()
+    /// The approximate size of the saved nodes below the root.
+    var treeBytes = 0
 
     /// Creates an empty store with a directory for each namespace, all with index 0.
     package init(namespaces: [String] = ["/0", "/1"]) {
@@ -171,7 +173,9 @@ package final class V2Store {
     func insert(_ path: V2Path, _ lookup: Lookup, at index: UInt64) -> V2Node {
         var node = lookup.node
         var missing = V2PathComponents(path.bytes, from: lookup.end)
+        var pathBytes = path.bytes.prefix(lookup.end).escapedCount
         while let name = missing.next() {
+            treeBytes += Self.size(ofChild: name, after: &pathBytes)
             let child = V2Node(directoryAt: index)
             node.children?[name] = child
             node = child
