@@ -37,6 +37,7 @@ package struct V2KeysRecords {
         var (status, storeIndex) = v2State.statusAndStoreIndex
         (status.index, status.term) = (index, term)
         status.lastBareRequest = v2State.lastBareRequest
+        v2State.noteSaved()
         let extent: Extent
         if let written, written.storeIndex == storeIndex,
             written.status.lastChange == status.lastChange

@@ -77,6 +77,7 @@ extension V2State {
             } catch {
                 throw RestoreError(description: "\(error)")
             }
+            noteDatabase(contains: saved.savedBytes)
             let present = content.status
             var status = record.status
             // Otherwise etcd has created a new log for this database.

@@ -29,6 +29,9 @@ package final class V2State: Sendable {
     private let keysEntry = Atomic<UInt64>(0)
     private let unreadable = Atomic<Bool>(false)
     private let lowered = Atomic<Bool>(false)
+    /// `V2Store.savedBytes` of the store, and of its copy in the database.
+    private let size = Atomic<Int>(0)
+    private let sizeInDatabase = Atomic<Int>(0)
 
     package init() {
         content = Mutex(Content(store: V2Store()))
@@ -63,6 +66,21 @@ package final class V2State: Sendable {
     var isOfLoweredCluster: Bool { lowered.load(ordering: .relaxed) }
     func noteDowngrade() { lowered.store(true, ordering: .relaxed) }
 
+    /// What saving the keys would add to the database; negative if it would free space.
+    var unsavedBytes: Int {
+        size.load(ordering: .relaxed) - sizeInDatabase.load(ordering: .relaxed)
+    }
+
+    /// Call when the database has received the present store.
+    func noteSaved() { noteDatabase(contains: content.withLock { $0.store.savedBytes }) }
+    func noteDatabase(contains bytes: Int) { sizeInDatabase.store(bytes, ordering: .relaxed) }
+
+    /// Whether a request for `path` would cost out of proportion to its size.
+    package func hasCostlyParents(_ path: Bytes) -> Bool {
+        // Saves the lock: no path of this length can be that deep.
+        path.count > 64 && content.withLock { $0.store.hasCostlyParents(path) }
+    }
+
     /// The node at `path` on this member, which may be behind the leader.
     package func get(_ path: Bytes, recursive: Bool, sorted: Bool, now: WallTime)
         -> Result<V2Event, V2Error>
@@ -91,6 +109,7 @@ package final class V2State: Sendable {
         let isOn = content.store.peek(V2State.authSwitch)?.value == Bytes("true")
         requiresAuth.store(isOn, ordering: .relaxed)
         expiration.store(content.store.nextExpiration?.unixNanoseconds ?? .max, ordering: .relaxed)
+        size.store(content.store.savedBytes, ordering: .relaxed)
         writable.store(content.status.isWritable, ordering: .releasing)
     }
 

@@ -219,12 +219,15 @@ extension RequestHandler {
 
     /// Returns false, and raises the alarm, if a request of this cost exceeds the quota.
     func admits(_ cost: Int) -> Bool {
-        if v3.quota.admits(cost: cost, inUse: v3.backend.inUseBytes) { return true }
+        if v3.quota.admits(cost: cost, inUse: quotaBytesInUse) { return true }
         raiseNoSpace()
         return false
     }
 
-    private func raiseNoSpace() {
+    /// The data in the database, and the v2 keys that the next snapshot adds to it.
+    var quotaBytesInUse: Int { v3.backend.inUseBytes + max(0, v2State.unsavedBytes) }
+
+    func raiseNoSpace() {
         guard let request = v3.alarms.noSpaceRequest(of: members.localID) else { return }
         let expires = clock.monotonic().advanced(byMilliseconds: requestTimeoutMilliseconds)
         // Needs no reply: if the proposal is lost, the next rejected request raises the alarm

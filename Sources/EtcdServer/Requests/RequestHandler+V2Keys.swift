@@ -4,6 +4,7 @@
 import EtcdAuth
 package import EtcdMembership
 package import EtcdProto
+import EtcdV2Store
 package import Raft
 import RuntimeCore
 
@@ -35,6 +36,7 @@ extension RequestHandler {
         RequestID, ServerError
     > {
         if let error = v2WriteError { return .failure(error) }
+        guard hasSpace(for: request) else { return .failure(.databaseSpaceExceeded) }
         guard members.clusterRelease.hasV2KeysEntries else {
             return proposeBare(request, address: address)
         }
@@ -42,6 +44,20 @@ extension RequestHandler {
         let id = makeID()
         request.id = id.rawValue
         return propose(id, encode(.v2Keys(.request(request)), id, AuthInfo()), address: address)
+    }
+
+    /// Checks the quota and the alarm NOSPACE. Apply does not: members of etcd execute every v2
+    /// request in the log. Deletes and refreshes of a TTL need no space.
+    private func hasSpace(for request: V2Request) -> Bool {
+        let isRefresh = request.refresh == true && request.previousExists != false
+        guard request.method == .post || request.method == .put && !isRefresh else { return true }
+        if v3.alarms.isOutOfSpace { return false }
+        let inUse = quotaBytesInUse
+        let cost = V2Store.cost(of: request.path, value: request.value)
+        if v3.quota.admits(cost: cost, inUse: inUse) { return true }
+        // One huge request must not stop the writes of others.
+        if !v3.quota.hasRoom(inUse: inUse) { raiseNoSpace() }
+        return false
     }
 
     /// Proposes a request in the form that etcd before 3.6 reads.

@@ -21,9 +21,19 @@ extension ApplyRole {
             data: store ?? ClusterRecords.saved(members.snapshot))
     }
 
+    /// Whether the database should receive the v2 keys ahead of the schedule: to free the space of
+    /// deleted ones, or because the end of the alarm NOSPACE depends on its true size.
+    private var isV2SizeOutdated: Bool {
+        let unsaved = v2State.unsavedBytes
+        guard abs(unsaved) > 256 << 10, appliedIndex > snapshots.last else { return false }
+        return unsaved > 0 ? v3.alarms.isOutOfSpace : -unsaved > v2Records.savedBytes / 16
+    }
+
     mutating func saveIfDue(_ now: Instant, _ outputs: inout [ApplyOutput]) {
         let unreadable = snapshots.unreadableEntry(v2State, members)
-        guard unreadable != nil || snapshots.isDue(at: appliedIndex, v2Bytes: v2Records.savedBytes),
+        guard
+            unreadable != nil || snapshots.isDue(at: appliedIndex, v2Bytes: v2Records.savedBytes)
+                || isV2SizeOutdated,
             !hasFailed, !commits.isPausing(now), !isReplayingV2Keys
         else { return }
         logger.info(
@@ -165,6 +175,7 @@ extension ApplyRole {
     /// Chooses the v2 keys of the newest snapshot or those of the database.
     mutating func restoreV2Keys() {
         v2Records.reset()
+        v2State.noteDatabase(contains: 0)
         do {
             if let record = try V2KeysRecords.load(from: v3.backend) {
                 let ended = try v2State.restore(

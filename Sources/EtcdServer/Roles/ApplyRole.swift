@@ -330,10 +330,7 @@ package struct ApplyRole: Role {
             if failure != nil { break }
             (appliedIndex, appliedTerm) = (entry.index, entry.term)
             v3.noteApplied(entry.index, entry.term)
-            // Not for v2 keys: their history makes a snapshot larger than the entries it replaces.
-            if entry.index > max(v2State.lastBareRequest, v2State.lastKeysEntry) {
-                snapshots.applied(bytes: entry.data.count)
-            }
+            snapshots.applied(bytes: entry.data.count)
         }
         v2State.publishChanges { collected.add($0.port, $1) }
         if appliedTerm > previousTerm { outputs.append(.event(.termStarted(appliedTerm))) }

@@ -14,7 +14,7 @@ struct SnapshotSchedule {
     private var containsV2Keys: Bool
     /// The cluster version has been lowered: the log should not require a newer release.
     private(set) var isForced = false
-    /// The size of the v3 entries applied after `last`.
+    /// The size of the entries applied after `last`.
     private var logBytes = 0
 
     init(interval: UInt64, last: LogIndex, members: MemberDirectory) {
