@@ -116,11 +116,20 @@ package protocol HTTPResponder: AnyObject {
     /// exactly that length, otherwise the connection is closed. Without one HTTP/1.1 uses chunked
     /// encoding.
     func start(status: Int, headers: HTTPHeaders)
+    /// Like `start`, for a body that waits for nothing but the client. A client that has
+    /// half-closed its connection still receives it.
+    func startFinite(status: Int, headers: HTTPHeaders)
     /// Queues a part of the body, which is flushed at the end of the event loop iteration.
     func write(_ part: ByteBuffer)
     func finish()
     /// Closes the connection or resets the HTTP/2 stream without finishing the response.
     func abort()
+}
+
+extension HTTPResponder {
+    package func startFinite(status: Int, headers: HTTPHeaders) {
+        start(status: status, headers: headers)
+    }
 }
 
 /// A responder that supports trailers, as HTTP/2 does. gRPC's status uses them.

@@ -21,6 +21,8 @@ final class HTTP1Exchange: HTTPResponder {
     private(set) var closesConnection = false
     /// Whether input may be unread when the connection closes after this response.
     private(set) var lingers = false
+    /// Whether the response has begun, and may wait indefinitely for its next part.
+    private(set) var isOpenEnded = false
     private var isChunked = false
     /// Remaining bytes of a body with Content-Length; `nil` without one.
     private var owedBytes: Int?
@@ -73,7 +75,13 @@ final class HTTP1Exchange: HTTPResponder {
     func start(status: Int, headers: HTTPHeaders) {
         guard let session, state == .waiting else { return }
         startStream(status, headers, session)
+        isOpenEnded = true
         session.exchangeStarted()
+    }
+
+    func startFinite(status: Int, headers: HTTPHeaders) {
+        guard let session, state == .waiting else { return }
+        startStream(status, headers, session)
     }
 
     private func startStream(_ status: Int, _ headers: HTTPHeaders, _ session: HTTP1Session) {

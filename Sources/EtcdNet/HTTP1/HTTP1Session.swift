@@ -86,7 +86,7 @@ final class HTTP1Session: BufferedConnection, RemovableChannelHandler {
         lingers = false
         if closing == .lingering {
             closeNow()
-        } else if exchanges.contains(where: { $0.state == .streaming }) {
+        } else if exchanges.contains(where: { $0.state == .streaming && $0.isOpenEnded }) {
             closeNow()
         } else {
             process()

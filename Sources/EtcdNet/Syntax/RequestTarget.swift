@@ -11,6 +11,8 @@ package struct TargetError: Error, Sendable, Equatable, CustomStringConvertible 
     }
 
     static let semicolon = TargetError(description: "invalid semicolon separator in query")
+    static let tooManyFields = TargetError(
+        description: "number of URL query parameters exceeded limit")
 }
 
 /// Path and query of a request target, both still percent-encoded.
@@ -44,13 +46,22 @@ package struct RequestTarget: Sendable, Equatable {
 /// Fields of a query or of an `application/x-www-form-urlencoded` body, decoded, in order of
 /// appearance.
 package struct FormFields: Sendable {
+    /// Go's limit. A field of two bytes takes some fifty in memory.
+    private static let fieldsMax = 10_000
+
     package private(set) var fields: [(name: Bytes, value: Bytes)] = []
     /// The first malformed field. Well-formed fields after it are kept, as in Go.
     package private(set) var error: TargetError?
 
     package init(_ encoded: Bytes) {
         var start = 0
+        var count = 0
         while start < encoded.count {
+            count += 1
+            guard count <= Self.fieldsMax else {
+                error = error ?? .tooManyFields
+                return
+            }
             var end = start
             while end < encoded.count, encoded[end] != UInt8(ascii: "&") { end += 1 }
             if end > start { add(encoded[start..<end]) }
