@@ -87,8 +87,9 @@ discovery-config:
 strict-reconfig-check: true
 # Run a pre-vote before elections, so that a returning member does not disrupt the cluster.
 pre-vote: true
-# Serve the v2 API. (etcd's default is false.)
-enable-v2: true
+# Serve the v2 API, which is the default. Leave it unset unless you want false: an explicit true
+# opens the v2 API to all clients even while v3 users are enabled.
+enable-v2:
 
 # TLS for clients on https URLs. Files are read again when they change.
 client-transport-security:

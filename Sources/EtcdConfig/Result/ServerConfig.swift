@@ -187,6 +187,8 @@ package struct ServerConfig: Sendable, Hashable {
 
     // Service
     package let enableV2: Bool
+    /// `--enable-v2` was given: the v2 API requires no credentials while only v3 users are enabled.
+    package let isV2Open: Bool
     /// Origins of web pages besides the member's own; `*` for every origin.
     package let cors: [String]
     /// Empty or `*` for every host.

@@ -26,8 +26,7 @@ extension Setting {
             "Run a pre-vote first, so that a returning member does not disrupt the cluster."),
         Setting(
             "enable-v2", .bool, "true", .clustering,
-            "Serve the v2 API (default here true, unlike etcd 3.5: it is what this release serves)."
-        ),
+            "Serve the v2 API. If set to true explicitly, it needs no credentials of v3 users."),
         Setting(
             "v2-deprecation",
             .choice([

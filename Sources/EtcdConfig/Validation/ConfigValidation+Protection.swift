@@ -1,9 +1,21 @@
-//  Rules for the audit log and the rate limits.
+//  Rules for the audit log, the rate limits and the protection of the v2 API.
 
 import RuntimeCore
 
 extension ConfigValidation {
+    var isV2Open: Bool { settings.isSet("enable-v2") && settings.flag("enable-v2") }
+
     mutating func checkProtection() {
+        if isV2Open {
+            note(
+                .warning, "enable-v2",
+                "--enable-v2 is set: v3 users do not protect the v2 API, and any client can use it "
+                    + "unless v2 users are enabled",
+                [
+                    "set-by": settings.origin("enable-v2").text,
+                    "hint": "remove the setting; the v2 API is served by default",
+                ])
+        }
         for item in settings.list("rate-limit-per-prefix") where ConfigValidation.rate(item) == nil
         {
             error(

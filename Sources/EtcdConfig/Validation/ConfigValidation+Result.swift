@@ -78,6 +78,7 @@ extension ConfigValidation {
             peerTLS: tls.peer,
             selfSignedCertYears: settings.unsigned("self-signed-cert-validity"),
             enableV2: settings.flag("enable-v2"),
+            isV2Open: isV2Open,
             cors: settings.list("cors"),
             hostWhitelist: settings.list("host-whitelist"),
             console: ServerConfig.Console(rawValue: settings.text("console")) ?? .readOnly,
