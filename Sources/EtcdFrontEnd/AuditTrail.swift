@@ -1,5 +1,5 @@
-//  Audit records of v2 and v3 requests: user, client address, method, keys and result. They never
-//  contain values, passwords or tokens.
+//  Audit records of v2 and v3 requests: user, client address, method, objects and result. They
+//  never contain values, passwords or tokens.
 
 package import RuntimeCore
 
@@ -18,11 +18,14 @@ package struct NamedKeys: Sendable, Hashable {
 /// One client request.
 package struct AuditRecord: Sendable {
     package enum API: String, Sendable {
-        case grpc, gateway, v2
+        case grpc, gateway, v2, console, http
     }
 
+    /// The error for a request that `AuditTrail.admits` has rejected.
+    package static let backlogText = "etcdserver: the audit log cannot be written"
+
     package var api: API
-    /// A gRPC path such as `/etcdserverpb.KV/Put`, or method and path of a v2 request.
+    /// A gRPC path such as `/etcdserverpb.KV/Put`, or method and path of an HTTP request.
     package var method: String
     /// Whether the request can modify data.
     package var isWrite: Bool
@@ -30,30 +33,51 @@ package struct AuditRecord: Sendable {
     package var user: String
     /// `ip:port`, or the path of a unix socket.
     package var remoteAddress: String
+    /// Of the client's verified certificate.
+    package var commonName: String?
+    /// Of a transaction only those that it writes.
     package var keys: [NamedKeys]
+    /// The keys that a transaction compares or reads.
+    package var readKeys: [NamedKeys] = []
+    /// Other objects, such as `role` or `lease`, by the names of their fields.
+    package var details: [(name: String, value: Bytes)] = []
     /// The status returned to the client: a gRPC code such as `OK` or `PermissionDenied`, or an
     /// HTTP status code.
     package var decision: String
     /// Whether authentication, permissions or a limit rejected the request.
     package var isDenied: Bool
+    /// Whether `AuditTrail.admits` has accepted the request.
+    package var isAdmitted = false
 
     package init(
-        api: API, method: String, isWrite: Bool, user: String, remoteAddress: String,
-        keys: [NamedKeys], decision: String = "", isDenied: Bool = false
+        api: API, method: String, isWrite: Bool, user: String = "", remoteAddress: String,
+        commonName: String? = nil, keys: [NamedKeys] = [], decision: String = "",
+        isDenied: Bool = false
     ) {
         self.api = api
         self.method = method
         self.isWrite = isWrite
         self.user = user
         self.remoteAddress = remoteAddress
+        self.commonName = commonName
         self.keys = keys
         self.decision = decision
         self.isDenied = isDenied
     }
+
+    /// Adds or replaces a detail.
+    package mutating func set(_ name: String, _ value: Bytes) {
+        details.removeAll { $0.name == name }
+        details.append((name, value))
+    }
+
+    package mutating func set(_ name: String, _ value: String) { set(name, Bytes(value)) }
 }
 
-/// Receives audit records. Called on event loops when the result of a request is known; must not
-/// block.
+/// Receives audit records. Called on event loops; must not block.
 package protocol AuditTrail: Sendable {
+    /// Returns false if the request must be rejected, because its record could not be kept.
+    func admits(_ record: AuditRecord) -> Bool
+    /// Called when the result of a request is known.
     func note(_ record: AuditRecord)
 }

@@ -64,6 +64,12 @@ package final class ReplyDispatcher: ReplyPort {
     /// Removes a waiter; later replies to its token are dropped. On the loop only.
     package func cancel(_ token: UInt64) { table.value.remove(token) }
 
+    /// Passes a registration with its time limit to another waiter. Returns false, and changes
+    /// nothing, if it has no limit. On the loop only.
+    package func redirect(_ token: UInt64, to waiter: any ReplyReceiver) -> Bool {
+        table.value.replaceTimed(token, by: waiter)
+    }
+
     /// Calls `waiter` as soon as reads of the local state are linearizable. All calls within one
     /// iteration of the loop share one ReadIndex request. On the loop only.
     ///
@@ -165,6 +171,12 @@ final class WaiterTable {
     func waiter(_ token: UInt64) -> (any ReplyReceiver)? {
         guard let position = position(of: token) else { return nil }
         return slots[position].waiter
+    }
+
+    func replaceTimed(_ token: UInt64, by waiter: any ReplyReceiver) -> Bool {
+        guard let position = position(of: token), slots[position].ticks > 0 else { return false }
+        slots[position].waiter = waiter
+        return true
     }
 
     func remove(_ token: UInt64) {

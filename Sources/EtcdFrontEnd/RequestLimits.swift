@@ -55,9 +55,10 @@ package final class RequestLimits: Sendable {
     /// Returns whether a request is within the limits, and counts it if so.
     ///
     /// - Parameters:
-    ///   - user: the user's name or, without one, the client's address.
+    ///   - user: the user's name or, without one, the client's address. `nil` if the request
+    ///     has already been counted for its user.
     ///   - keys: the request's keys. It counts once for each prefix that they overlap.
-    package func admits(user: String, keys: [NamedKeys], now: Instant) -> Bool {
+    package func admits(user: String?, keys: [NamedKeys], now: Instant) -> Bool {
         state.withLock { state in
             // A request counts only if all limits allow it.
             var touched: [Int] = []
@@ -67,7 +68,7 @@ package final class RequestLimits: Sendable {
                 guard state.prefixes[position].left >= RequestLimits.one else { return false }
                 touched.append(position)
             }
-            guard perUser == 0 || takeOne(from: place(of: user, &state, now), &state, now) else {
+            if let user, perUser > 0, !takeOne(from: place(of: user, &state, now), &state, now) {
                 return false
             }
             for position in touched { state.prefixes[position].left -= RequestLimits.one }

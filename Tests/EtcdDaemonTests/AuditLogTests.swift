@@ -1,6 +1,7 @@
 //  The lines of the audit log, which requests it records, and its rotation.
 
 import EtcdFrontEnd
+import Glibc
 import RuntimeCore
 import RuntimePosix
 import TestSupport
@@ -20,7 +21,7 @@ struct AuditLogTests {
     @Test("a line contains user, address, method, keys and result")
     func line() {
         let line = String(
-            decoding: AuditLog.line(record, at: WallTime(unixNanoseconds: 0)), as: UTF8.self)
+            decoding: AuditLine(record, at: WallTime(unixNanoseconds: 0)).bytes, as: UTF8.self)
         #expect(
             line == """
                 {"ts":"1970-01-01T00:00:00.000000Z","user":"al\\"ice","remote":"127.0.0.1:7",\
@@ -61,6 +62,49 @@ struct AuditLogTests {
         log.note(record)
         #expect(try place.lines(".1").count == 2)
         #expect(try place.lines().count == 1)
+    }
+
+    @Test("no record is longer than 32 KiB", arguments: [1, 24, 128, 256, 2_000])
+    func bounded(keys: Int) {
+        let long = Bytes([UInt8](repeating: 1, count: 2_000))
+        var large = AuditRecord(
+            api: .grpc, method: long.text, isWrite: true, user: long.text, remoteAddress: long.text,
+            commonName: long.text,
+            keys: Array(repeating: NamedKeys(long, rangeEnd: long), count: keys))
+        large.readKeys = large.keys
+        for name in ["target_user", "role", "peer_urls", "change"] { large.set(name, long) }
+        #expect(AuditLine(large, at: WallTime(unixNanoseconds: 0)).bytes.count < 32 << 10)
+    }
+
+    @Test("a full disk stops writes, and their records are kept for the next file")
+    func fullDisk() throws {
+        let place = LogPlace()
+        #expect(symlink("/dev/full", place.path) == 0)
+        let log = try AuditLog(
+            ServerConfig.AuditSettings(path: place.path, events: .writes), clock: SystemClock(),
+            background: ImmediatePool(), logger: .silent)
+        var write = record
+        write.keys = Array(
+            repeating: NamedKeys(Bytes([UInt8](repeating: 97, count: 990))), count: 24)
+        write.isAdmitted = true
+        var count = 1
+        while count < 1_000, log.admits(write) {
+            log.note(write)
+            count += 1
+        }
+        #expect(count < 1_000)
+        // One that was in flight, and one that was rejected.
+        log.note(write)
+        log.note(record)
+        var read = record
+        read.isWrite = false
+        #expect(log.admits(read))
+        #expect(unlink(place.path) == 0)
+        log.reopen()
+        #expect(log.admits(write))
+        let lines = try PosixFileSystem().contents(of: place.path).split(separator: 0x0A)
+        #expect(lines.count == count + 1)
+        #expect(String(decoding: lines.last ?? [], as: UTF8.self).hasSuffix("\"lost\":1}"))
     }
 
     @Test("an error names a file that cannot be created")

@@ -54,7 +54,7 @@ private let json = [("Content-Type", "application/json")]
                 "\"name\":\"\",\"peerURLs\":[\"http://a:1\",\"http://b:1\"],\"clientURLs\":[]}\n"))
     }
 
-    @Test("members cannot be changed while auth is enabled in the v3 API")
+    @Test("members need credentials while auth is enabled in the v3 API")
     func foreignRules() throws {
         let fixture = Fixture()
         let auth = fixture.v3.views.auth
@@ -77,7 +77,7 @@ private let json = [("Content-Type", "application/json")]
                 method, path, json + [("Authorization", "root.1")], body: body)
             #expect(forged.status == 401, "\(method) \(path)")
         }
-        #expect(fixture.send("GET", "/v2/members").status == 200)
+        #expect(fixture.send("GET", "/v2/members").status == 401)
         let allowed = fixture.send(
             "PUT", "/v2/members/2a", json, body: body, isTLS: true, commonName: "root")
         fixture.reply(.members([]))

@@ -97,9 +97,9 @@ export async function keys(method, key, query = {}, form, signal) {
     const path = `v2/keys${escape(key)}?${new URLSearchParams(query)}`;
     const options = { method, signal, body: form && new URLSearchParams(form) };
     try {
-        return await send(path, session.basic, options);
+        return await send(path, session.basic || session.token, options);
     } catch (failure) {
-        // Users of the v3 API may be unknown here, but every client has the role `guest`.
+        // If v2 users are enabled, those of v3 may be unknown, but every client has the role `guest`.
         if (failure.status !== 401 || !session.token) throw failure;
         return send(path, '', options);
     }

@@ -1,11 +1,11 @@
 //  The audit log: one JSON object per line, written in the background so that no event loop waits
-//  for the disk.
+//  for the disk. No executed request loses its record: while the file falls behind or cannot be
+//  written, requests are rejected instead.
 
 import EtcdConfig
 import EtcdFrontEnd
 import Glibc
 import Logging
-import Protobuf
 import RuntimeCore
 import Synchronization
 
@@ -14,10 +14,17 @@ final class AuditLog: AuditTrail {
         var descriptor: Int32
         /// Lines that are not written yet.
         var waiting: [UInt8] = []
-        /// The number of records dropped because `waiting` was full.
+        /// The size of `waiting` and of the lines that are being written.
+        var backlog = 0
+        /// The number of requests without a record, none of which has changed anything.
         var lost = 0
+        /// How much of the first waiting line a failed write has left in the file.
+        var torn = 0
+        var isFailing = false
         var isWriting = false
         var mustReopen = false
+
+        var hasRoom: Bool { backlog < Limits.auditBytesMax }
     }
 
     private let path: String
@@ -43,16 +50,19 @@ final class AuditLog: AuditTrail {
     deinit { state.withLock { _ = close($0.descriptor) } }
 
     /// Opens the file again, because the old one may have been renamed.
-    func reopen() {
-        let mustStart = state.withLock { state in
-            state.mustReopen = true
-            defer { state.isWriting = true }
-            return !state.isWriting
-        }
-        if mustStart { background.submit { [self] in writeAll() } }
-    }
+    func reopen() { change { $0.mustReopen = true } }
+
+    /// Writes the remaining records on the calling thread. Call when `background` has stopped.
+    func finish() { writeAll() }
 
     // MARK: AuditTrail
+
+    func admits(_ record: AuditRecord) -> Bool {
+        if !needsRoom(record) || state.withLock({ $0.hasRoom }) { return true }
+        // Tries again if the last write has failed.
+        change { _ in }
+        return false
+    }
 
     func note(_ record: AuditRecord) {
         switch events {
@@ -60,89 +70,89 @@ final class AuditLog: AuditTrail {
         case .writes: if !record.isWrite, !record.isDenied { return }
         case .denied: if !record.isDenied { return }
         }
-        let line = AuditLog.line(record, at: clock.now().wall)
-        let mustStart = state.withLock { state in
-            if state.waiting.count + line.count > Limits.auditBytesMax {
+        let line = AuditLine(record, at: clock.now().wall).bytes
+        // Only requests in flight can exceed the limit, since no others are admitted.
+        let isPromised = record.isAdmitted && needsRoom(record)
+        change { state in
+            if state.hasRoom || isPromised {
+                state.waiting += line
+                state.backlog += line.count
+            } else {
                 state.lost += 1
-                return false
             }
-            state.waiting += line
+        }
+    }
+
+    /// Logins count as writes.
+    private func needsRoom(_ record: AuditRecord) -> Bool { record.isWrite || events == .all }
+
+    /// Changes the state, and starts the writer unless it runs.
+    private func change(_ body: (inout State) -> Void) {
+        let mustStart = state.withLock { state in
+            body(&state)
             defer { state.isWriting = true }
             return !state.isWriting
         }
         if mustStart { background.submit { [self] in writeAll() } }
     }
 
-    static func line(_ record: AuditRecord, at time: WallTime) -> [UInt8] {
-        var line: [UInt8] = []
-        func add(_ name: String, _ value: Bytes) {
-            line.append(line.isEmpty ? UInt8(ascii: "{") : UInt8(ascii: ","))
-            JSONValue.writeString(Bytes(name), into: &line)
-            line.append(UInt8(ascii: ":"))
-            JSONValue.writeString(value, into: &line)
-        }
-        add("ts", Bytes(TimestampText.microseconds(time)))
-        add("user", Bytes(record.user))
-        add("remote", Bytes(record.remoteAddress))
-        add("api", Bytes(record.api.rawValue))
-        add("method", Bytes(record.method))
-        for (position, keys) in record.keys.enumerated() {
-            line += Array(position == 0 ? ",\"keys\":[".utf8 : ",".utf8)
-            line += Array("{\"key\":".utf8)
-            JSONValue.writeString(keys.key, into: &line)
-            if !keys.rangeEnd.isEmpty {
-                line += Array(",\"range_end\":".utf8)
-                JSONValue.writeString(keys.rangeEnd, into: &line)
-            }
-            line.append(UInt8(ascii: "}"))
-        }
-        if !record.keys.isEmpty { line.append(UInt8(ascii: "]")) }
-        add("verdict", Bytes(record.decision))
-        line += Array("}\n".utf8)
-        return line
-    }
-
     // MARK: Writing, on a background thread, one at a time
 
     private func writeAll() {
-        while true {
-            let (lines, lost, mustReopen) = state.withLock { state in
-                let taken = (state.waiting, state.lost, state.mustReopen)
-                state.waiting = []
-                state.lost = 0
-                state.mustReopen = false
-                state.isWriting = !taken.0.isEmpty || taken.1 > 0 || taken.2
-                return taken
-            }
-            if lines.isEmpty, lost == 0, !mustReopen { return }
-            // Only this thread changes the descriptor.
-            let descriptor = state.withLock { $0.descriptor }
-            var isComplete = DescriptorLog.write(lines, to: descriptor) == lines.count
+        while writeWaiting() {}
+    }
+
+    /// Returns false if there is nothing more to write, or after an error. The lines then stay, and
+    /// the next request starts another attempt.
+    private func writeWaiting() -> Bool {
+        let (taken, lost) = state.withLock { state in
+            let lost = state.hasRoom ? state.lost : 0
             if lost > 0 {
-                logger.warning("lost audit records", metadata: ["count": "\(lost)"])
-                let note =
-                    "{\"ts\":\"\(TimestampText.microseconds(clock.now().wall))\","
-                    + "\"lost\":\(lost)}\n"
-                isComplete =
-                    DescriptorLog.write(Array(note.utf8), to: descriptor) == note.utf8.count
-                    && isComplete
+                let time = TimestampText.microseconds(clock.now().wall)
+                let line = "{\"ts\":\"\(time)\",\"lost\":\(lost)}\n".utf8
+                state.waiting += line
+                state.backlog += line.count
+                state.lost = 0
             }
-            if !isComplete {
-                logger.error(
-                    "cannot write the audit log",
-                    metadata: ["path": "\(path)", "error": "\(String(cString: strerror(errno)))"])
-            }
-            if mustReopen { replaceFile(descriptor) }
+            let taken = state
+            state.waiting = []
+            state.mustReopen = false
+            state.isWriting = !taken.waiting.isEmpty || taken.mustReopen
+            return (taken, lost)
+        }
+        let lines = taken.waiting
+        if lines.isEmpty, !taken.mustReopen { return false }
+        if lost > 0 { logger.warning("lost audit records", metadata: ["count": "\(lost)"]) }
+        // Only this thread changes the descriptor.
+        let written = DescriptorLog.write(lines, to: taken.descriptor, from: taken.torn)
+        let isComplete = written == lines.count
+        if !isComplete, !taken.isFailing {
+            logger.error(
+                "cannot write the audit log",
+                metadata: ["path": "\(path)", "error": "\(String(cString: strerror(errno)))"])
+        }
+        let whole = lines[..<written].lastIndex(of: UInt8(ascii: "\n")).map { $0 + 1 } ?? 0
+        let rest = whole == 0 ? lines : Array(lines[whole...])
+        let isReplaced = taken.mustReopen && replaceFile(taken.descriptor)
+        return state.withLock { state in
+            state.waiting = state.waiting.isEmpty ? rest : rest + state.waiting
+            state.backlog -= whole
+            state.torn = isReplaced ? 0 : written - whole
+            state.isFailing = !isComplete
+            state.isWriting = isComplete || isReplaced || state.mustReopen
+            return state.isWriting
         }
     }
 
-    private func replaceFile(_ old: Int32) {
+    private func replaceFile(_ old: Int32) -> Bool {
         do throws(FileError) {
             let descriptor = try RotatingLog.open(path)
             state.withLock { $0.descriptor = descriptor }
             close(old)
+            return true
         } catch {
             logger.error("cannot reopen the audit log", metadata: ["error": "\(error)"])
+            return false
         }
     }
 }

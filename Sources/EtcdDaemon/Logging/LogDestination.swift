@@ -20,8 +20,10 @@ struct DescriptorLog: LogDestination {
 
     /// Returns the number of bytes written. After an error it is smaller than the line, which must
     /// not stop the database.
-    static func write(_ line: [UInt8], to descriptor: Int32) -> Int {
-        var offset = 0
+    ///
+    /// - Parameter start: the number of bytes that an earlier call has written.
+    static func write(_ line: [UInt8], to descriptor: Int32, from start: Int = 0) -> Int {
+        var offset = start
         while offset < line.count {
             let written = line[offset...].withUnsafeBytes {
                 Glibc.write(descriptor, $0.baseAddress, $0.count)

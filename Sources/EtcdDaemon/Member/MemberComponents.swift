@@ -45,6 +45,8 @@ struct MemberComponents: Sendable {
     let services: HTTPServices
     let v3Methods: MethodRegistry
     let audit: AuditLog?
+    /// A thread of its own, so that no client can delay the audit log by slow work.
+    let auditWriter: BackgroundThreads
     /// `nil` without scheduled backups.
     let backupMetrics: BackupMetrics?
     /// `nil` without distributed tracing.
@@ -57,8 +59,8 @@ struct MemberComponents: Sendable {
     init(
         replica: Replica, transport: PeerTransport, loops: EventLoops, client: HTTPClient,
         queries: ClusterQueries, clock: SystemClock, mailboxes: RoleMailboxes,
-        background: BackgroundThreads, audit: AuditLog?, config: ServerConfig, log: LogSink,
-        logger: Logger
+        background: BackgroundThreads, audit: AuditLog?, auditWriter: BackgroundThreads,
+        config: ServerConfig, log: LogSink, logger: Logger
     ) throws {
         self.replica = replica
         self.transport = transport
@@ -88,6 +90,7 @@ struct MemberComponents: Sendable {
         let dispatchers = ReplyDispatchers(loops.all)
         let relay = PeerRelay(client: client, replica: replica, handler: handler, loops: loops)
         self.audit = audit
+        self.auditWriter = auditWriter
         let health = HealthService()
         if config.featureGates.contains(.stopGRPCServiceOnDefrag) {
             health.followDefragmentation(of: handler, logger: logger)
@@ -140,8 +143,7 @@ struct MemberComponents: Sendable {
             info.commandLine = Setting.shown(commandLine: info.commandLine)
             return info
         }
-        services.supervision = V2AuditInterceptor(
-            trail: audit, limits: limits, handler: handler)
+        services.limits = limits
         if config.console != .off {
             services.console = ConsoleSettings(
                 allowsChanges: config.console == .readWrite, peers: relay)
@@ -149,7 +151,14 @@ struct MemberComponents: Sendable {
         self.services = services
         routerSettings = HTTPRouter.Settings(
             hostWhitelist: config.hostWhitelist, crossOrigins: config.cors,
-            servesV2: config.enableV2)
+            servesV2: config.enableV2, isV2Open: config.isV2Open)
+    }
+
+    /// Returns the handler of the client listeners.
+    func clientHandler() -> any HTTPHandler {
+        let router = HTTPRouter(settings: routerSettings, surface: .clients, services: services)
+        guard let audit else { return router }
+        return AuditedHandler(router, trail: audit, handler: handler)
     }
 
     private static func metricsPage(

@@ -49,8 +49,7 @@ final class MemberListeners: Sendable {
             ports.clients, loops: parts.loops, settings: held,
             heldBytesMax: Listeners.clientHeldBytesMax(requestBytes: config.maxRequestBytes),
             tls: { tls.forClients($0) },
-            handler: HTTPRouter(
-                settings: parts.routerSettings, surface: .clients, services: parts.services),
+            handler: parts.clientHandler(),
             what: "client", logger: logger)
         let metrics = try await Listeners.open(
             ports.metrics, loops: parts.loops,

@@ -89,8 +89,9 @@ final class MemberService: Sendable {
             progress: StartProgress(loop: loops.next(), systemd: systemd, logger: logger))
         let tokens = try storage.tokens()
         let background = BackgroundThreads()
+        let auditWriter = BackgroundThreads(count: 1, startsLater: true)
         let audit = try config.audit.map { settings throws(FileError) in
-            try AuditLog(settings, clock: clock, background: background, logger: logger)
+            try AuditLog(settings, clock: clock, background: auditWriter, logger: logger)
         }
         let client = HTTPClient(
             loops: loops, tls: tls.peer,
@@ -168,7 +169,7 @@ final class MemberService: Sendable {
         let parts = try MemberComponents(
             replica: replica, transport: transport, loops: loops, client: client,
             queries: queries, clock: clock, mailboxes: mailboxes, background: background,
-            audit: audit, config: config, log: log, logger: logger)
+            audit: audit, auditWriter: auditWriter, config: config, log: log, logger: logger)
         let listeners = try await MemberListeners.open(
             ports, config, parts: parts, tls: tls, logger: logger)
         let identity = IdentityCheck(
@@ -394,6 +395,8 @@ final class MemberService: Sendable {
             await threads.shutdown()
         }
         try? await parts.loops.shutdown()
+        await parts.auditWriter.shutdown()
+        parts.audit?.finish()
         logger.info(
             "closed etcd server",
             metadata: ["name": "\(config.name)", "data-dir": "\(config.dataDirectory)"])

@@ -22,6 +22,18 @@ package struct AuditInterceptor: Sendable {
 
     func user(_ metadata: CallMetadata) -> String { handler.userName(metadata.context) }
 
+    /// Begins the audit of a call; `nil` without an audit log.
+    func audit(_ path: String, isWrite: Bool, _ metadata: CallMetadata, api: AuditRecord.API)
+        -> PendingAudit?
+    {
+        guard let trail else { return nil }
+        let record = AuditRecord(
+            api: api, method: path, isWrite: isWrite,
+            remoteAddress: metadata.connection.remoteAddress,
+            commonName: metadata.connection.commonName)
+        return PendingAudit(PendingRecord(record, trail) { user(metadata) })
+    }
+
     /// Whether the rate limits allow one more request. The logins from an address have a limit of
     /// their own, which its other unauthenticated requests do not use up.
     func admits(_ user: String, _ metadata: CallMetadata, _ keys: [NamedKeys], isLogin: Bool)
@@ -31,31 +43,6 @@ package struct AuditInterceptor: Sendable {
         let host = metadata.connection.remoteAddress.withoutPort
         let name = !user.isEmpty ? "user \(user)" : isLogin ? "login \(host)" : host
         return limits.admits(user: name, keys: keys, now: handler.clock.monotonic())
-    }
-}
-
-/// The audit record of a call that has not ended yet. Confined to the call's event loop.
-final class PendingAudit {
-    private let record: AuditRecord
-    private let trail: any AuditTrail
-
-    init(_ record: AuditRecord, _ trail: any AuditTrail) {
-        self.record = record
-        self.trail = trail
-    }
-
-    func note(_ code: GRPCStatus.Code) {
-        var record = record
-        record.decision = code.name
-        record.isDenied = [.permissionDenied, .unauthenticated, .resourceExhausted].contains(code)
-        trail.note(record)
-    }
-
-    /// Records a request within the call, with its own keys and status.
-    func note(_ keys: [NamedKeys], _ code: GRPCStatus.Code) {
-        var record = record
-        record.keys = keys
-        PendingAudit(record, trail).note(code)
     }
 }
 

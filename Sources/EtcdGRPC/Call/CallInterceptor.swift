@@ -65,36 +65,17 @@ final class CallInterceptor: Sendable {
 extension IncomingCall {
     static let tooMuch = GRPCStatus(.resourceExhausted, "etcdserver: too many requests")
 
-    /// Runs all checks before a call with these keys. Errors that it throws are already recorded.
+    /// Runs all checks before a call with these keys.
     ///
     /// - Parameter isPermitted: if false, the call counts for its caller's rate limit only, so that
     ///   it cannot use up that of a prefix.
-    func admit(_ keys: @autoclosure () -> [NamedKeys], isPermitted: Bool = true) throws(GRPCStatus)
-        -> PendingAudit?
-    {
-        guard let supervision = interceptor.supervision else {
-            try interceptor.check(endpoint, metadata)
-            return nil
-        }
-        let keys = keys()
-        let user = supervision.user(metadata)
-        let audit = supervision.trail.map { trail in
-            PendingAudit(
-                AuditRecord(
-                    api: transport is GatewayCallTransport ? .gateway : .grpc,
-                    method: endpoint.method.path,
-                    isWrite: endpoint.method.isWrite, user: user,
-                    remoteAddress: metadata.connection.remoteAddress, keys: keys), trail)
-        }
-        do throws(GRPCStatus) {
-            try interceptor.check(endpoint, metadata)
-            let isLogin = endpoint.method.name == "Authenticate"
-            guard supervision.admits(user, metadata, isPermitted ? keys : [], isLogin: isLogin)
-            else { throw IncomingCall.tooMuch }
-        } catch {
-            audit?.note(error.code)
-            throw error
-        }
-        return audit
+    func admit(_ keys: @autoclosure () -> [NamedKeys], isPermitted: Bool = true) throws(GRPCStatus) {
+        try interceptor.check(endpoint, metadata)
+        guard let supervision = interceptor.supervision, supervision.limits != nil else { return }
+        guard
+            supervision.admits(
+                supervision.user(metadata), metadata, isPermitted ? keys() : [],
+                isLogin: endpoint.method.name == "Authenticate")
+        else { throw IncomingCall.tooMuch }
     }
 }

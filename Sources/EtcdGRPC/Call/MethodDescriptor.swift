@@ -77,7 +77,8 @@ package struct MethodDescriptor: Sendable {
         MethodDescriptor(
             service, name, .bidirectional, gateway,
             .stream { incoming throws(GRPCStatus) in
-                let call = ServerCall<Response>(incoming, audit: try incoming.admit([]))
+                try incoming.admit([])
+                let call = ServerCall<Response>(incoming)
                 call.lastsUntilStop()
                 return DecodedRequestStream(
                     receiver: open(call), call: call, counters: incoming.counters)
@@ -93,12 +94,12 @@ package struct MethodDescriptor: Sendable {
             .single { payload, incoming throws(GRPCStatus) in
                 let request: Request = try payload.decoded(
                     orSaying: "grpc: error unmarshalling request:")
+                try incoming.audit?.begin(request)
                 let gate = incoming.interceptor.memberStatus.permissionGate
                 let decision = gate?.decide(request, incoming.metadata.context)
-                let audit = try incoming.admit(
-                    NamedKeys.all(in: request), isPermitted: decision?.error == nil)
+                try incoming.admit(NamedKeys.all(in: request), isPermitted: decision?.error == nil)
                 incoming.counters.messageReceived()
-                let call = ServerCall<Response>(incoming, audit: audit)
+                let call = ServerCall<Response>(incoming)
                 call.log(request)
                 incoming.trace?.request = request
                 if kind == .unary { call.request = (payload, Request.self) }
@@ -127,6 +128,8 @@ struct IncomingCall {
     let endpoint: RegisteredMethod
     /// `nil` unless the call is traced. Ended by the `ServerCall`, if there is one.
     let trace: CallTrace?
+    /// `nil` without an audit log.
+    let audit: PendingAudit?
 
     var counters: CallCounters { endpoint.counters }
     var interceptor: CallInterceptor { endpoint.interceptor }
@@ -138,6 +141,7 @@ struct IncomingCall {
     }
 
     func reject(_ status: GRPCStatus) {
+        audit?.note(status)
         trace?.end(status)
         transport.fail(status)
     }
@@ -165,24 +169,38 @@ private final class DecodedRequestStream<Request: ProtobufMessage, Response: Pro
 
     func receive(_ payload: RequestPayload) {
         guard call.isOpen, !hasEnded else { return }
+        call.audit?.expectRequest()
         do throws(GRPCStatus) {
             let request: Request = try payload.decoded(
                 orSaying: "grpc: failed to unmarshal the received message:")
             counters.messageReceived()
             messages += 1
             call.log(request)
-            receiver.receive(request)
+            serve(request)
         } catch {
             counters.messageUnreadable()
             guard case .json = payload else { return call.interrupt(error) }
             // As in the gateway of etcd 3.5, an invalid first message fails the call with code
             // Unknown, and a later one ends the requests without an error.
+            call.audit?.note(error)
             if messages > 0 { return requestsEnded() }
             call.interrupt(GRPCStatus(.unknown, error.message))
         }
     }
 
-    func interrupt(_ status: GRPCStatus) { call.interrupt(status) }
+    private func serve(_ request: Request) {
+        do throws(GRPCStatus) {
+            try call.audit?.begin(request)
+            receiver.receive(request)
+        } catch {
+            call.interrupt(error)
+        }
+    }
+
+    func interrupt(_ status: GRPCStatus) {
+        if call.isOpen { call.audit?.expectRequest() }
+        call.interrupt(status)
+    }
 
     func requestsEnded() {
         if hasEnded { return }

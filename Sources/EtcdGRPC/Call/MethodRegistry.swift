@@ -12,6 +12,7 @@ package final class MethodRegistry: Sendable {
     let traffic = ClientTraffic()
     /// `nil` unless distributed tracing is enabled.
     let tracer: Tracer?
+    let supervision: AuditInterceptor?
     /// The release of etcd whose behaviour the member has.
     let serverVersion: SemanticVersion
 
@@ -30,6 +31,7 @@ package final class MethodRegistry: Sendable {
         background: (any BackgroundPool)? = nil, tracer: Tracer? = nil
     ) {
         self.tracer = tracer
+        self.supervision = supervision
         let interceptor = CallInterceptor(
             memberStatus: memberStatus, dispatchers: dispatchers, traffic: traffic,
             supervision: supervision, slowCalls: slowCalls, messages: messages,
@@ -78,6 +80,15 @@ package final class RegisteredMethod: Sendable {
     /// Begins the span of a call; `nil` unless the call is traced.
     func trace(_ metadata: CallMetadata) -> CallTrace? { tracer?.begin(method, metadata) }
 
+    /// Begins the audit of a call; `nil` without an audit log.
+    func audit(_ metadata: CallMetadata, on transport: any CallTransport) -> PendingAudit? {
+        guard let supervision = interceptor.supervision else { return nil }
+        let gateway = transport as? GatewayCallTransport
+        gateway?.audit?.discard()
+        return supervision.audit(
+            method.path, isWrite: method.isWrite, metadata, api: gateway == nil ? .grpc : .gateway)
+    }
+
     /// Serves a call with a single request. Call on the event loop of `dispatcher`.
     package func serve(
         _ payload: RequestPayload, on transport: any CallTransport, metadata: CallMetadata,
@@ -109,6 +120,6 @@ package final class RegisteredMethod: Sendable {
     ) -> IncomingCall {
         IncomingCall(
             transport: transport, metadata: metadata, dispatcher: dispatcher, endpoint: self,
-            trace: trace(metadata))
+            trace: trace(metadata), audit: audit(metadata, on: transport))
     }
 }

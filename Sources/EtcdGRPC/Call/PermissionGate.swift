@@ -34,6 +34,7 @@ package struct PermissionGate: Sendable {
         then body: @escaping () -> Void
     ) {
         call.catchUp(on: handler, isLocal: first.isLocal) {
+            call.audit?.identify()
             guard let error = decide(request, call.context).error else { return body() }
             if first.isRecipe { return call.fail(GRPCStatus(.unknown, GRPCStatus(error).message)) }
             call.fail(error)

@@ -26,7 +26,8 @@ package final class ServerCall<Response: ProtobufMessage>: CallTransportDelegate
     private let transport: any CallTransport
     private let endpoint: RegisteredMethod
     private let leaderLossMonitor: LeaderLossMonitor?
-    private let audit: PendingAudit?
+    /// `nil` without an audit log.
+    let audit: PendingAudit?
     /// `nil` unless the call is traced.
     let trace: CallTrace?
     private let start = NIODeadline.now()
@@ -43,10 +44,8 @@ package final class ServerCall<Response: ProtobufMessage>: CallTransportDelegate
     private var isEndless = false
 
     /// Counts the call as started, and starts the client's timeout.
-    ///
-    /// - Parameter audit: receives the status when the call has ended.
-    init(_ incoming: borrowing IncomingCall, audit: PendingAudit? = nil) {
-        self.audit = audit
+    init(_ incoming: borrowing IncomingCall) {
+        audit = incoming.audit
         trace = incoming.trace
         transport = incoming.transport
         metadata = incoming.metadata
@@ -77,6 +76,7 @@ package final class ServerCall<Response: ProtobufMessage>: CallTransportDelegate
 
     /// Sends a message. One that is too long ends the call as `interrupt` does.
     package func send(_ message: Response) {
+        audit?.describe(response: message)
         endpoint.interceptor.messages?.sent(message, of: endpoint.method, to: remoteAddress)
         send { () throws(GRPCStatus) in try transport.send(message) }
     }
@@ -106,6 +106,8 @@ package final class ServerCall<Response: ProtobufMessage>: CallTransportDelegate
         do throws(GRPCStatus) {
             try body()
             endpoint.counters.messageSent()
+            // Not at the end, which a client can put off indefinitely.
+            if let audit, endpoint.method.kind == .serverStreaming { audit.note(.ok) }
         } catch {
             if endpoint.method.isStreaming { endpoint.counters.messageUnsent() }
             interrupt(error)
@@ -161,9 +163,6 @@ package final class ServerCall<Response: ProtobufMessage>: CallTransportDelegate
 
     package func memberStops() { interrupt(.memberStops) }
 
-    /// Records a request within this call in the audit log.
-    func note(_ keys: NamedKeys, _ code: GRPCStatus.Code) { audit?.note([keys], code) }
-
     package func holdRequests() { if !isFinished { transport.holdRequests() } }
     package func resumeRequests() { if !isFinished { transport.resumeRequests() } }
     func countExpensiveRequest() { transport.countExpensiveRequest() }
@@ -204,12 +203,18 @@ package final class ServerCall<Response: ProtobufMessage>: CallTransportDelegate
     /// Returns false if the call had already ended. Releases the callbacks, which breaks their
     /// reference cycles.
     private func end(_ status: GRPCStatus) -> Bool {
-        // First, because a service may begin to wait after the client has disconnected.
+        if let audit, let reply = pendingReply, !isFinished,
+            status.code == .canceled || status.code == .deadlineExceeded,
+            audit.takeOver(reply, from: dispatcher)
+        {
+            pendingReply = nil
+        }
+        // Even after the end: a service may begin to wait after the client has disconnected.
         stopWaiting()
         if isFinished { return false }
         isFinished = true
         endpoint.counters.callEnded(status.code, startedAt: start)
-        audit?.note(status.code)
+        audit?.note(status)
         trace?.end(status)
         if let deadline { dispatcher.cancel(deadline) }
         deadline = nil

@@ -22,6 +22,8 @@ final class GRPCCallTransport: CallTransport, GRPCServerStreamDelegate {
     private var requestStream: (any RequestStream)?
     /// The single request of other calls.
     private var request: Bytes?
+    /// Whether the method has received the call, and is responsible for its audit record.
+    private var isServed = false
 
     init(
         stream: GRPCServerStream, endpoint: RegisteredMethod, encoding: CallEncoding,
@@ -39,6 +41,7 @@ final class GRPCCallTransport: CallTransport, GRPCServerStreamDelegate {
             stream?.expectEnd()
             return
         }
+        isServed = true
         requestStream = endpoint.open(on: self, metadata: metadata, dispatcher: dispatcher)
     }
 
@@ -93,10 +96,12 @@ final class GRPCCallTransport: CallTransport, GRPCServerStreamDelegate {
         }
         // Do not retain the request: the call may last long.
         self.request = nil
+        isServed = true
         endpoint.serve(.protobuf(request), on: self, metadata: metadata, dispatcher: dispatcher)
     }
 
     func streamClosed() {
+        recordUnserved(.canceled)
         let client = client
         release()
         client?.transportClosed()
@@ -107,8 +112,13 @@ final class GRPCCallTransport: CallTransport, GRPCServerStreamDelegate {
     /// Ends the call, through its request stream if it has one.
     private func interrupt(_ status: GRPCStatus) {
         if let requestStream { return requestStream.interrupt(status) }
+        recordUnserved(status)
         endpoint.trace(metadata)?.end(status)
         fail(status)
+    }
+
+    private func recordUnserved(_ status: GRPCStatus) {
+        if !isServed, stream != nil { endpoint.audit(metadata, on: self)?.note(status) }
     }
 
     // MARK: CallTransport

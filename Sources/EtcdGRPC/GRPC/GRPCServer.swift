@@ -47,10 +47,22 @@ package final class GRPCServer: GRPCServerHandler {
             stream.receiver = call
             call.begin()
         } catch {
+            record(error.status, stream, fields)
             stream.reject(
                 httpStatus: error.httpStatus, status: error.status.code.rawValue,
                 message: error.status.message)
         }
+    }
+
+    /// Records a call that is rejected for its header fields.
+    private func record(_ status: GRPCStatus, _ stream: GRPCServerStream, _ fields: RequestFields) {
+        guard let supervision = table.supervision, let connection = stream.connection else {
+            return
+        }
+        let metadata =
+            (try? self.metadata(of: stream, fields)) ?? CallMetadata(connection: connection)
+        supervision.audit(fields.text(of: ":path") ?? "", isWrite: true, metadata, api: .grpc)?
+            .note(status)
     }
 
     // MARK: header fields

@@ -1,5 +1,6 @@
 //  A call over the JSON gateway: messages become JSON documents in an HTTP response.
 
+import EtcdFrontEnd
 import EtcdNet
 import EtcdProto
 import NIOCore
@@ -36,6 +37,9 @@ final class GatewayCallTransport: CallTransport {
         responder.onClose = { self.abandon() }
         responder.onWritable = { self.client?.transportBecameWritable() }
     }
+
+    /// The record of the HTTP request, which stands for the call until that has started.
+    var audit: PendingRecord? { (responder as? any AuditedResponder)?.audit }
 
     /// The client disconnected.
     func abandon() {

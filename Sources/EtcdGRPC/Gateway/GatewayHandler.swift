@@ -55,7 +55,9 @@ package final class GatewayHandler: HTTPHandler {
     // MARK: HTTPHandler
 
     package func plan(for head: HTTPRequestHead, responder: any HTTPResponder) -> HTTPBodyPlan {
-        if head.requestsWebSocket { return webSocketPlan(for: head) }
+        if head.requestsWebSocket {
+            return webSocketPlan(for: head, audit: (responder as? any AuditedResponder)?.audit)
+        }
         // `handle` rejects these without their body.
         guard head.method == "POST", let endpoint = endpoint(of: path(head)) else {
             return .ignore
@@ -105,7 +107,7 @@ package final class GatewayHandler: HTTPHandler {
         GatewayHandler.name(path) != nil && better(path) == nil
     }
 
-    private func webSocketPlan(for head: HTTPRequestHead) -> HTTPBodyPlan {
+    private func webSocketPlan(for head: HTTPRequestHead, audit: PendingRecord?) -> HTTPBodyPlan {
         let path = path(head)
         guard takesHandshakes(path), WebSocketHandshake.rejection(of: head) == nil else {
             return .ignore
@@ -114,7 +116,7 @@ package final class GatewayHandler: HTTPHandler {
             WebSocketPlan(
                 subprotocol: GatewayHandshake.subprotocol(head.headers),
                 messageBytesMax: bodyBytesMax
-            ) { self.serve(path: path, of: head, on: GatewaySocket($0)) })
+            ) { self.serve(path: path, of: head, on: GatewaySocket($0, audit: audit)) })
     }
 
     private func serve(path: String, of head: HTTPRequestHead, on socket: GatewaySocket)

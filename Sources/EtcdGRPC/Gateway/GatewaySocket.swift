@@ -10,12 +10,18 @@ import struct NIOHTTP1.HTTPHeaders
 
 /// Writes the response of a gateway call to a WebSocket. Drops its status and header fields, as
 /// etcd does. Confined to its event loop.
-final class GatewaySocket: HTTPResponder, HTTPBodySink {
+final class GatewaySocket: HTTPResponder, HTTPBodySink, AuditedResponder {
     private let writer: any WebSocketWriter
     /// `nil` while no call accepts requests.
     var requests: GatewayRequests?
 
-    init(_ writer: any WebSocketWriter) { self.writer = writer }
+    /// The record of the handshake.
+    let audit: PendingRecord?
+
+    init(_ writer: any WebSocketWriter, audit: PendingRecord?) {
+        self.writer = writer
+        self.audit = audit
+    }
 
     // MARK: HTTPResponder
 
@@ -34,6 +40,7 @@ final class GatewaySocket: HTTPResponder, HTTPBodySink {
     }
 
     func respond(status: Int, headers: HTTPHeaders, body: ByteBuffer) {
+        audit?.note(status: status)
         write(body)
         finish()
     }

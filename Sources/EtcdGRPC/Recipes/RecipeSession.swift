@@ -51,6 +51,7 @@ final class RecipeSession<Response: ProtobufMessage>: ReplyReceiver {
             }
         } then: { result in
             guard case .txn(let response) = result else { return false }
+            self.call.audit?.executed(request, response)
             then(response)
             return true
         }
@@ -105,7 +106,9 @@ final class RecipeSession<Response: ProtobufMessage>: ReplyReceiver {
         call.lastsUntilStop()
         switch RecipeWatch.start(request, handler: handler, dispatcher: call.dispatcher, take: take)
         {
-        case .success(let watch): self.watch = watch
+        case .success(let watch):
+            self.watch = watch
+            call.audit?.noteWaiting()
         case .failure(let error): fail(error)
         }
     }
@@ -131,6 +134,7 @@ final class RecipeSession<Response: ProtobufMessage>: ReplyReceiver {
         let onEnd = onEnd
         self.onEnd = nil
         onEnd?(.failed)
+        call.audit?.note(GRPCStatus(.unknown, message))
         if failsSilently { return call.finish() }
         call.fail(GRPCStatus(.unknown, message))
     }

@@ -2,6 +2,7 @@
 
 import EtcdFrontEnd
 import EtcdMVCC
+import EtcdNet
 import EtcdProto
 package import EtcdServer
 import NIOCore
@@ -156,6 +157,7 @@ private final class KeepAliveStream: RequestStreamHandler {
     }
 
     private func send(_ response: LeaseKeepAliveResponse) {
+        call.audit?.note(.ok)
         call.send(response)
         if call.isWritable { call.resumeRequests() }
     }

@@ -90,6 +90,7 @@ private final class ServerWatchStream: RequestStreamHandler, ReplyReceiver {
             release()
             return call.fail(.tooManyRequests)
         }
+        if let rejection { call.audit?.note(GRPCStatus(rejection)) } else { call.audit?.note(.ok) }
         // Back-pressure: a client that does not read its responses cannot send more requests.
         if handle.outbox.isOverfull { holdRequests() }
     }
@@ -146,11 +147,7 @@ private final class ServerWatchStream: RequestStreamHandler, ReplyReceiver {
         spans?.requested(request)
         let keys = NamedKeys(request.key, rangeEnd: request.rangeEnd)
         permissions.requested(rejection == nil ? keys : nil, handler, call.context)
-        guard let rejection else {
-            call.note(keys, .ok)
-            return handle.create(request)
-        }
-        call.note(keys, GRPCStatus(rejection).code)
+        guard let rejection else { return handle.create(request) }
         return handle.reject(reason: ServerWatchStream.reason(of: rejection))
     }
 

@@ -1,6 +1,7 @@
 //  A pending HTTP request, as the handlers of this module see it, and the functions that respond to
 //  it.
 
+import EtcdFrontEnd
 import EtcdNet
 import NIOCore
 import RuntimeCore
@@ -12,6 +13,9 @@ struct Client {
     let responder: any HTTPResponder
     /// Header fields of every response (CORS).
     let fields: [(String, String)]
+
+    /// `nil` without an audit log.
+    var audit: PendingRecord? { (responder as? ResponseInterceptor)?.audit }
 
     /// The header of a response: the common fields and `extra`.
     func headers(_ extra: [(String, String)]) -> HTTPHeaders {
@@ -77,6 +81,14 @@ struct Exchange {
         if query.isEmpty { return [] }
         let wanted = Bytes(name)
         return FormFields(query).fields.filter { $0.name == wanted }.map(\.value.text)
+    }
+}
+
+extension HTTPRequestHead {
+    /// The token of a v3 user in the Authorization field.
+    var token: String? {
+        guard let field = headers.first(name: "authorization"), !field.isEmpty else { return nil }
+        return field.hasPrefix("Bearer ") ? String(field.dropFirst("Bearer ".count)) : field
     }
 }
 

@@ -20,8 +20,7 @@ extension HTTPRouter {
         switch RequestPath.resolve(head.target, redirects: head.method != "CONNECT") {
         case .clean(let path, let query):
             let arrived = exchange(path, query)
-            guard let supervision else { return serve(arrived, body) }
-            if let admitted = supervision.admit(arrived) { serve(admitted, body) }
+            if admission.admits(arrived) { serve(arrived, body) }
         case .redirect(let location, let link):
             redirect(exchange(.empty, .empty), to: location, link: link)
         case .malformed:
@@ -115,12 +114,15 @@ extension HTTPRouter {
     }
 
     private func serveV2(_ exchange: Exchange, _ path: String, _ body: ByteBuffer) -> Bool {
+        func read(_ serve: @escaping (Exchange) -> Void) {
+            members.access.whenReader(exchange) { serve(exchange) }
+        }
         switch path {
         case "/v2/members": members.serve(exchange, name: "", body: bytes(of: body))
-        case "/v2/machines": members.serveMachines(exchange)
-        case "/v2/stats/self": stats.serveSelf(exchange)
-        case "/v2/stats/leader": stats.serveLeader(exchange)
-        case "/v2/stats/store": stats.serveStore(exchange)
+        case "/v2/machines": read(members.serveMachines)
+        case "/v2/stats/self": read(stats.serveSelf)
+        case "/v2/stats/leader": read(stats.serveLeader)
+        case "/v2/stats/store": read(stats.serveStore)
         default:
             let prefix = "/v2/members/"
             guard path.hasPrefix(prefix) else { return false }

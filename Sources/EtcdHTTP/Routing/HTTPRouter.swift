@@ -25,8 +25,8 @@ package struct HTTPServices: Sendable {
     package var gateway: (any HTTPHandler)?
     /// Changes the log level; `nil` if it cannot be changed.
     package var logLevel: (any LogLevelControl)?
-    /// Audit log and rate limits of the v2 API.
-    package var supervision: V2AuditInterceptor?
+    /// The rate limits of the v2 API.
+    package var limits: RequestLimits?
     /// `nil` if the member has no console.
     package var console: ConsoleSettings?
 
@@ -59,14 +59,17 @@ package final class HTTPRouter: HTTPHandler {
         package var crossOrigins: [String]
         /// Whether the v2 API is enabled.
         package var servesV2: Bool
+        /// Whether the v2 API requires no credentials while only v3 users are enabled.
+        package var isV2Open: Bool
 
         package init(
             hostWhitelist: [String] = ["*"], crossOrigins: [String] = ["*"],
-            servesV2: Bool = true
+            servesV2: Bool = true, isV2Open: Bool = false
         ) {
             self.hostWhitelist = hostWhitelist
             self.crossOrigins = crossOrigins
             self.servesV2 = servesV2
+            self.isV2Open = isV2Open
         }
     }
 
@@ -92,7 +95,7 @@ package final class HTTPRouter: HTTPHandler {
     let console: ConsoleHandler?
     package let grpcHandler: (any GRPCServerHandler)?
     private let gateway: (any HTTPHandler)?
-    let supervision: V2AuditInterceptor?
+    let admission: Admission
     private let v3AuthIsEnabled: @Sendable () -> Bool
 
     package init(settings: Settings, surface: Surface, services: HTTPServices) {
@@ -102,14 +105,15 @@ package final class HTTPRouter: HTTPHandler {
         // Metrics listeners serve neither gRPC nor the gateway.
         grpcHandler = surface == .clients ? services.grpcHandler : nil
         gateway = surface == .clients ? services.gateway : nil
-        supervision = surface == .clients ? services.supervision : nil
         let handler = services.handler
+        admission = Admission(limits: surface == .clients ? services.limits : nil, handler: handler)
         v3AuthIsEnabled = { handler.v3.auth.isEnabled }
         let responses = V2Responses(clusterID: handler.members.clusterID, status: handler.status)
-        let access = V2Access(handler: handler, dispatchers: services.dispatchers)
+        let access = V2Access(
+            handler: handler, dispatchers: services.dispatchers, ignoresV3Users: settings.isV2Open)
         keys = V2KeysHandler(
             handler: handler, dispatchers: services.dispatchers, responses: responses,
-            access: access)
+            access: access, admission: admission)
         members = V2MembersHandler(
             handler: handler, dispatchers: services.dispatchers, access: access,
             clusterID: responses.clusterID)

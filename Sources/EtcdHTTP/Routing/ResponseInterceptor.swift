@@ -1,27 +1,34 @@
 //  Intercepts the head of a response, to add CORS fields or to record its status.
 
+import EtcdFrontEnd
 import EtcdNet
 import NIOCore
 
 import struct NIOHTTP1.HTTPHeaders
 
 /// Forwards all calls to another responder. Confined to its event loop.
-final class ResponseInterceptor: HTTPResponder {
+final class ResponseInterceptor: HTTPResponder, AuditedResponder {
     private let inner: any HTTPResponder
-    private let head: (Int, HTTPHeaders) -> HTTPHeaders
-
-    /// - Parameter head: receives status and header fields of the response; returns the fields to
-    ///   send.
-    init(_ inner: any HTTPResponder, head: @escaping (Int, HTTPHeaders) -> HTTPHeaders) {
-        self.inner = inner
-        self.head = head
-    }
+    private let fields: [(String, String)]
+    let audit: PendingRecord?
 
     /// Adds fields to the response.
-    convenience init(_ inner: any HTTPResponder, adding fields: [(String, String)]) {
-        self.init(inner) { _, headers in
-            HTTPHeaders(fields + headers.map { ($0.name, $0.value) })
-        }
+    init(_ inner: any HTTPResponder, adding fields: [(String, String)]) {
+        self.inner = inner
+        self.fields = fields
+        audit = (inner as? ResponseInterceptor)?.audit
+    }
+
+    /// Records the status of the response.
+    init(_ inner: any HTTPResponder, audit: PendingRecord) {
+        self.inner = inner
+        fields = []
+        self.audit = audit
+    }
+
+    private func head(_ status: Int, _ headers: HTTPHeaders) -> HTTPHeaders {
+        audit?.note(status: status)
+        return fields.isEmpty ? headers : HTTPHeaders(fields + headers.map { ($0.name, $0.value) })
     }
 
     var eventLoop: any EventLoop { inner.eventLoop }
@@ -44,6 +51,10 @@ final class ResponseInterceptor: HTTPResponder {
 
     func start(status: Int, headers: HTTPHeaders) {
         inner.start(status: status, headers: head(status, headers))
+    }
+
+    func startFinite(status: Int, headers: HTTPHeaders) {
+        inner.startFinite(status: status, headers: head(status, headers))
     }
 
     func write(_ part: ByteBuffer) { inner.write(part) }

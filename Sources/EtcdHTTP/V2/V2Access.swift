@@ -1,5 +1,9 @@
 //  Authorization for the v2 API (Protocol/http-v2.md 7). A request has the roles of the user that
 //  it names, or the role `guest` without one.
+//
+//  While only v3 users are enabled, they protect this API as well: the role root gives all access,
+//  and any user may read members and statistics. Permissions for v3 keys give none for v2 keys,
+//  which are other data even if they have the same names.
 
 import EtcdAuth
 import EtcdFrontEnd
@@ -15,18 +19,40 @@ final class V2Access: Sendable {
     private let dispatchers: ReplyDispatchers
     private let verified = VerifiedPasswords()
 
-    init(handler: RequestHandler, dispatchers: ReplyDispatchers) {
+    /// Whether keys, members and statistics can be read, and keys written, without a v3 user.
+    private let ignoresV3Users: Bool
+
+    init(handler: RequestHandler, dispatchers: ReplyDispatchers, ignoresV3Users: Bool) {
         self.handler = handler
         self.dispatchers = dispatchers
+        self.ignoresV3Users = ignoresV3Users
     }
 
     var isEnabled: Bool { handler.v2State.isAuthEnabled }
+
+    /// Whether any client may use the keys.
+    var isOpen: Bool { !isEnabled && !respectsV3Users }
+
+    /// Whether every request needs the credentials of a v3 user.
+    var requiresV3User: Bool { !isEnabled && respectsV3Users }
+
+    private var respectsV3Users: Bool { !ignoresV3Users && handler.v3.auth.isEnabled }
+
+    /// Calls `body` if the caller may read members, statistics and whether v2 users are enabled;
+    /// otherwise responds with an error.
+    func whenReader(_ exchange: Exchange, _ body: @escaping () -> Void) {
+        guard requiresV3User else { return body() }
+        identifyForV3(exchange) { context in
+            self.handler.authenticationError(context) == nil
+                ? body() : V2AuthHandler.reject(exchange)
+        }
+    }
 
     /// Whether the caller has the role root. While v2 authentication is off, every caller has it,
     /// unless v3 authentication is enabled: both APIs manage the same cluster, so the v2 API must
     /// not bypass the permissions of the v3 API.
     func checkRoot(_ exchange: Exchange, then: @escaping (Bool) -> Void) {
-        guard isEnabled else { return then(isAdministrator(exchange)) }
+        guard isEnabled else { return checkV3Root(exchange, then: then) }
         identify(exchange) { identity in
             if case .user(let user) = identity {
                 then((user.roles ?? []).contains(V2Role.root))
@@ -49,13 +75,9 @@ final class V2Access: Sendable {
         }
     }
 
-    /// Checks the v3 API's token or the client's certificate.
-    private func isAdministrator(_ exchange: Exchange) -> Bool {
-        guard handler.v3.auth.isEnabled else { return true }
-        let context = CallContext(
-            token: exchange.head.headers.first(name: "authorization"),
-            commonName: exchange.head.connection.commonName)
-        return handler.adminPermissionError(context) == nil
+    private func checkV3Root(_ exchange: Exchange, then: @escaping (Bool) -> Void) {
+        guard handler.v3.auth.isEnabled else { return then(true) }
+        identifyForV3(exchange) { then(self.handler.adminPermissionError($0) == nil) }
     }
 
     /// Whether the request may access `key`, and with `recursive` all keys below it.
@@ -64,7 +86,9 @@ final class V2Access: Sendable {
     func checkKey(
         _ exchange: Exchange, key: Bytes, recursive: Bool, then: @escaping (Bool) -> Void
     ) {
-        guard isEnabled else { return then(true) }
+        guard isEnabled else {
+            return ignoresV3Users ? then(true) : checkV3Root(exchange, then: then)
+        }
         let isWrite = exchange.method != "GET" && exchange.method != "HEAD"
         identify(exchange) { identity in
             let v2State = self.handler.v2State
@@ -77,7 +101,7 @@ final class V2Access: Sendable {
                 then(role?.allows(key, write: isWrite, recursive: false) ?? false)
             case .user(let user):
                 then(
-                    (user.roles ?? []).contains { name in
+                    user.distinctRoles.contains { name in
                         V2AuthRecords.role(name, in: v2State)?.allows(
                             key, write: isWrite, recursive: recursive) ?? false
                     })
@@ -95,43 +119,80 @@ final class V2Access: Sendable {
     }
 
     private func identify(_ exchange: Exchange, then: @escaping (Identity) -> Void) {
+        let v2State = handler.v2State
+        func found(_ name: Bytes, otherwise: Identity) {
+            guard let user = V2AuthRecords.user(name, in: v2State) else { return then(otherwise) }
+            exchange.client.audit?.record.user = name.text
+            then(.user(user))
+        }
         let header = exchange.head.headers.first(name: "authorization") ?? ""
         if header.isEmpty {
-            let user = exchange.head.connection.commonName.flatMap {
-                V2AuthRecords.user(Bytes($0), in: handler.v2State)
-            }
-            return then(user.map { .user($0) } ?? .guest)
+            return found(Bytes(exchange.head.connection.commonName ?? ""), otherwise: .guest)
         }
         guard let credentials = BasicCredentials(header) else { return then(.unauthenticated) }
-        check(credentials, exchange, then: then)
+        verify(credentials, exchange) {
+            V2AuthRecords.user(credentials.name, in: v2State)?.password
+        } then: { isValid in
+            isValid ? found(credentials.name, otherwise: .unauthenticated) : then(.unauthenticated)
+        }
     }
 
-    private func check(
-        _ credentials: BasicCredentials, _ exchange: Exchange,
-        then: @escaping (Identity) -> Void
-    ) {
-        guard let user = V2AuthRecords.user(credentials.name, in: handler.v2State) else {
-            return then(.unauthenticated)
+    /// Passes on the v3 credentials of a request: a token, a certificate, or the name of a user
+    /// whose password it contains. Clients of the v2 API know no tokens.
+    private func identifyForV3(_ exchange: Exchange, then: @escaping (CallContext) -> Void) {
+        let handler = handler
+        func found(_ context: CallContext) {
+            exchange.client.audit?.record.user = handler.userName(context)
+            then(context)
         }
-        if verified.contains(credentials.password, user.password) { return then(.user(user)) }
+        let head = exchange.head
+        guard let credentials = BasicCredentials(head.headers.first(name: "authorization") ?? "")
+        else {
+            // The certificate of a proxy is not that of its clients.
+            let isRelayed = head.headers.contains(name: "x-forwarded-for")
+            let name = isRelayed ? nil : head.connection.commonName
+            return found(CallContext(token: head.token, commonName: name))
+        }
+        let name = credentials.name.text
+        guard Bytes(name) == credentials.name, !credentials.password.isEmpty else {
+            return then(CallContext())
+        }
+        verify(credentials, exchange) {
+            try? handler.v3.auth.credentials(of: name).hash
+        } then: { isValid in
+            found(CallContext(commonName: isValid ? name : nil))
+        }
+    }
+
+    /// - Parameter hash: returns the stored hash, or `nil` if there is no such user. Called again
+    ///   after the comparison, during which the password may have changed.
+    private func verify(
+        _ credentials: BasicCredentials, _ exchange: Exchange, hash: @escaping () -> Bytes?,
+        then: @escaping (Bool) -> Void
+    ) {
+        let password = credentials.password
+        guard let stored = hash() else { return then(false) }
+        if verified.contains(password, stored) { return then(true) }
         // Converting invalid UTF-8 would change the password.
-        let password = credentials.password.text
-        guard Bytes(password) == credentials.password else { return then(.unauthenticated) }
+        let text = password.text
+        guard Bytes(text) == password else { return then(false) }
         ReplyWait.forWork(exchange, handler, dispatchers) { address in
             let requester = PasswordRequester(
-                remoteAddress: exchange.head.connection.remoteAddress, user: user.name.text)
-            handler.compare(password, with: user.password, for: requester, address: address)
+                remoteAddress: exchange.head.connection.remoteAddress, user: credentials.name.text)
+            handler.compare(text, with: stored, for: requester, address: address)
             return nil
         } then: { reply in
-            guard case .passwordMatches(true) = reply else { return then(.unauthenticated) }
-            self.verified.insert(credentials.password, user.password)
-            // The user may have changed during the comparison: check the password again, and use
-            // the current roles.
-            guard
-                let current = V2AuthRecords.user(credentials.name, in: self.handler.v2State),
-                current.password == user.password
-            else { return then(.unauthenticated) }
-            then(.user(current))
+            guard case .passwordMatches(true) = reply else { return then(false) }
+            self.verified.insert(password, stored)
+            then(hash() == stored)
         }
+    }
+}
+
+extension V2User {
+    /// The roles in their order. A record can repeat one so often that it would be costly to read.
+    var distinctRoles: [Bytes] {
+        var seen: Set<Bytes> = []
+        return (roles ?? []).filter { seen.insert($0).inserted }
     }
 }

@@ -18,7 +18,8 @@ struct V2AuthChanges: Sendable {
 
     /// The error for a failed proposal or an invalid record.
     private var failed: V2AuthError {
-        V2AuthError(500, handler.v2WriteError?.text ?? "Internal Server Error")
+        let full: ServerError? = handler.v3.alarms.isOutOfSpace ? .databaseSpaceExceeded : nil
+        return V2AuthError(500, (handler.v2WriteError ?? full)?.text ?? "Internal Server Error")
     }
 
     // MARK: reading

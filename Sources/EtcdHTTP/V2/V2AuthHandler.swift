@@ -11,6 +11,10 @@ import RuntimeCore
 
 struct V2AuthHandler: Sendable {
     static let methods = ["GET", "PUT", "DELETE"]
+    /// Parsed JSON takes many times the size of its text. This is room for thousands of patterns.
+    private static let bodyBytesMax = 1 << 20
+    /// The list of users repeats every role for each user that has it.
+    private static let listBytesMax = 16 << 20
 
     let handler: RequestHandler
     let access: V2Access
@@ -55,7 +59,9 @@ struct V2AuthHandler: Sendable {
     private func serveSwitch(_ exchange: Exchange) {
         guard exchange.allows(V2AuthHandler.methods) else { return }
         if exchange.method == "GET" {
-            return respond(exchange, 200, Array("{\"enabled\":\(access.isEnabled)}\n".utf8))
+            return access.whenReader(exchange) {
+                respond(exchange, 200, Array("{\"enabled\":\(access.isEnabled)}\n".utf8))
+            }
         }
         whenRoot(exchange) {
             if exchange.method == "PUT" {
@@ -88,10 +94,13 @@ struct V2AuthHandler: Sendable {
             if position > 0 { body.append(UInt8(ascii: ",")) }
             let user = try changes.user(name)
             // Roles that no longer exist are omitted here.
-            let roles = (user.roles ?? []).compactMap {
+            let roles = user.distinctRoles.compactMap {
                 V2AuthRecords.role($0, in: handler.v2State)
             }
             write(user, roles, into: &body)
+            guard body.count <= V2AuthHandler.listBytesMax else {
+                throw V2AuthError(400, "auth: The list exceeds 16 MiB; request single users.")
+            }
         }
         if !names.isEmpty { body.append(UInt8(ascii: "]")) }
         return body + Array("}\n".utf8)
@@ -137,6 +146,8 @@ struct V2AuthHandler: Sendable {
                 guard hasReadableQuery(exchange) else { return }
                 read(exchange) { () throws(V2AuthError) in try userJSON(name) }
             case "GET": read(exchange) { () throws(V2AuthError) in try changes.role(name).json() }
+            case "PUT" where body.count > V2AuthHandler.bodyBytesMax:
+                respond(exchange, 413, "The request body exceeds 1 MiB.")
             case "PUT" where isUsers: putUser(exchange, name, body)
             case "PUT": putRole(exchange, name, body)
             case _ where isUsers: changes.deleteUser(name, exchange) { respond(exchange, $0) }
@@ -148,7 +159,7 @@ struct V2AuthHandler: Sendable {
     private func userJSON(_ name: Bytes) throws(V2AuthError) -> [UInt8] {
         let user = try changes.user(name)
         var roles: [V2Role] = []
-        for role in user.roles ?? [] { roles.append(try changes.role(role)) }
+        for role in user.distinctRoles { roles.append(try changes.role(role)) }
         var body: [UInt8] = []
         write(user, roles, into: &body)
         return body
@@ -164,6 +175,7 @@ struct V2AuthHandler: Sendable {
         if user.isUpdate, !(user.roles ?? []).isEmpty {
             return respond(exchange, 400, "User JSON contains both roles and grant/revoke")
         }
+        exchange.client.audit?.record.set("change", Bytes(user.json(withPassword: false)))
         changes.put(user, exchange) { outcome in
             switch outcome {
             case .success(let (user, isNew)):
@@ -184,6 +196,7 @@ struct V2AuthHandler: Sendable {
         if role.isUpdate, !role.permissions.isEmpty {
             return respond(exchange, 400, "Role JSON contains both permissions and grant/revoke")
         }
+        exchange.client.audit?.record.set("change", Bytes(role.json()))
         changes.put(role, exchange) { outcome in
             switch outcome {
             case .success(let (role, isNew)):

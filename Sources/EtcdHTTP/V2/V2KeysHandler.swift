@@ -10,20 +10,24 @@ import RuntimeCore
 /// Serves the key space of one member. Called on event loops.
 final class V2KeysHandler: Sendable {
     static let methods = ["HEAD", "GET", "PUT", "POST", "DELETE"]
+    private static let tooDeepText =
+        "the key is too deep: the paths of its missing parent directories exceed 32 KiB together"
 
     let handler: RequestHandler
     let dispatchers: ReplyDispatchers
     let responses: V2Responses
     private let access: V2Access
+    private let admission: Admission
 
     init(
         handler: RequestHandler, dispatchers: ReplyDispatchers, responses: V2Responses,
-        access: V2Access
+        access: V2Access, admission: Admission
     ) {
         self.handler = handler
         self.dispatchers = dispatchers
         self.responses = responses
         self.access = access
+        self.admission = admission
     }
 
     /// - Parameters:
@@ -41,7 +45,8 @@ final class V2KeysHandler: Sendable {
             responses.respond(exchange.client, error: error)
             return
         }
-        guard access.isEnabled else { return perform(exchange, request, key: key) }
+        if request.operation.recursive { exchange.client.audit?.record.set("recursive", "true") }
+        if access.isOpen { return perform(exchange, request, key: key) }
         access.checkKey(exchange, key: key, recursive: request.operation.recursive) { isAllowed in
             if isAllowed {
                 self.perform(exchange, request, key: key)
@@ -54,9 +59,18 @@ final class V2KeysHandler: Sendable {
     }
 
     private func perform(_ exchange: Exchange, _ request: V2KeysRequest, key: Bytes) {
-        switch request.operation.method {
-        case .get where request.operation.wait: watch(exchange, request, key: key)
-        case .get: respondLocally(exchange.client, request.operation)
+        let operation = request.operation
+        // A watcher takes memory for each level of its path, too.
+        if operation.method == .put || operation.method == .post || operation.wait,
+            handler.v2State.hasCostlyParents(operation.path)
+        {
+            return responses.respond(
+                exchange.client, error: V2Error(.invalidField, cause: V2KeysHandler.tooDeepText))
+        }
+        guard admission.admits(exchange, key: key) else { return }
+        switch operation.method {
+        case .get where operation.wait: watch(exchange, request, key: key)
+        case .get: respondLocally(exchange.client, operation)
         case .quorumGet: readAfterBarrier(exchange, request)
         default: write(exchange, request)
         }
@@ -93,6 +107,10 @@ final class V2KeysHandler: Sendable {
         ReplyWait.forReply(exchange, handler, dispatchers, start: start) { [self] reply in
             switch reply {
             case .v2(.success(let event), let raftIndex, let raftTerm):
+                // Only now the key of a POST is known.
+                client.audit?.record.keys = [
+                    NamedKeys(event.node.key.dropFirst(V2KeysRequest.keyPrefix.count))
+                ]
                 responses.respond(
                     client, event: event, raftIndex: raftIndex, raftTerm: raftTerm,
                     noValueOnSuccess: request.noValueOnSuccess)

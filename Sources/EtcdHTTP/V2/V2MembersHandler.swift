@@ -12,6 +12,8 @@ import struct NIOHTTP1.HTTPHeaders
 
 struct V2MembersHandler: Sendable {
     static let methods = ["GET", "POST", "DELETE", "PUT"]
+    /// The URLs of a member are part of every member list and snapshot.
+    private static let bodyBytesMax = 64 << 10
 
     let handler: RequestHandler
     let dispatchers: ReplyDispatchers
@@ -22,7 +24,9 @@ struct V2MembersHandler: Sendable {
     /// - Parameter name: the part after `/v2/members/`; empty for the collection.
     func serve(_ exchange: Exchange, name: String, body: Bytes) {
         guard exchange.allows(V2MembersHandler.methods) else { return }
-        if exchange.method == "GET" { return read(exchange, name: name) }
+        if exchange.method == "GET" {
+            return access.whenReader(exchange) { read(exchange, name: name) }
+        }
         access.checkRoot(exchange) { isRoot in
             isRoot ? change(exchange, name: name, body: body) : V2AuthHandler.reject(exchange)
         }
@@ -74,6 +78,7 @@ struct V2MembersHandler: Sendable {
         guard let urls = peerURLs(exchange, body) else { return }
         let member = Member(
             name: "", peerURLs: urls, token: "", addedAt: handler.clock.now().wall)
+        exchange.client.audit?.record.set("member", "\(member.id)")
         submit(
             exchange, member.id, finish: { _ in self.respond(exchange, status: 201, member) }
         ) { address in
@@ -128,8 +133,14 @@ struct V2MembersHandler: Sendable {
                 message: "Bad Content-Type \(sent), accept application/json")
             return nil
         }
+        guard body.count <= V2MembersHandler.bodyBytesMax else {
+            respond(exchange, status: 413, message: "The request body exceeds 64 KiB")
+            return nil
+        }
         do throws(MemberRequestError) {
-            return try MemberRequestBody.peerURLs(in: body)
+            let urls = try MemberRequestBody.peerURLs(in: body)
+            exchange.client.audit?.record.set("peer_urls", urls.joined(separator: ","))
+            return urls
         } catch {
             respond(exchange, status: 400, message: error.message)
             return nil

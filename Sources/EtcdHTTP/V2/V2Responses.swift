@@ -29,9 +29,17 @@ struct V2Responses: Sendable {
     ) {
         let headers = self.headers(
             client, storeIndex: event.storeIndex, raftIndex: raftIndex, raftTerm: raftTerm)
-        client.responder.respond(
-            status: event.isCreation ? 201 : 200, headers: headers,
-            body: V2Responses.body(event, noValueOnSuccess: noValueOnSuccess))
+        let status = event.isCreation ? 201 : 200
+        let responder = client.responder
+        var parts = V2Responses.parts(of: event, noValueOnSuccess: noValueOnSuccess)
+        let first = ByteBuffer(bytes: parts.next())
+        if parts.isFinished {
+            return responder.respond(status: status, headers: headers, body: first)
+        }
+        responder.startFinite(status: status, headers: headers)
+        responder.write(first)
+        guard responder.isOpen else { return }
+        V2LongBody(parts, responder).write()
     }
 
     /// Responds with the result of a local read, and the current commit index and term.
@@ -67,14 +75,10 @@ struct V2Responses: Sendable {
                 raftTerm: status.term.rawValue))
     }
 
-    static func body(_ event: V2Event, noValueOnSuccess: Bool = false) -> ByteBuffer {
-        var body: [UInt8] = []
-        let valueCount = (event.node.value?.count ?? 0) + (event.previous?.value?.count ?? 0)
-        body.reserveCapacity(256 + 2 * event.node.key.count + valueCount)
-        event.writeJSON(
-            into: &body, noValueOnSuccess: noValueOnSuccess,
+    static func parts(of event: V2Event, noValueOnSuccess: Bool = false) -> V2EventParts {
+        V2EventParts(
+            event, noValueOnSuccess: noValueOnSuccess,
             strippingPrefixLength: V2KeysRequest.keyPrefix.count)
-        return ByteBuffer(bytes: body)
     }
 
     private func headers(
@@ -89,5 +93,25 @@ struct V2Responses: Sendable {
         fields.append(("X-Raft-Index", String(raftIndex)))
         fields.append(("X-Raft-Term", String(raftTerm)))
         return HTTPHeaders(fields)
+    }
+}
+
+/// Writes the rest of a long response as fast as the client reads it. Confined to the event loop of
+/// the responder, which retains it until the response ends.
+private final class V2LongBody {
+    private var parts: V2EventParts
+    private let responder: any HTTPResponder
+
+    init(_ parts: V2EventParts, _ responder: any HTTPResponder) {
+        self.parts = parts
+        self.responder = responder
+        responder.onWritable = { self.write() }
+    }
+
+    func write() {
+        while !parts.isFinished, responder.isWritable {
+            responder.write(ByteBuffer(bytes: parts.next()))
+        }
+        if parts.isFinished { responder.finish() }
     }
 }

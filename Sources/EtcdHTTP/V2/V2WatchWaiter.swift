@@ -20,6 +20,9 @@ final class V2WatchWaiter: ReplyReceiver, EndlessResponse {
     /// at the start.
     private var backlog: [V2Event] = []
     private var backlogMax = Limits.v2StreamBacklogMax
+    /// The rest of the event that is being sent.
+    private var parts: V2EventParts?
+    private var isEnding = false
     /// `nil` once the watch has ended.
     private var checkAccess: AccessCheck?
     /// Whether the backlog waits for the result of `checkAccess`.
@@ -70,7 +73,6 @@ final class V2WatchWaiter: ReplyReceiver, EndlessResponse {
         responder.onClose = { self.release() }
         responder.onWritable = { self.flush() }
         flush()
-        if !isStream, watch == nil { end() }
     }
 
     func receive(_ reply: Reply, token: UInt64) {
@@ -107,23 +109,24 @@ final class V2WatchWaiter: ReplyReceiver, EndlessResponse {
     }
 
     private func flush() {
-        if backlog.isEmpty || token == nil || isChecking { return }
-        if !isStream {
-            responder.write(V2Responses.body(backlog[0]))
-            end()
-            return
+        while token != nil, responder.isWritable, parts != nil || !(backlog.isEmpty || isChecking) {
+            var rest = parts.take() ?? V2Responses.parts(of: backlog.removeFirst())
+            let part = rest.next()
+            if !rest.isFinished { parts = rest }
+            responder.write(ByteBuffer(bytes: part))
+            if parts == nil, !isStream || isEnding { end() }
         }
-        var sent = 0
-        while sent < backlog.count, responder.isWritable {
-            responder.write(V2Responses.body(backlog[sent]))
-            sent += 1
-        }
-        backlog.removeFirst(sent)
     }
 
-    /// Ends the response, and with it the watch.
+    /// Ends the watch, and the response as soon as it contains whole events only.
     private func end() {
         if token == nil { return }
+        guard parts == nil else {
+            isEnding = true
+            backlog.removeAll()
+            if let watch = watch.take() { v2State.cancelWatch(watch) }
+            return
+        }
         release()
         responder.finish()
     }
@@ -136,6 +139,7 @@ final class V2WatchWaiter: ReplyReceiver, EndlessResponse {
         watch = nil
         token = nil
         checkAccess = nil
+        parts = nil
         backlog.removeAll()
         responder.onClose = nil
         responder.onWritable = nil

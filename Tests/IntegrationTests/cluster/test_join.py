@@ -113,6 +113,8 @@ def test_tls_and_users(closing, tmp_path, way):
         done(client.call("UserAdd", name="root", password="secret"))
         done(client.call("UserGrantRole", user="root", role="root"))
         done(client.call("AuthEnable"))
+        first.credentials = [
+            ("Authorization", done(client.call("Authenticate", name="root", password="secret")).token)]
     member = closing(SecureNewcomer("second", **files))
     member.urls = [first.secure]
     if way == "password":

@@ -186,6 +186,7 @@ def test_login(start, visit):
     member = start()
     put(member, "/public/a", "one")
     put(member, "/secret", "two")
+    member.put("/older", "three")
     for path, fields in [
             ("role/add", {"name": "public"}),
             ("role/grant", {"name": "public", "perm": {
@@ -211,4 +212,6 @@ def test_login(start, visit):
     log_in(page, "root", "r")
     page.click("All keys")
     page.wait_text("/secret")
+    page.click("v2 keys")
+    page.wait_text("older")
     page.problems.clear()

@@ -4,13 +4,15 @@ for too much is told so. No value, password or token is ever noted."""
 import json
 import os
 import signal
+import threading
 
 import pytest
 
 import harness
 import rawhttp
-from v3_cases import op_put
+from v3_cases import op_delete, op_get, op_put, op_txn, when
 from v3_client import Client
+from websocket import WebSocket, b64
 
 SECRETS = ["secret-value", "secret-password"]
 
@@ -26,7 +28,7 @@ def audited(tmp_path):
 
 
 def records(path):
-    return [json.loads(line) for line in path.read_text().splitlines()]
+    return [json.loads(line) for line in path.read_text().split("\n")[:-1]]
 
 
 def noted(path, **wanted):
@@ -163,3 +165,249 @@ def test_requests_whose_client_goes_away_are_noted(audited):
     with rawhttp.Wire(member.address) as wire:
         wire.send(b"PUT /v2/keys/left?value=1 HTTP/1.1\r\nHost: x\r\n\r\n")
     noted(path, method="PUT /v2/keys/left")
+
+
+# MARK: evasion
+
+RECORD_BYTES_MAX = 32 * 1024
+TXN = "/etcdserverpb.KV/Txn"
+LOGIN = "/etcdserverpb.Auth/Authenticate"
+
+
+def all_noted(member, path):
+    """All records of the requests that have ended."""
+    mark = f"/mark-{os.urandom(4).hex()}"
+    member.get(mark)
+    noted(path, keys=[{"key": mark}])
+    return records(path)
+
+
+@pytest.fixture
+def guarded(tmp_path):
+    """A member with the users root and bob that records denied requests."""
+    path = tmp_path / "audit"
+    member = harness.single(flags=["--audit-log", str(path), "--audit-log-events", "denied",
+                                   "--bcrypt-cost", "4"])
+    try:
+        with Client(member.client) as client:
+            for name in ("root", "bob"):
+                client.call("UserAdd", name=name, password="secret-password")
+            client.call("UserGrantRole", user="root", role="root")
+            assert client.call("AuthEnable").ok
+            yield member, client, path
+    finally:
+        member.close()
+
+
+def test_transactions_name_the_keys_that_they_write(audited):
+    member, path = audited
+    with Client(member.client) as client:
+        padded = client.txn(success=[op_put("written")], failure=[op_put(b"\x01" * 750_000)])
+        nested = client.txn(
+            compare=[when("absent", version=1)], success=[op_put("not-written")],
+            failure=[op_get("read"), op_txn(success=[op_delete("deleted")],
+                                            failure=[op_put("not-either")])])
+        crowded = client.txn(
+            success=[op_put(b"\x01" * 9_000 + b"%d" % n) for n in range(127)] + [op_put("last")])
+        many = client.txn(success=[op_txn(success=[op_put(f"{a}/{b}") for b in range(60)])
+                                   for a in range(60)])
+
+    def record(response):
+        return noted(path, method=TXN, revision=str(response.header.revision), verdict="OK")
+    assert record(padded)["keys"] == [{"key": "written"}]
+    second = noted(path, method=TXN, branch="failure", revision=str(nested.header.revision))
+    assert second["keys"] == [{"key": "deleted"}]
+    assert second["read_keys"] == [{"key": "read"}, {"key": "absent"}]
+    keys = record(crowded)["keys"]
+    assert keys[-1] == {"key": "last"} and len({each["key"] for each in keys}) == 128
+    assert len(record(many)["keys"]) + record(many)["omitted_keys"] == 3600
+    assert max(map(len, path.read_bytes().split(b"\n"))) < RECORD_BYTES_MAX
+
+
+def test_odd_bytes_keep_keys_apart(audited):
+    member, path = audited
+    shown = {b"a\xff": "a\\xff", b"a\xfe": "a\\xfe", b"a\\xff": "a\\\\xff",
+             b'"}\n{"user":"x': '"}\n{"user":"x', "键\u2028\0".encode(): "键\u2028\0"}
+    with Client(member.client) as client:
+        for key in shown:
+            client.put(key)
+    for text in shown.values():
+        noted(path, keys=[{"key": text}])
+    assert member.request("PUT", "/%762/keys/%ff%0a?value=1").status == 201
+    noted(path, api="v2", keys=[{"key": "/\\xff\n"}], verdict="201")
+
+
+def test_records_name_their_objects(audited):
+    member, path = audited
+    peer = f"http://127.0.0.1:{harness.free_port()}"
+    with Client(member.client) as client:
+        lease = client.call("LeaseGrant", TTL=100).ID
+        with client.stream("LeaseKeepAlive", {"ID": lease}) as renewals:
+            renewals.next()
+            noted(path, method="/etcdserverpb.Lease/LeaseKeepAlive", lease=f"{lease:x}")
+        client.call("LeaseRevoke", ID=lease)
+        client.call("UserAdd", name="alice", password="secret-password")
+        client.call("RoleAdd", name="staff")
+        client.call("UserGrantRole", user="alice", role="staff")
+        client.call("RoleGrantPermission", name="staff", perm={"permType": "WRITE", "key": "k"})
+        learner = client.call("MemberAdd", peerURLs=[peer], isLearner=True).member.ID
+        client.call("MemberRemove", ID=learner)
+    queued = member.request("POST", "/v2/keys/queue", form={"value": "secret-value"}).json()
+    member.request("PUT", "/v2/auth/users/carol",
+                   json_body={"user": "carol", "password": "secret-password", "roles": ["root"]})
+    member.request("GET", "/console/status")
+    for method in ("LeaseGrant", "LeaseRevoke"):
+        noted(path, method=f"/etcdserverpb.Lease/{method}", lease=f"{lease:x}")
+    noted(path, method="/etcdserverpb.Auth/UserAdd", target_user="alice")
+    noted(path, method="/etcdserverpb.Auth/UserGrantRole", target_user="alice", role="staff")
+    noted(path, role="staff", permission="WRITE", keys=[{"key": "k"}])
+    noted(path, method="/etcdserverpb.Cluster/MemberAdd", member=f"{learner:x}", peer_urls=peer)
+    noted(path, method="/etcdserverpb.Cluster/MemberRemove", member=f"{learner:x}")
+    noted(path, method="POST /v2/keys/queue", keys=[{"key": queued["node"]["key"]}])
+    assert '"root"' in noted(path, api="v2", target_user="carol")["change"]
+    noted(path, api="console", method="GET /console/status", verdict="200")
+    found = all_noted(member, path)
+    assert len([r for r in found if r["method"].endswith("LeaseKeepAlive")]) == 1
+    assert not any(secret in path.read_text() for secret in SECRETS)
+
+
+def test_every_request_has_one_record(audited):
+    """Even if it never reaches its service."""
+    member, path = audited
+
+    def post(body, target="/v3/kv/put"):
+        return member.request("POST", target, body=body)
+
+    def over_socket(text, target="/v3/kv/put"):
+        socket = WebSocket(member.address, target)
+        socket.send(text)
+        socket.next()
+        socket.close()
+
+    def with_half_a_body(length):
+        with rawhttp.Wire(member.address) as wire:
+            wire.send(b"PUT /v2/keys/half HTTP/1.1\r\nHost: x\r\nContent-Length: %d\r\n"
+                      b"Content-Type: application/x-www-form-urlencoded\r\n\r\nvalue=" % length)
+
+    with Client(member.client) as client:
+        requests = [
+            (lambda: client.call("Put", b"\x0a\x7f"), "grpc", "Internal"),
+            (lambda: client.call("Put", key="k", value=b"x" * 3_000_000), "grpc",
+             "ResourceExhausted"),
+            (lambda: client.raw("/etcdserverpb.KV/" + "x" * 5_000, b""), "grpc", "Unimplemented"),
+            (lambda: client.stream("Watch", b"\x0a\x7f").end(), "grpc", "Internal"),
+            (lambda: post(b'{"key": "YQ=="}'), "gateway", "OK"),
+            (lambda: post(b'{"key": 5}'), "gateway", "InvalidArgument"),
+            (lambda: post(b"{"), "gateway", "400"),
+            (lambda: post(b"{}", "/v3/none"), "gateway", "404"),
+            (lambda: rawhttp.exchange(
+                member.address,
+                b"POST /v3/kv/put HTTP/1.1\r\nHost: x\r\nContent-Length: 99999999\r\n\r\n"),
+             "gateway", "incomplete"),
+            (lambda: over_socket(json.dumps({"key": b64("a")})), "gateway", "OK"),
+            (lambda: over_socket("}"), "gateway", "400"),
+            (lambda: member.put("/a", "1"), "v2", "201"),
+            (lambda: member.request("GET", "/v2//keys/a"), "v2", "301"),
+            (lambda: member.request("PUT", "/config/local/log", body=b"{"), "v2", "400"),
+            (lambda: with_half_a_body(100), "v2", "incomplete"),
+        ]
+        for number, (request, api, verdict) in enumerate(requests):
+            before = len(all_noted(member, path))
+            request()
+            harness.eventually(lambda: len(records(path)) > before, 20, f"record {number}")
+            added = all_noted(member, path)[before:-1]
+            assert [(r["api"], r["verdict"]) for r in added] == [(api, verdict)], number
+
+
+def test_calls_that_last_are_recorded_while_they_do(audited):
+    member, path = audited
+    with Client(member.client) as client:
+        leases = [client.call("LeaseGrant", TTL=100).ID for _ in range(2)]
+        assert client.call("Campaign", name="chair", lease=leases[0]).ok
+        waiting = threading.Thread(
+            target=lambda: client.call("Campaign", name="chair", lease=leases[1]))
+        waiting.start()
+        noted(path, verdict="Waiting", keys=[{"key": f"chair/{leases[1]:x}"}])
+        with client.stream("Observe", {"name": "chair"}) as observation:
+            observation.next()
+            noted(path, method="/v3electionpb.Election/Observe", keys=[{"key": "chair"}])
+        client.call("LeaseRevoke", ID=leases[0])
+        waiting.join()
+
+
+def test_a_write_whose_client_left_has_its_result(tmp_path):
+    path = tmp_path / "audit"
+    with harness.Cluster(2, flags=["--audit-log", str(path), "--election-timeout", "5000"]) as two:
+        leader, follower = two.leader(), two.followers()[0]
+        with Client(leader.client) as client:
+            client.put("connected")
+            follower.pause()
+            response = client.call("Txn", timeout=0.5, success=[op_put("written")],
+                                   failure=[op_put("not-written")])
+            follower.resume()
+            assert response.code == "DEADLINE_EXCEEDED"
+            record = noted(path, method=TXN)
+            assert (record["verdict"], record["keys"]) == ("OK", [{"key": "written"}])
+            assert record["revision"] == str(client.get("written").kvs[0].mod_revision)
+
+
+def test_denied_requests_are_small_and_name_the_user(guarded):
+    member, client, path = guarded
+    assert not client.call("Put", key=b"\x01" * 600_000).ok
+    assert not client.call("Txn", success=[op_put(b"\x01" * 5_000 + b"%d" % n)
+                                           for n in range(128)]).ok
+    assert not client.call("Authenticate", name="bob", password="secret-value").ok
+    assert not client.call("Authenticate", name="\x01" * 500_000, password="x").ok
+    member.gateway("auth/authenticate", name="mallory", password="secret-value")
+    assert not client.call("Lock", name="door", lease=1).ok
+    client.stream("Observe", {"name": "chair"}).end()
+    basic = [("Authorization", "Basic " + b64("root:secret-value"))]
+    member.request("PUT", "/v2/keys/" + "%01" * 100_000, headers=basic)
+    member.request("GET", "/console/status")
+    noted(path, method="/etcdserverpb.KV/Put", user="", verdict="InvalidArgument")
+    noted(path, method=LOGIN, api="grpc", user="bob")
+    noted(path, method=LOGIN, api="gateway", user="mallory")
+    noted(path, method="/v3lockpb.Lock/Lock", keys=[{"key": "door"}])
+    noted(path, method="/v3electionpb.Election/Observe")
+    noted(path, api="v2", user="root", verdict="401")
+    noted(path, api="console", verdict="401")
+    lines = path.read_bytes().splitlines()
+    assert len(lines) == 9 and max(map(len, lines)) < 4096
+    assert not any(secret in path.read_text() for secret in SECRETS)
+
+
+def test_a_claimed_name_is_not_taken_for_the_user(audited):
+    member, path = audited
+    member.request("PUT", "/v2/keys/a?value=1", headers=[("Authorization", "Basic " + b64("al:x"))])
+    assert noted(path, method="PUT /v2/keys/a")["user"] == ""
+
+
+def test_no_write_is_executed_without_a_record(tmp_path):
+    """The file is a pipe that is not read until the queue is full."""
+    path = tmp_path / "audit"
+    os.mkfifo(path)
+    descriptor = os.open(path, os.O_RDONLY | os.O_NONBLOCK)
+    member = harness.single(flags=["--audit-log", str(path)])
+    lines = []
+    reader = threading.Thread(target=lambda: lines.extend(open(descriptor, "rb")))
+    try:
+        with Client(member.client) as client:
+            flood = [op_get(b"k" * 980 + b"%d" % n) for n in range(24)]
+            for _ in range(250):
+                client.call("Txn", success=flood)
+            hidden = client.call("Put", key="hidden")
+            assert (hidden.code, hidden.message) == (
+                "UNAVAILABLE", "etcdserver: the audit log cannot be written")
+            assert member.put("/hidden", "1").status == 503
+            assert member.request("GET", "/health").status == 200
+            os.set_blocking(descriptor, True)
+            reader.start()
+            harness.eventually(lambda: client.call("Put", key="later").ok, 20, "room")
+            assert client.value("hidden") is None
+        assert member.terminate() == 0
+    finally:
+        member.close()
+    reader.join()
+    found = [json.loads(line) for line in lines]
+    assert any(r.get("keys") == [{"key": "later"}] and r["verdict"] == "OK" for r in found)
+    assert sum(r.get("lost", 0) + (r.get("method") == TXN) for r in found) >= 250

@@ -139,6 +139,9 @@ def _die_with_parent():
 class Member:
     """One process and its data directory. The directory outlives kill() and restart()."""
 
+    # Header fields for the list of members, if v3 users are enabled and the peer port has TLS.
+    credentials = ()
+
     def __init__(self, name, binary=None, directory=None, client=None, peer=None, flags=(),
                  environment=None):
         self.binary = binary or OURS
@@ -207,6 +210,9 @@ class Member:
             health = self.request("GET", "/health", timeout=5)
             if health.status != 200 or health.json().get("health") != "true":
                 return False
+            # A member of ours serves clients only after it has published its URL.
+            if self.has_v2 and self.request("GET", "/v2/members").status == 401:
+                return True
             return any(m["name"] == self.name and m["clientURLs"] for m in self.members())
         eventually(ready, seconds, f"{self.name} ready")
         return self
@@ -279,7 +285,14 @@ class Member:
     def members(self):
         """All members in the form of the v2 API."""
         if self.has_v2:
-            return self.request("GET", "/v2/members").json()["members"]
+            response = self.request("GET", "/v2/members", headers=self.credentials)
+            # With v3 users the list needs credentials, except on the peer port.
+            if response.status == 401:
+                listed = rawhttp.request(address_of(self.peer), "GET", "/members").json()
+                return [{"id": f"{member['id']:x}", "name": member.get("name", ""),
+                         "peerURLs": member["peerURLs"], "clientURLs": member.get("clientURLs", [])}
+                        for member in listed]
+            return response.json()["members"]
         return [{"id": f"{int(member['ID']):x}", "name": member.get("name", ""),
                  "peerURLs": member["peerURLs"], "clientURLs": member.get("clientURLs", [])}
                 for member in self.gateway("cluster/member/list").json()["members"]]
@@ -304,14 +317,20 @@ class Member:
         if not self.has_v2:
             status = self.gateway("maintenance/status").json()
             return f"{int(status['header']['member_id']):x}"
-        return self.request("GET", "/v2/stats/self").json()["id"]
+        response = self.request("GET", "/v2/stats/self")
+        if response.status == 401:
+            metrics = self.request("GET", "/metrics").body.decode()
+            return re.search(r'^etcd_server_id\{server_id="(\w+)"', metrics, re.MULTILINE).group(1)
+        return response.json()["id"]
 
     def is_leader(self):
         if not self.has_v2:
             status = self.gateway("maintenance/status").json()
             return status.get("leader") == status["header"]["member_id"]
-        stats = self.request("GET", "/v2/stats/self", timeout=3).json()
-        return stats["state"] == "StateLeader"
+        response = self.request("GET", "/v2/stats/self", timeout=3)
+        if response.status == 401:
+            return b"\netcd_server_is_leader 1\n" in self.request("GET", "/metrics", timeout=3).body
+        return response.json()["state"] == "StateLeader"
 
     def memory_kib(self, field="VmRSS"):
         with open(f"/proc/{self.pid}/status") as status:

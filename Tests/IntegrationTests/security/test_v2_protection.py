@@ -1,0 +1,266 @@
+"""The v2 API is on by default, so it must not be a way around v3 users, the quota or the limits."""
+
+import base64
+import contextlib
+import json
+import os
+import pathlib
+import socket
+
+import pytest
+
+import harness
+import rawhttp
+import tls_certs
+import tls_member
+from v3_client import Client
+
+ROOT = pathlib.Path(__file__).parents[3]
+FORM = [("Content-Type", "application/x-www-form-urlencoded")]
+MIB = 1 << 20
+READS = ["/v2/members", "/v2/members/leader", "/v2/machines", "/v2/stats/self", "/v2/stats/leader",
+         "/v2/stats/store", "/v2/auth/enable"]
+FOR_ROOT = [("PUT", "/v2/keys/k?value=1"), ("POST", "/v2/keys/queue?value=1"),
+            ("GET", "/v2/keys/k"), ("HEAD", "/v2/keys/k"), ("GET", "/v2/keys?quorum=true"),
+            ("GET", "/v2/keys/k?wait=true&waitIndex=1"), ("GET", "/%762/keys/"),
+            ("DELETE", "/v2/keys/k"), ("GET", "/v2/auth/users")]
+
+
+@pytest.fixture
+def start():
+    with contextlib.ExitStack() as stack:
+        def run(*flags, member=None):
+            member = member or harness.Member("v2", flags=["--bcrypt-cost", "4", *flags])
+            stack.callback(member.close)
+            return member.start().wait_ready()
+        run.closing = stack.callback
+        yield run
+
+
+def basic(name, password="pw"):
+    return [("Authorization", "Basic " + base64.b64encode(f"{name}:{password}".encode()).decode())]
+
+
+def enable_users(member):
+    """root, and bob, who may use all v3 keys."""
+    with Client(member.client) as client:
+        for name in ("root", "bob"):
+            assert client.call("UserAdd", name=name, password="pw").ok
+        client.call("RoleAdd", name="all")
+        client.call("RoleGrantPermission", name="all",
+                    perm={"permType": "READWRITE", "key": b"\0", "range_end": b"\0"})
+        client.call("UserGrantRole", user="bob", role="all")
+        client.call("UserGrantRole", user="root", role="root")
+        assert client.call("AuthEnable").ok
+
+
+def token(member, name):
+    return member.gateway("auth/authenticate", name=name, password="pw").json()["token"]
+
+
+def status(member):
+    with Client(member.client) as client:
+        return client.call("Status").response
+
+
+def alarms(member):
+    return member.gateway("maintenance/alarm").json().get("alarms", [])
+
+
+def put_raw(member, key, value):
+    return member.request("PUT", f"/v2/keys{key}?noValueOnSuccess=true", headers=FORM,
+                          body=b"value=" + value)
+
+
+def saved_bytes(member):
+    """The size of the database after a stop, which saves the v2 keys in it."""
+    assert member.terminate() == 0
+    return os.path.getsize(os.path.join(member.data_dir, "member/snap/db"))
+
+
+# MARK: credentials
+
+
+def test_v3_users_protect_the_v2_api(start):
+    member = start()
+    enable_users(member)
+    root = token(member, "root")
+    strangers = [[], basic("root", "wrong"), basic("root", ""), basic("none"), basic(""),
+                 [("Authorization", "")], [("Authorization", "wrong.1")]]
+    users = [basic("bob"), [("Authorization", token(member, "bob"))]]
+    roots = [basic("root"), [("Authorization", root)], [("Authorization", f"Bearer {root}")]]
+
+    def statuses(headers, requests):
+        return {member.request(*request, headers=headers).status for request in requests}
+
+    def index():
+        return member.request("GET", "/v2/keys", headers=roots[0]).header("X-Raft-Index")
+    reads = [("GET", path) for path in READS]
+    before = index()
+    for headers in strangers:
+        assert statuses(headers, reads + FOR_ROOT) == {401}, headers
+    for headers in users:
+        assert statuses(headers, reads) == {200} and statuses(headers, FOR_ROOT) == {401}, headers
+    assert index() == before, "rejected requests stay out of the log"
+    for headers in roots:
+        assert statuses(headers, reads + FOR_ROOT) == {200, 201}, headers
+    assert member.get("/k").json()["errorCode"] == 110
+    with Client(member.client) as client:
+        assert client.call("UserChangePassword", name="root", password="new",
+                           metadata=[("token", root)]).ok
+    assert statuses(basic("root"), reads + FOR_ROOT) == {401}
+    assert "--enable-v2 is set" not in member.log()
+
+
+def test_an_anonymous_watch_ends_when_users_are_enabled(start):
+    member = start()
+    with rawhttp.Wire(member.address) as wire:
+        wire.send(rawhttp.encode("GET", "/v2/keys/k?wait=true&stream=true"))
+        wire.head()
+        enable_users(member)
+        assert member.request("PUT", "/v2/keys/k?value=secret", headers=basic("root")).status == 201
+        assert wire.socket.recv(1000) == b""
+
+
+def test_an_explicit_flag_opens_the_keys_with_a_warning(start):
+    member = start("--enable-v2")
+    enable_users(member)
+    assert member.put("/k", "1").status == 201
+    assert member.request("GET", "/v2/members").status == 200
+    assert member.add_member("http://127.0.0.1:1").status == 401
+    assert [line for line in member.log().splitlines()
+            if "--enable-v2 is set" in line and '"warn"' in line]
+
+
+def test_no_shipped_file_gives_the_flag():
+    for sample in [*ROOT.glob("config/*.conf"), *ROOT.glob("config/*.yml"),
+                   *ROOT.glob("config/*/*.conf")]:
+        printed = harness.run([harness.OURS, "config", "print", "--config-file", str(sample)]).stdout
+        assert '\n#ETCD_ENABLE_V2="true"\n' in printed, sample
+    for file in ROOT.glob("packaging/**/*"):
+        if file.is_file() and file.suffix != ".md":
+            assert b"enable-v2" not in file.read_bytes().lower().replace(b"_", b"-"), file
+
+
+def test_certificates_count_unless_a_proxy_shows_them(start, tmp_path):
+    ca = tls_certs.Authority(tmp_path, "ca")
+    server = ca.leaf("server", san="IP:127.0.0.1", usage="serverAuth,clientAuth")
+    root = ca.leaf("root", cn="root")
+    member = start(member=tls_member.SecureMember(
+        "v2", client_flags=tls_member.authority_flags(ca, server), flags=["--bcrypt-cost", "4"]))
+    enable_users(member)
+    assert tls_member.curl(member.secure + "/v2/keys/", ca=ca.cert, pair=root)[0] == 200
+    proxy = harness.Member("proxy")
+    start.closing(proxy.close)
+    proxy.start(command=[
+        "--proxy", "on", "--data-dir", proxy.data_dir, "--listen-client-urls", proxy.client,
+        "--initial-cluster", member.initial_cluster, "--peer-cert-file", root.cert,
+        "--peer-key-file", root.key, "--peer-trusted-ca-file", ca.cert])
+    harness.eventually(
+        lambda: proxy.request("PUT", "/v2/keys/k?value=1", headers=basic("root")).status == 201,
+        30, "a write through the proxy")
+    assert proxy.put("/k", "2").status == 401
+
+
+def test_etcdctl_logs_in_with_a_v3_user(start):
+    member = start()
+    enable_users(member)
+    words = [harness.OURS, "ctl", "--endpoints", member.client]
+    environment = {"ETCDCTL_API": "2"}
+    assert harness.run([*words, "set", "/k", "1"], environment=environment).returncode != 0
+    assert harness.run([*words, "--username", "root:pw", "set", "/k", "1"],
+                       environment=environment).stdout == "1\n"
+
+
+def test_rejected_requests_leave_the_limit_of_a_prefix(start):
+    member = start("--rate-limit-per-prefix", "/jobs/=1")
+    enable_users(member)
+    for _ in range(5):
+        assert member.put("/jobs/a", "1").status == 401
+        assert member.request("PUT", "/v2/keys/jobs/a?ttl=x", headers=basic("root")).status == 400
+    statuses = [member.request("PUT", "/v2/keys/jobs/a", headers=basic("root")).status
+                for _ in range(20)]
+    assert statuses[0] == 201 and 429 in statuses
+
+
+# MARK: quota
+
+
+def test_writes_obey_the_quota_and_deletes_make_room(start):
+    member = start("--quota-backend-bytes", str(8 * MIB), "--election-timeout", "500")
+    assert put_raw(member, "/huge", b"\x01" * (2 * MIB)).status == 500
+    assert member.put("/alive", "1", ttl=1000).status == 201 and not alarms(member)
+    responses = [put_raw(member, f"/fill/{n}", b"\x01" * 50_000) for n in range(40)]
+    assert 15 < sum(response.status == 201 for response in responses) < 28
+    assert "database space exceeded" in responses[-1].json()["cause"]
+    harness.eventually(lambda: alarms(member), 20, "the alarm")
+    assert member.put("/small", "1").status == 500
+    assert member.request("POST", "/v2/keys/q?refresh=true&ttl=9").status == 500
+    assert member.request("PUT", "/v2/auth/roles/r", json_body={"role": "r"}).status == 500
+    assert member.request("PUT", "/v2/keys/alive?refresh=true&ttl=1000").status == 200
+    harness.eventually(lambda: status(member).dbSizeInUse > 6 * MIB, 20, "the true size")
+    assert member.delete("/fill", "?recursive=true").status == 200
+    harness.eventually(lambda: member.put("/small", "1").status == 201, 40, "the end of the alarm")
+
+
+# MARK: cost
+
+
+def test_deep_paths_are_rejected(start):
+    member = start()
+    for path in ["/" + "&" * 50_000 + "/a" * 990, "/a" * 990, ("/" + "n" * 1_000) * 100]:
+        for method, query in [("PUT", ""), ("PUT", "?dir=true"), ("POST", ""), ("GET", "?wait=true")]:
+            response = member.request(method, f"/v2/keys{path}{query}")
+            assert (response.status, response.json()["errorCode"]) == (400, 209)
+    for path in ["/a" * 100, "/component" * 50, "/" + "&" * 50_000, "/" + "d" * 50_000 + "/key"]:
+        assert member.request("PUT", f"/v2/keys{path}").status == 201
+    assert saved_bytes(member) < 8 * MIB
+
+
+def test_the_history_does_not_multiply_values(start):
+    member = start()
+    assert put_raw(member, "/k", b"x" * 500_000).status == 201
+    for _ in range(10):
+        member.request("PUT", "/v2/keys/k?refresh=true&ttl=1000&noValueOnSuccess=true")
+        last = int(put_raw(member, "/other", b"y" * 600_000).header("X-Etcd-Index"))
+    assert member.get("/other", f"?wait=true&waitIndex={last}").status == 200
+    assert saved_bytes(member) < 8 * MIB
+    member.start().wait_ready()
+    assert member.value("/k") == "x" * 500_000
+    # The watcher learns that events are missing.
+    assert member.get("/other", f"?wait=true&waitIndex={last}").json()["errorCode"] == 401
+
+
+def test_clients_that_do_not_read_hold_little_memory(start):
+    member = start()
+    value = "\x01键" * 500_000
+    assert put_raw(member, "/d/k", value.encode()).status == 201
+    assert member.get("/d").json()["node"]["nodes"][0]["value"] == value
+    before = member.memory_kib()
+    with contextlib.ExitStack() as stack:
+        wires = [stack.enter_context(rawhttp.Wire(member.address, 60)) for _ in range(24)]
+        for number, wire in enumerate(wires):
+            query = ["/k", "?recursive=true", "/k?wait=true&waitIndex=1"][number % 3]
+            wire.send(rawhttp.encode("GET", f"/v2/keys/d{query}"))
+        for wire in wires:
+            wire.socket.recv(1, socket.MSG_PEEK)
+        assert member.request("GET", "/version").status == 200
+        assert member.memory_kib() - before < 48 * 1024
+        assert wires[2].response().json()["node"]["value"] == value
+    whole = rawhttp.exchange(member.address, b"GET /v2/keys/d/k HTTP/1.0\r\n\r\n", half_close=True)
+    assert json.loads(whole.partition(b"\r\n\r\n")[2])["node"]["value"] == value
+
+
+def test_forms_users_and_members_are_bounded(start):
+    member = start()
+    response = member.request("PUT", "/v2/keys/k", headers=FORM, body=b"a&" * 100_000)
+    assert (response.status, response.json()["errorCode"]) == (400, 210)
+    role = {"role": "r", "permissions": {"kv": {"read": ["/" + "p" * 10_000]}}}
+    assert member.request("PUT", "/v2/auth/roles/r", json_body=role).status == 201
+    user = {"user": "u", "password": "pw", "roles": ["r"] * 1_000}
+    assert member.request("PUT", "/v2/auth/users/u", json_body=user).status == 200
+    for path in ("/v2/auth/users", "/v2/auth/users/u"):
+        assert len(member.request("GET", path).body) < 20_000
+    assert member.request("PUT", "/v2/auth/roles/s",
+                          json_body={"role": "s", "x": [0] * 400_000}).status == 413
+    assert member.add_member("http://" + "h" * 100_000 + ":1").status == 413
