@@ -25,6 +25,9 @@ final class PendingAudit: ReplyReceiver, EndlessResponse {
     /// The reply that the record waits for after the call has ended.
     private var awaited: (reply: PendingReply, dispatcher: ReplyDispatcher)?
 
+    /// The first decision of the `PermissionGate`, until the gate has confirmed or reversed it.
+    var unconfirmed: PermissionGate.Decision?
+
     init(_ pending: PendingRecord) { self.pending = pending }
 
     /// Begins the record of a request that cannot be described yet.
@@ -59,6 +62,8 @@ final class PendingAudit: ReplyReceiver, EndlessResponse {
     }
 
     func note(_ status: GRPCStatus) {
+        // A client must not hide a rejected request by cancelling it.
+        let status = unconfirmed?.error.map { GRPCStatus($0) } ?? status
         let isDenied =
             [.permissionDenied, .unauthenticated, .resourceExhausted].contains(status.code)
             || status.code != .ok && PendingAudit.denials.contains(status.message)
@@ -80,7 +85,9 @@ final class PendingAudit: ReplyReceiver, EndlessResponse {
     /// Takes over a reply that the client no longer waits for, because its request is executed
     /// nevertheless. Returns false if the reply has no timeout, and so may never arrive.
     func takeOver(_ reply: PendingReply, from dispatcher: ReplyDispatcher) -> Bool {
-        guard pending.isOpen, dispatcher.redirect(reply.token, to: self) else { return false }
+        guard pending.isOpen, unconfirmed == nil, dispatcher.redirect(reply.token, to: self) else {
+            return false
+        }
         // Without the call's closure, which would retain the call.
         awaited = (
             PendingReply(token: reply.token, handler: reply.handler, id: reply.id) { _ in },

@@ -33,7 +33,9 @@ package struct PermissionGate: Sendable {
         _ first: Decision, _ request: some ProtobufMessage, _ call: ServerCall<Response>,
         then body: @escaping () -> Void
     ) {
+        call.audit?.unconfirmed = first
         call.catchUp(on: handler, isLocal: first.isLocal) {
+            call.audit?.unconfirmed = nil
             call.audit?.identify()
             guard let error = decide(request, call.context).error else { return body() }
             if first.isRecipe { return call.fail(GRPCStatus(.unknown, GRPCStatus(error).message)) }
