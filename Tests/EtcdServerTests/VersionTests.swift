@@ -76,6 +76,16 @@ struct VersionTests {
         }
     }
 
+    @Test("only a lower schema is worth a commit that stops the member")
+    func commits() {
+        var fixture = VersionFixture(cluster: "3.7.0")
+        #expect(fixture.schema == Bytes("3.7.0"))
+        #expect(fixture.replica.v3.backend.pendingOperations > 0)
+        fixture.apply(.clusterVersionSet("3.6.0"))
+        #expect(fixture.schema == Bytes("3.6.0"))
+        #expect(fixture.replica.v3.backend.pendingOperations == 0)
+    }
+
     @Test("an impossible migration has etcd's error, and changes nothing")
     func migrations() throws {
         let backend = emptyV3State().backend

@@ -26,7 +26,9 @@ struct SchemaMigration {
         nextCheck = now
     }
 
-    /// Migrates the database if the cluster version differs. The new schema is durable on return.
+    /// Migrates the database if the cluster version differs. Only a lower schema is durable on
+    /// return, because the operator starts the older release next. A higher one joins the next
+    /// commit: the syncs of one of its own would stop a new member just when it has become ready.
     mutating func run(_ now: Instant, _ commits: inout DatabaseCommits) throws(BackendError) {
         let cluster = members.clusterVersion
         guard cluster != clusterVersion || now >= nextCheck, !commits.isPausing(now) else {
@@ -38,7 +40,10 @@ struct SchemaMigration {
             return v3State.views.set(schemaVersion: nil)
         }
         // Records the first term, from which the schema of a new database is detected.
-        if v3State.views.schemaVersion == nil, v3State.appliedTerm > 0 { try commits.commit(now) }
+        if v3State.views.schemaVersion == nil, v3State.appliedTerm > 0 {
+            DatabaseRecords.setApplied(
+                v3State.appliedIndex, v3State.appliedTerm, v3State.confState, in: v3State.backend)
+        }
         let current = DatabaseRecords.schemaVersion(in: v3State.backend)
         v3State.views.set(schemaVersion: current)
         guard let target = cluster.flatMap({ SemanticVersion($0)?.line }), target >= .etcd35,
@@ -60,7 +65,7 @@ struct SchemaMigration {
                 metadata: ["cluster-version": "\(target)", "error": "\(error)"])
             return
         }
-        try commits.commit(now)
+        if let current, target < current { try commits.commit(now) }
         v3State.views.set(schemaVersion: target)
         logger.info("updated storage version", metadata: ["new-storage-version": "\(target)"])
         guard let downgrade = v3State.views.downgrade.target else { return }
