@@ -33,14 +33,16 @@ struct HealthServiceTests {
         #expect(
             try client.call("/grpc.health.v1.Health/Watch", [10, 1, 120], stream: 3)
                 == [Self.head, "message 0803"])
-        service.setServing(true)
+        service.set(nil, for: .writes, .silent)
         #expect(try client.responses().isEmpty)
-        service.setServing(false)
+        service.set("the disk is full", for: .writes, .silent)
+        // The end of another cause changes nothing.
+        service.set(nil, for: .defragmentation, .silent)
         #expect(try client.responses() == ["message 0802"])
         #expect(
             try client.call("/grpc.health.v1.Health/Check", [], stream: 5)[1] == "message 0802")
         try client.reset(1)
-        service.setServing(true)
+        service.set(nil, for: .writes, .silent)
         #expect(try client.responses().isEmpty)
     }
 

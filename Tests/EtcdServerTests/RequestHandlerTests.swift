@@ -2,12 +2,13 @@
 
 import EtcdMembership
 import EtcdProto
-import EtcdServer
 import Raft
 import RuntimeCore
 import Simulator
 import TestSupport
 import Testing
+
+@testable import EtcdServer
 
 @Suite("Request handler")
 struct RequestHandlerTests {
@@ -22,6 +23,16 @@ struct RequestHandlerTests {
 
     private func rejection<Value>(_ result: Result<Value, ServerError>) -> ServerError? {
         if case .failure(let error) = result { error } else { nil }
+    }
+
+    @Test("a member whose roles stall for longer than a request may take cannot apply writes")
+    func stalled() {
+        let fixture = ReplicaFixture()
+        #expect(fixture.handler.writeFault == nil)
+        fixture.replica.status.publishTick(at: RequestHandlerTests.short)
+        #expect(fixture.handler.writeFault == nil)
+        fixture.replica.status.publishTick(at: RequestHandlerTests.long)
+        #expect(fixture.handler.writeFault?.contains("stalled") == true)
     }
 
     @Test("oversized and surplus requests are rejected and not registered")

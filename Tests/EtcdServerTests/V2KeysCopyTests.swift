@@ -90,14 +90,23 @@ struct V2KeysCopyTests {
     // MARK: decisions
 
     private func check(
-        _ peers: [MemberID: PeerV2Keys], suspended: Bool, leads: Bool = true
+        _ peers: [MemberID: PeerV2Keys], suspended: Bool, leads: Bool = true,
+        isInUse: Bool = true, isCurrent: Bool = true, servesV2: Bool = true
     ) throws -> [String] {
         let fixture = ReplicaFixture(
             members: (1...3).map { Member(id: MemberID($0), peerURLs: ["http://\($0):1"]) })
-        let handler = fixture.replica.makeRequestHandler(
-            consensus: fixture.consensus, apply: fixture.apply,
+        let replica = fixture.replica
+        var settings = fixture.handler.settings
+        settings.servesV2 = servesV2
+        let handler = RequestHandler(
+            settings: settings, status: replica.status, v2State: replica.v2State,
+            members: replica.members, v3: replica.v3, ids: replica.ids, registry: replica.registry,
+            clock: replica.clock, consensus: fixture.consensus, apply: fixture.apply,
             pools: BlockingWorkPools(ImmediatePool()), connectivity: Peers(keys: peers))
         fixture.replica.members.update { $0.version = "3.7.0" }
+        #expect((handler.v2WriteError != nil) == peers.values.contains(.unsupported))
+        if isInUse { replica.v2State.noteKeysEntry(at: 1) }
+        if !isCurrent { replica.v2State.updateStatus { $0.outdate() } }
         if suspended { fixture.replica.v2State.updateStatus { $0.suspension = "test" } }
         if leads {
             fixture.replica.status.publish(leader: 1, raftState: .leader)
@@ -124,6 +133,25 @@ struct V2KeysCopyTests {
         #expect(try check([2: stored], suspended: true).isEmpty, "member 3 has not reported")
         #expect(try check([2: stored, 3: stored], suspended: true) == ["copy"])
         #expect(try check([2: stored, 3: stored], suspended: true, leads: false).isEmpty)
+    }
+
+    @Test("the log gets no entry for v2 keys that are not in use")
+    func unused() throws {
+        func entries(_ peers: [MemberID: PeerV2Keys], isCurrent: Bool, servesV2: Bool) throws -> Int
+        {
+            try check(
+                peers, suspended: false, isInUse: false, isCurrent: isCurrent, servesV2: servesV2
+            ).count
+        }
+        let empty = PeerV2Keys.stored(lastChange: 0, isCurrent: true)
+        let used = PeerV2Keys.stored(lastChange: 5, isCurrent: true)
+        #expect(try entries([2: empty, 3: .unsupported], isCurrent: true, servesV2: true) == 0)
+        #expect(try entries([2: empty, 3: .unsupported], isCurrent: false, servesV2: true) == 0)
+        #expect(try entries([2: empty, 3: .unknown], isCurrent: false, servesV2: true) == 0)
+        #expect(try entries([2: empty, 3: empty], isCurrent: false, servesV2: false) == 0)
+        // A copy is needed for clients of this member, or for the keys of the others.
+        #expect(try entries([2: empty, 3: empty], isCurrent: false, servesV2: true) == 1)
+        #expect(try entries([2: empty, 3: used], isCurrent: false, servesV2: false) == 1)
     }
 
     @Test("the member with the best copy leads before it is sent to all")

@@ -41,6 +41,7 @@ struct MemberComponents: Sendable {
     /// For syncs of the database, one per commit.
     let syncs = BackgroundThreads(count: 1)
     let handler: RequestHandler
+    let health = HealthService()
     let statistics: TransportStatistics
     let services: HTTPServices
     let v3Methods: MethodRegistry
@@ -91,7 +92,6 @@ struct MemberComponents: Sendable {
         let relay = PeerRelay(client: client, replica: replica, handler: handler, loops: loops)
         self.audit = audit
         self.auditWriter = auditWriter
-        let health = HealthService()
         if config.featureGates.contains(.stopGRPCServiceOnDefrag) {
             health.followDefragmentation(of: handler, logger: logger)
         }

@@ -1,6 +1,7 @@
 //  A running member: its components, with their start and stop.
 
 import EtcdConfig
+import EtcdGRPC
 import EtcdHTTP
 import EtcdMembership
 import EtcdNet
@@ -240,6 +241,9 @@ final class MemberService: Sendable {
             group.addTask { await self.parts.preloadDatabase() }
             group.addTask {
                 await self.parts.versionMonitor(self.config, self.logger).run(wakeUps: terms)
+            }
+            group.addTask {
+                await self.parts.health.followWrites(of: self.parts.handler, logger: self.logger)
             }
             group.addTask { await self.systemd.sendKeepAlives(while: self.parts.isConsensusAlive) }
             group.addTask {

@@ -46,8 +46,17 @@ struct HealthCheckResponse: ProtobufMessage {
 
 /// The member's health for gRPC clients. Callable from any thread.
 package final class HealthService: Sendable {
+    /// An independent reason for NOT_SERVING.
+    enum Cause {
+        case defragmentation, writes
+    }
+
+    private static let checkMilliseconds = 500
+
     private struct State {
-        var isServing = true
+        /// Why clients should not use this member.
+        var faults: [Cause: String] = [:]
+        var isServing: Bool { faults.isEmpty }
         var nextWatcher = 0
         var watchers: [Int: NIOLoopBound<ServerCall<HealthCheckResponse>>] = [:]
     }
@@ -68,27 +77,32 @@ package final class HealthService: Sendable {
     /// Reports NOT_SERVING while the member defragments its database.
     package func followDefragmentation(of handler: RequestHandler, logger: Logger) {
         handler.v3.metrics.defragmentsNow.observe { isDefragmenting in
-            self.setServing(!isDefragmenting)
-            var metadata: Logger.Metadata = ["service": "", "status": "SERVING"]
-            if isDefragmenting {
-                metadata["status"] = "NOT_SERVING"
-                metadata["reason"] = "defrag is active"
-            }
-            logger.log(
-                level: isDefragmenting ? .warning : .info, "grpc service status changed",
-                metadata: metadata)
+            self.set(isDefragmenting ? "defrag is active" : nil, for: .defragmentation, logger)
         }
     }
 
-    /// Sets whether clients should use this member, which is initially true. Notifies watchers.
-    func setServing(_ isServing: Bool) {
-        let watchers = state.withLock { state in
-            guard state.isServing != isServing else {
-                return [NIOLoopBound<ServerCall<HealthCheckResponse>>]()
-            }
-            state.isServing = isServing
-            return Array(state.watchers.values)
+    /// Reports NOT_SERVING while the member cannot apply writes. Runs until the task is cancelled.
+    package func followWrites(of handler: RequestHandler, logger: Logger) async {
+        repeat {
+            let corruption = handler.v3.alarms.isCorrupt ? "alarm activated: CORRUPT" : nil
+            set(handler.writeFault ?? corruption, for: .writes, logger)
+        } while (try? await Task.sleep(for: .milliseconds(Self.checkMilliseconds))) != nil
+    }
+
+    /// Sets or removes a fault. Logs a change of the status, and notifies watchers of it.
+    func set(_ fault: String?, for cause: Cause, _ logger: Logger) {
+        let (wasServing, isServing, watchers) = state.withLock { state in
+            let wasServing = state.isServing
+            state.faults[cause] = fault
+            return (wasServing, state.isServing, Array(state.watchers.values))
         }
+        if isServing == wasServing { return }
+        var metadata: Logger.Metadata = [
+            "service": "", "status": isServing ? "SERVING" : "NOT_SERVING",
+        ]
+        metadata["reason"] = fault.map { .string($0) }
+        logger.log(
+            level: isServing ? .info : .warning, "grpc service status changed", metadata: metadata)
         let response = HealthCheckResponse(status: isServing ? .serving : .notServing)
         for watcher in watchers {
             watcher.eventLoop.execute { watcher.value.send(response) }

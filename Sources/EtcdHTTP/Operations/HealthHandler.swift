@@ -15,10 +15,12 @@ enum HealthCheck: String, CaseIterable, Sendable {
     case serializableRead = "serializable_read"
     case linearizableRead = "linearizable_read"
     case nonLearner = "non_learner"
+    /// Not in etcd, and therefore listed only if it fails.
+    case applyWrites = "apply_writes"
 
     static let liveness: [HealthCheck] = [.serializableRead]
     static let readiness: [HealthCheck] = [
-        .dataCorruption, .serializableRead, .linearizableRead, .nonLearner,
+        .dataCorruption, .serializableRead, .linearizableRead, .nonLearner, .applyWrites,
     ]
 }
 
@@ -43,6 +45,10 @@ struct HealthHandler: Sendable {
         }
         if exchange.queryValues("serializable").first == "true" {
             respondHealth(exchange, fault: localReadFault.map(readFault))
+            return
+        }
+        if !handler.status.isStorageFull, let fault = handler.writeFault {
+            respondHealth(exchange, fault: "WRITE ERROR:\(fault)")
             return
         }
         if handler.status.leader == .none {
@@ -101,7 +107,7 @@ struct HealthHandler: Sendable {
             if let fault {
                 isHealthy = false
                 lines += "[-]\(check.rawValue) failed: \(fault)\n"
-            } else {
+            } else if check != .applyWrites {
                 lines += "[+]\(check.rawValue) ok\n"
             }
         }
@@ -120,6 +126,7 @@ struct HealthHandler: Sendable {
         case .linearizableRead: readFailure?.text
         case .nonLearner:
             handler.isLearner ? "not supported for learner" : nil
+        case .applyWrites: handler.writeFault
         }
     }
 

@@ -55,6 +55,9 @@ package final class V2State: Sendable {
     var lastKeysEntry: LogIndex { LogIndex(keysEntry.load(ordering: .relaxed)) }
     func noteKeysEntry(at index: LogIndex) { keysEntry.store(index.rawValue, ordering: .relaxed) }
 
+    /// Whether the store contains keys or users, or the log a `V2KeysEntry`.
+    var isInUse: Bool { lastKeysEntry > 0 || content.withLock { ClusterRecords.hasKeys($0.store) } }
+
     /// Whether a member is known that fails if its log contains a bare v2 request.
     var rejectsBareRequests: Bool { unreadable.load(ordering: .relaxed) }
     func publish(rejectsBareRequests: Bool) {

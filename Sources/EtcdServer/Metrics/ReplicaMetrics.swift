@@ -147,7 +147,7 @@ package final class ReplicaMetrics: Sendable {
         text.gauge(
             "etcd_swift_v2_keys_writable",
             "1 if the v2 keys can be changed, 0 while a member cannot store them.",
-            v2State.isWritable ? 1 : 0)
+            v2State.isWritable && !v2State.rejectsBareRequests ? 1 : 0)
         let store = v2State.statistics
         let prefix = "etcd_debugging_store_"
         text.family(

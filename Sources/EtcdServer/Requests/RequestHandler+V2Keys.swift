@@ -26,7 +26,6 @@ extension RequestHandler {
     /// Why v2 writes are rejected; `nil` if they are not.
     package var v2WriteError: ServerError? {
         if !v2State.isWritable { return v2State.status.writeError }
-        if members.clusterRelease.hasV2KeysEntries { return nil }
         return reasonToSuspend.map { .v2KeysSuspended($0) }
     }
 
@@ -89,6 +88,9 @@ extension RequestHandler {
 
     /// Suspends v2 writes while a member cannot store them, and makes all copies equal again after
     /// the last such member has left. Call it every few seconds on every member.
+    ///
+    /// While the v2 API is not in use, no entry is needed: `v2WriteError` rejects the first write.
+    /// So the log of a cluster with members of etcd contains nothing that its tools do not know.
     package func checkV2Keys() {
         // Until then, the apply role may not have restored the keys.
         guard status.applied > 0 else { return }
@@ -97,15 +99,31 @@ extension RequestHandler {
         guard members.clusterRelease.hasV2KeysEntries else { return }
         let keys = v2State.status
         if keys.suspension == nil {
-            let name = members.local.map { $0.isStarted ? $0.name : "\($0.id)" } ?? "a member"
-            let outdated = keys.isCurrent ? nil : "\(name) has no current copy of them"
-            if let reason = reason ?? outdated { propose(.v2Keys(.suspend(reason: reason))) }
+            if let reason {
+                if v2State.isInUse { propose(.v2Keys(.suspend(reason: reason))) }
+            } else if !keys.isCurrent, needsV2Keys {
+                let name = members.local.map { $0.isStarted ? $0.name : "\($0.id)" } ?? "a member"
+                propose(.v2Keys(.suspend(reason: "\(name) has no current copy of them")))
+            }
         } else if reason == nil, status.leads(at: clock.monotonic()), let best = bestCopy(keys) {
             if best == members.localID {
                 _ = apply.post(.proposeV2KeysContent)
             } else {
                 transferLeadership(to: best)
             }
+        }
+    }
+
+    /// Whether this member needs a current copy: the cluster has v2 keys, or its own clients could
+    /// write the first one.
+    private var needsV2Keys: Bool {
+        if v2State.isInUse { return true }
+        if settings.servesV2, names(ofMembersWith: .unknown) == nil { return true }
+        return members.list.contains { member in
+            guard case .stored(let lastChange, _) = connectivity.v2Keys(of: member.id) else {
+                return false
+            }
+            return lastChange > 0
         }
     }
 

@@ -35,6 +35,8 @@ package final class RequestHandler: Sendable {
         package var maxTxnOperations: Int
         /// The release of etcd that the member reports, and whose behaviour it has.
         package var serverVersion: SemanticVersion
+        /// Whether the member serves the v2 API.
+        package var servesV2 = true
 
         package init(
             electionMilliseconds: UInt64, strictReconfigCheck: Bool, maxRequestBytes: Int,
@@ -96,6 +98,15 @@ package final class RequestHandler: Sendable {
     /// How long a request may take: 5 s and two election timeouts (7 s with defaults).
     package var requestTimeoutMilliseconds: UInt64 {
         Limits.requestTimeoutMilliseconds + 2 * settings.electionMilliseconds
+    }
+
+    /// Why this member cannot apply writes although its cluster may; `nil` if it can.
+    package var writeFault: String? {
+        if status.isStorageFull { return "the disk is full" }
+        // All roles share the thread that ticks.
+        let limit = status.lastTickAt?.advanced(byMilliseconds: requestTimeoutMilliseconds)
+        guard let limit, clock.monotonic() > limit else { return nil }
+        return "the member has stalled, probably because its disk does not respond"
     }
 
     // MARK: reads

@@ -29,6 +29,8 @@ package struct ReplicaConfiguration: Sendable {
     package var snapshotDirectory: String
     /// The release of etcd that the member reports, and whose behaviour it has.
     package var serverVersion: SemanticVersion
+    /// Whether the member serves the v2 API.
+    package var servesV2 = true
 
     package init(
         name: String, clientURLs: [String], heartbeatMilliseconds: UInt64 = 100,
@@ -169,14 +171,16 @@ package final class Replica: Sendable {
         consensus: any Port<ConsensusInput>, apply: any Port<ApplyInput>,
         pools: BlockingWorkPools, connectivity: any PeerConnectivity
     ) -> RequestHandler {
-        RequestHandler(
-            settings: RequestHandler.Settings(
-                electionMilliseconds: configuration.electionMilliseconds,
-                strictReconfigCheck: configuration.strictReconfigCheck,
-                maxRequestBytes: configuration.maxRequestBytes,
-                maxLearners: configuration.maxLearners,
-                maxTxnOperations: configuration.maxTxnOperations,
-                serverVersion: configuration.serverVersion),
+        var settings = RequestHandler.Settings(
+            electionMilliseconds: configuration.electionMilliseconds,
+            strictReconfigCheck: configuration.strictReconfigCheck,
+            maxRequestBytes: configuration.maxRequestBytes,
+            maxLearners: configuration.maxLearners,
+            maxTxnOperations: configuration.maxTxnOperations,
+            serverVersion: configuration.serverVersion)
+        settings.servesV2 = configuration.servesV2
+        return RequestHandler(
+            settings: settings,
             status: status, v2State: v2State, members: members, v3: v3, ids: ids,
             registry: registry,
             clock: clock, consensus: consensus, apply: apply, pools: pools,

@@ -8,6 +8,7 @@ import subprocess
 import pytest
 
 import harness
+from v3_client import Client
 
 # Room for four log segments of 64 MB; a member may have two of them reserved beforehand.
 DISK_MIB = 320
@@ -94,6 +95,13 @@ def check_kept(member, kept, refused):
         assert found in (number, refused), f"{key} reads {found}, {number} was acknowledged"
 
 
+def health(member):
+    """Whether /health, /readyz and the health service of gRPC call the member healthy."""
+    with Client(member.client) as client:
+        return [member.request("GET", page).status == 200 for page in ("/health", "/readyz")] + [
+            client.call("Health.Check").status == 1]
+
+
 def test_single_member(disk):
     member = prepare(disk, harness.Member("infra0"))
     try:
@@ -107,10 +115,14 @@ def test_single_member(disk):
         # Reads go on, more writes are refused at once, the member stays.
         assert member.value("/before") == "1"
         assert member.put("/refused", "x").status >= 500
-        assert member.alive()
+        harness.eventually(lambda: not any(health(member)), 15, "an unhealthy member")
+        assert "[-]apply_writes failed: the disk is full" in member.request(
+            "GET", "/readyz").body.decode()
+        assert member.request("GET", "/livez").status == 200
         disk.free()
         harness.eventually(lambda: member.put("/again", "1").status in (200, 201), 15,
                            "a write after space was freed")
+        harness.eventually(lambda: all(health(member)), 15, "a healthy member")
         check_kept(member, kept, refused)
         member.kill()
         member.start().wait_ready()

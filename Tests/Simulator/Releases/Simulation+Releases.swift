@@ -1,6 +1,8 @@
 //  The part of a run in which members change their releases, and its end.
 
+import EtcdMembership
 import EtcdServer
+import EtcdV2Store
 import Raft
 import RuntimeCore
 
@@ -15,7 +17,7 @@ extension Simulation {
         let limit = cluster.time.now + Simulation.livenessNanoseconds
         try wait(until: limit, "the v2 keys stay writable beside members without them: ") {
             $0.hasStarted
-                && $0.participants.allSatisfy { !$0.release.storesV2Keys || !$0.isWritable }
+                && $0.participants.allSatisfy { !$0.release.storesV2Keys || $0.isSuspended }
                 || $0.participants.allSatisfy(\.release.storesV2Keys)
         }
         try releases.finish(in: cluster)
@@ -63,6 +65,17 @@ extension Simulation {
 }
 
 extension SimulatedMember {
+    /// Whether this member rejects v2 writes. If it has keys, an entry must have suspended them in
+    /// clusters that have such entries.
+    fileprivate var isSuspended: Bool {
+        guard let process else { return true }
+        let keys = try? process.v2State.get(
+            Bytes("/1"), recursive: false, sorted: false, now: .simulationStart
+        ).get().node.nodes
+        let hasEntries = process.replica.members.clusterRelease.map { $0 >= .etcd36 } ?? false
+        return hasEntries && keys?.isEmpty == false ? !process.v2State.isWritable : !isWritable
+    }
+
     /// Whether this member runs and accepts v2 writes.
     fileprivate var isWritable: Bool {
         process.map { $0.handler.v2WriteError == nil } ?? false
