@@ -29,6 +29,8 @@ package struct DataDirectoryInspection {
     private(set) var database: Database?
     package private(set) var findings: [StorageFinding] = []
     private let files = PosixFileSystem()
+    /// The file of the newest snapshot that the log records, if it does not exist.
+    private var missingSnapshot: (path: String, index: LogIndex)?
 
     var damages: Int { findings.count { $0.severity == .damage } }
 
@@ -52,7 +54,7 @@ package struct DataDirectoryInspection {
         try readLog()
         try readSnapshots()
         try readDatabase()
-        compare()
+        try checkStart()
     }
 
     private mutating func add(
@@ -102,6 +104,10 @@ package struct DataDirectoryInspection {
                 }
                 if !isNoted {
                     add(.note, path, "not recorded in the log; a start ignores it")
+                } else if file.data.isEmpty {
+                    add(
+                        .note, path, "sent by etcd 3.8; a start takes the members from the database"
+                    )
                 } else if snapshot == nil {
                     snapshot = (path, metadata)
                     checkStore(file, path)
@@ -113,10 +119,9 @@ package struct DataDirectoryInspection {
         {
             let path = snapshotter.path(of: newest)
             if !findings.contains(where: { $0.path == path }) {
-                add(.damage, path, index: newest.index, "recorded in the log, but missing")
+                missingSnapshot = (path, newest.index)
             }
         }
-        checkStart()
     }
 
     /// Checks the v2 store and the membership in a snapshot.
@@ -130,19 +135,6 @@ package struct DataDirectoryInspection {
                     .damage, path, index: file.metadata.index,
                     "member \(MemberID(id)) was removed from its cluster and can never start again")
             }
-        }
-    }
-
-    /// Checks whether the log and the snapshot are contiguous, so that a member can start.
-    private mutating func checkStart() {
-        guard let log else { return }
-        let start = snapshot?.metadata.index ?? 0
-        if log.firstIndex > start.next {
-            add(
-                .damage, directory.log, index: log.firstIndex,
-                start == 0
-                    ? "the log begins with entry \(log.firstIndex), and no snapshot leads up to it"
-                    : "the log begins with entry \(log.firstIndex), after the snapshot at \(start)")
         }
     }
 
@@ -199,23 +191,23 @@ package struct DataDirectoryInspection {
 
     // MARK: Consistency
 
-    private mutating func compare() {
-        guard let database, database.revision != nil else { return }
-        if let snapshot, database.applied < snapshot.metadata.index {
-            let received = DatabaseRecords.receivedPath(
-                snapshot.metadata.index, in: directory.snapshots)
-            if findings.contains(where: { $0.path == received }) { return }
-            add(
-                .damage, database.path, index: database.applied,
-                "it holds entries up to \(database.applied), but the snapshot is at "
-                    + "\(snapshot.metadata.index): the two do not belong together")
+    /// Adds the reason for which a start would reject files that are intact on their own.
+    private mutating func checkStart() throws(ToolError) {
+        var needsSnapshotFiles = true
+        if canStart {
+            do {
+                needsSnapshotFiles = try StartPlan(directory, in: files).needsSnapshotFiles
+            } catch let mismatch as StorageMismatch {
+                add(.damage, mismatch.path, mismatch.description)
+            } catch let error as WALError where error.isDamage {
+                add(.damage, directory.log, error.description)
+            } catch {
+                throw ToolError("\(error)")
+            }
         }
-        if let log, database.applied > log.lastIndex {
-            add(
-                .damage, database.path, index: database.applied,
-                "it holds entries up to \(database.applied), but the log ends at "
-                    + "\(log.lastIndex): the end of the log is lost, or the two do not belong "
-                    + "together")
-        }
+        guard let (path, index) = missingSnapshot else { return }
+        add(
+            needsSnapshotFiles ? .damage : .note, path, index: index,
+            "recorded in the log, but missing" + (needsSnapshotFiles ? "" : "; a start needs none"))
     }
 }

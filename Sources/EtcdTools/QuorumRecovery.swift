@@ -23,7 +23,9 @@ struct QuorumRecovery {
         if !survey.canStart {
             throw ToolError(
                 DirectoryCheck.text(survey)
-                    + "Nothing was changed. Take another member's directory, or restore a backup.")
+                    + "Nothing was changed. Take another member's directory, restore a backup, or "
+                    + "make a new cluster of this one's database if that is intact: snapshot "
+                    + "restore --skip-hash-check \(directory.database)")
         }
         do {
             var opened = try directory.showingProgress("reading") { () throws(BootstrapError) in

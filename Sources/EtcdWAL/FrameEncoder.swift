@@ -38,16 +38,19 @@ enum Frame {
 }
 
 extension Bytes {
-    var isAllZero: Bool {
-        withUnsafeBytes { buffer in
+    var isAllZero: Bool { firstNonZeroWord == nil }
+
+    /// The offset of the first 8 bytes, or of the shorter rest, that are not all zero.
+    var firstNonZeroWord: Int? {
+        withUnsafeBytes { buffer -> Int? in
             var offset = 0
             while buffer.count - offset >= 8 {
                 if buffer.loadUnaligned(fromByteOffset: offset, as: UInt64.self) != 0 {
-                    return false
+                    return offset
                 }
                 offset += 8
             }
-            return buffer[offset...].allSatisfy { $0 == 0 }
+            return buffer[offset...].allSatisfy { $0 == 0 } ? nil : offset
         }
     }
 }

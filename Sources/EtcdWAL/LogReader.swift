@@ -2,6 +2,7 @@
 //  tail from damage.
 
 import EtcdProto
+import Raft
 import RuntimeCore
 
 /// Reads segments in order, starting with any of them.
@@ -14,7 +15,7 @@ struct LogReader {
 
     /// The checksum chain after the last record.
     private(set) var checksum: UInt32 = 0
-    /// Set if `next` has returned `nil` because of an incomplete write.
+    /// Set if data follows the last valid record. Final after `checkEnd`.
     private(set) var tear: Tear?
     private let files: [(path: String, file: any File)]
     private var position = 0
@@ -23,6 +24,8 @@ struct LogReader {
     private var lastOffset = 0
     /// The reason of the last content error that `next` has thrown.
     private(set) var damage: String?
+    /// Whether that error is a segment that does not continue the one before it.
+    private(set) var isChainBroken = false
     /// A reader that starts in the middle of a log cannot verify the first checksum.
     private var hasChain = false
 
@@ -70,11 +73,13 @@ struct LogReader {
             }
             switch step {
             case .end:
+                // The head of a segment is durable before the file gets its name.
+                if lastOffset == 0 { throw damaged("the segment does not begin with a record") }
                 if isInLastSegment { return nil }
                 position += 1
                 reader = try LogReader.reader(files[position])
             case .cutShort(let reason):
-                guard isInLastSegment else { throw damaged(reason) }
+                guard isInLastSegment, lastOffset > 0 else { throw damaged(reason) }
                 tear = Tear(offset: lastOffset, reason: reason)
             case .invalid(let reason):
                 throw damaged(reason)
@@ -88,6 +93,41 @@ struct LogReader {
         return nil
     }
 
+    /// Examines the rest of the last segment after `next` has returned `nil`. Throws if it shows
+    /// that the log continued, and sets `tear` if it contains other data.
+    ///
+    /// - Parameters:
+    ///   - hardState: the last one that `next` has returned.
+    ///   - lastIndex: the last entry or snapshot that `next` has returned.
+    mutating func checkEnd(hardState: HardState, lastIndex: LogIndex) throws(WALError) {
+        let (path, file) = files[position]
+        let end = reader.offset
+        let later: Int?
+        do throws(FileError) {
+            var rest = reader
+            guard try rest.skipZeros() else { return }
+            rest = reader
+            var remainder = LogRemainder(after: hardState, lastIndex: lastIndex)
+            later = try remainder.laterWrite(in: &rest)
+            // Tools read the log of a running member, which may have appended in the meantime.
+            var again = try SegmentReader(path: path, file: file, at: end)
+            if let (record, _) = try again.record(),
+                record.crc == CRC32C.extend(checksum, with: record.data)
+            {
+                return
+            }
+        } catch {
+            throw WALError(error, path: path)
+        }
+        let reason = tear?.reason ?? "a length of zero"
+        if let later {
+            throw damaged(
+                "\(reason), but the record at byte \(later) was written after this one had been "
+                    + "synced")
+        }
+        tear = Tear(offset: end, reason: reason)
+    }
+
     /// Returns the record of a frame, or `nil` after setting `tear`.
     private mutating func checked(_ frame: Bytes, _ size: Int) throws(WALError) -> WALRecord? {
         let reason: String
@@ -95,6 +135,7 @@ struct LogReader {
         case .success(let record) where record.kind == .crc:
             // The head of a segment is durable before the file gets its name, so it is never torn.
             guard record.crc == checksum || !hasChain else {
+                isChainBroken = position > 0 && lastOffset == 0
                 throw damaged("the log before it has checksum \(checksum), not \(record.crc)")
             }
             checksum = record.crc

@@ -46,10 +46,22 @@ struct LogRecovery: LogRecordReceiver {
         return nil
     }
 
+    /// Takes all records of `reader`, and returns the content of the log in `directory`.
+    mutating func read(_ reader: inout LogReader, in directory: String) throws(WALError)
+        -> WALContents
+    {
+        while let record = try reader.next() {
+            if let problem = take(record) { throw reader.corrupt(problem) }
+        }
+        try reader.checkEnd(hardState: hardState, lastIndex: lastIndex)
+        let metadata = try finish(in: directory)
+        return WALContents(metadata: metadata, hardState: hardState, entries: entries)
+    }
+
     /// Completes the recovery after the last record.
     ///
     /// - Returns: the metadata.
-    mutating func finish(in directory: String) throws(WALError) -> Bytes {
+    private mutating func finish(in directory: String) throws(WALError) -> Bytes {
         dropReplaced()
         guard hasFoundStart else {
             throw WALError(

@@ -1,6 +1,7 @@
 //  Reads the frames of one segment in chunks, so that opening a log keeps its entries in memory
 //  only once, and no skipped data.
 
+import EtcdProto
 import RuntimeCore
 
 /// Iterates over the frames of a segment. Lengths are checked against the file before anything is
@@ -29,8 +30,9 @@ struct SegmentReader {
     private var chunk = Bytes.empty
     private var chunkStart = 0
 
-    init(path: String, file: any File) throws(FileError) {
+    init(path: String, file: any File, at offset: Int = 0) throws(FileError) {
         self.path = path
+        self.offset = offset
         self.file = file
         fileBytes = try file.size()
     }
@@ -71,6 +73,36 @@ struct SegmentReader {
 
     /// Advances past a frame that `step` returned.
     mutating func accept(_ frame: Bytes) { offset += Frame.headerBytes + frame.count }
+
+    /// Advances by one word.
+    mutating func skipWord() { offset += Frame.headerBytes }
+
+    /// Advances to the next word that is not zero. Returns false if there is none.
+    mutating func skipZeros() throws(FileError) -> Bool {
+        while offset < fileBytes,
+            let word = try bytes(offset, min(Frame.headerBytes, fileBytes - offset))
+        {
+            let rest = chunk[offset - chunkStart..<chunk.count]
+            guard let zeros = rest.firstNonZeroWord else {
+                offset += max(word.count, rest.count / Frame.headerBytes * Frame.headerBytes)
+                continue
+            }
+            offset += zeros
+            return true
+        }
+        return false
+    }
+
+    /// Returns the record at `offset` with its frame, without advancing or verifying its checksum;
+    /// `nil` for other content.
+    mutating func record() throws(FileError) -> (record: WALRecord, frame: Bytes)? {
+        // The tags of kind and checksum spare reading a frame for most words that are no length.
+        guard let tags = try bytes(offset + Frame.headerBytes, 3), tags[0] == 0x08,
+            tags[2] == 0x10, case .frame(let frame, let size) = try step(),
+            let record = try? WALRecord(decoding: frame[0..<size]), !record.data.isEmpty
+        else { return nil }
+        return (record, frame)
+    }
 
     /// Returns `nil` if the file has been truncated in the meantime.
     private mutating func bytes(_ start: Int, _ count: Int) throws(FileError) -> Bytes? {

@@ -18,6 +18,8 @@ package final class Snapshotter {
     private var isAnchored = false
     /// The latest file that the log mentions, which a start would use.
     private var newestNoted: String?
+    /// The files that `loadNewest` could not decode.
+    private var damaged: Set<String> = []
 
     /// - Parameter directory: must exist.
     package init(fileSystem: any FileSystem, directory: String) {
@@ -64,36 +66,57 @@ package final class Snapshotter {
         }
     }
 
-    /// Returns the latest usable snapshot that the log in `logDirectory` records, or `nil`. Reads
-    /// the segments before the latest file only if that is not usable.
-    package func loadNewest(recordedIn logDirectory: String) throws(WALError) -> Snapshot? {
-        func load(from index: LogIndex) throws(WALError) -> Snapshot? {
-            try loadNewest(
-                matching: try WAL.validSnapshots(
-                    fileSystem: fileSystem, directory: logDirectory, from: index))
-        }
-        let names = try withFileErrors { () throws(FileError) in try fileSystem.list(directory) }
-        if let latest = names.compactMap({ HexPair.parse($0, suffix: Snapshotter.suffix)?.1 })
-            .max(),
-            let snapshot = try load(from: LogIndex(latest)),
-            snapshot.metadata.index.rawValue == latest
+    /// Returns the latest snapshot that the log in `logDirectory` records, and the latest one that
+    /// has a usable file. Reads the segments before the latest file only if that is not usable.
+    /// Changes nothing.
+    package func loadNewest(recordedIn logDirectory: String) throws(WALError) -> (
+        record: WALSnapshot?, file: Snapshot?
+    ) {
+        func load(from index: LogIndex) throws(WALError) -> (record: WALSnapshot?, file: Snapshot?)
         {
-            return snapshot
+            let records = try WAL.validSnapshots(
+                fileSystem: fileSystem, directory: logDirectory, from: index)
+            return (records.max { $0.index < $1.index }, try loadNewest(matching: records))
+        }
+        let names = try withFileErrors { () throws(FileError) in try list() }
+        if let latest = names.compactMap({ HexPair.parse($0, suffix: Snapshotter.suffix)?.1 })
+            .max()
+        {
+            let found = try load(from: LogIndex(latest))
+            if found.file?.metadata.index.rawValue == latest { return found }
         }
         return try load(from: 0)
     }
 
-    /// Returns the latest usable snapshot that is among the records of the log, or `nil`.
+    /// Returns the names of all files; none if the directory is missing.
+    private func list() throws(FileError) -> [String] {
+        try fileSystem.info(directory) == nil ? [] : fileSystem.list(directory)
+    }
+
+    /// Renames the damaged files that `loadNewest` has met to `*.broken`, and removes the files of
+    /// an incomplete `save`.
+    package func removeLeftOvers() throws(WALError) {
+        try withFileErrors { () throws(FileError) in
+            for name in try list() {
+                let path = "\(directory)/\(name)"
+                if name.hasPrefix(Snapshotter.temporaryPrefix) || name.hasPrefix("db.tmp") {
+                    try fileSystem.remove(path)
+                } else if damaged.contains(name) {
+                    try fileSystem.rename(path, to: path + ".broken")
+                }
+            }
+        }
+        damaged = []
+    }
+
+    /// Returns the latest usable snapshot that is among the records of the log, or `nil`. Changes
+    /// nothing.
     ///
-    /// Renames damaged files to `*.broken`, and removes files of an incomplete `save`. A file that
+    /// Skips damaged files, and those without data, as a leader of etcd 3.8 sends them. A file that
     /// cannot be read is an error, because its content may be valid.
     package func loadNewest(matching records: [WALSnapshot]) throws(WALError) -> Snapshot? {
         try withFileErrors { () throws(FileError) in
-            let names = try fileSystem.list(directory)
-            for name in names
-            where name.hasPrefix(Snapshotter.temporaryPrefix) || name.hasPrefix("db.tmp") {
-                try fileSystem.remove("\(directory)/\(name)")
-            }
+            let names = try list()
             // Sorted by term, then by index.
             let candidates = names.filter { $0.hasSuffix(Snapshotter.suffix) }.sorted(by: >)
             for name in candidates {
@@ -108,9 +131,10 @@ package final class Snapshotter {
                 let path = "\(directory)/\(name)"
                 let content = Bytes(try fileSystem.contents(of: path))
                 guard let snapshot = Snapshotter.decode(content) else {
-                    try fileSystem.rename(path, to: path + ".broken")
+                    damaged.insert(name)
                     continue
                 }
+                if snapshot.data.isEmpty { continue }
                 let metadata = snapshot.metadata
                 if records.contains(where: {
                     $0.index == metadata.index && $0.term == metadata.term

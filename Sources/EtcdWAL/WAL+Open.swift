@@ -15,6 +15,42 @@ package struct WALContents: Sendable {
     package var entries: [Entry]
 }
 
+/// A log that has been locked and read, but not changed. Confined to one thread.
+package final class ExaminedLog {
+    package let contents: WALContents
+    fileprivate let place: LogDirectory
+    fileprivate let reader: LogReader
+    fileprivate let lastIndex: LogIndex
+    /// Empty after they have been closed, or passed to a `WAL`.
+    fileprivate var held: [HeldSegment]
+
+    fileprivate init(
+        _ contents: WALContents, in place: LogDirectory, reader: LogReader, lastIndex: LogIndex,
+        held: [HeldSegment]
+    ) {
+        self.contents = contents
+        self.place = place
+        self.reader = reader
+        self.lastIndex = lastIndex
+        self.held = held
+    }
+
+    /// The incomplete write at the end, which `WAL.open` removes.
+    package var tear: (path: String, offset: Int)? {
+        guard let tear = reader.tear, let last = held.last else { return nil }
+        return (last.path, tear.offset)
+    }
+
+    /// Releases the locks, unless `WAL.open` has taken them.
+    package func close() {
+        for segment in held { segment.file.close() }
+        held = []
+    }
+}
+
+@available(*, unavailable)
+extension ExaminedLog: Sendable {}
+
 extension WAL {
     /// Returns the snapshots that a member may start from: recorded in the log, and not after its
     /// last known commit index. Oldest first. Changes nothing.
@@ -35,16 +71,17 @@ extension WAL {
         }
         var snapshots: [WALSnapshot] = []
         var commit = LogIndex(0)
-        try read(names[first...], in: place) { record in
-            do {
-                switch record.kind {
-                case .snapshot: snapshots.append(try WALSnapshot(decoding: record.data))
-                case .state: commit = try HardState(decoding: record.data).commit
-                case .metadata, .entry, .crc: break
+        try withReader(of: names[first...], in: place) { reader throws(WALError) in
+            while let record = try reader.next() {
+                do {
+                    switch record.kind {
+                    case .snapshot: snapshots.append(try WALSnapshot(decoding: record.data))
+                    case .state: commit = try HardState(decoding: record.data).commit
+                    case .metadata, .entry, .crc: break
+                    }
+                } catch {
+                    throw reader.corrupt("\(error)")
                 }
-                return nil
-            } catch {
-                return "\(error)"
             }
         }
         return snapshots.filter { $0.index <= commit }
@@ -58,19 +95,17 @@ extension WAL {
         throws(WALError) -> WALContents
     {
         let place = LogDirectory(fileSystem: fileSystem, path: directory)
+        let names = try neededSegments(in: place, from: start.index)
         var recovery = LogRecovery(start: start)
-        try read(neededSegments(in: place, from: start.index)[...], in: place) { record in
-            recovery.take(record)
+        return try withReader(of: names[...], in: place) { reader throws(WALError) in
+            try recovery.read(&reader, in: place.path)
         }
-        return WALContents(
-            metadata: try recovery.finish(in: place.path), hardState: recovery.hardState,
-            entries: recovery.entries)
     }
 
-    /// - Parameter take: returns an error message for an invalid record.
-    private static func read(
-        _ names: ArraySlice<SegmentName>, in place: LogDirectory, _ take: (WALRecord) -> String?
-    ) throws(WALError) {
+    private static func withReader<Value>(
+        of names: ArraySlice<SegmentName>, in place: LogDirectory,
+        _ body: (inout LogReader) throws(WALError) -> Value
+    ) throws(WALError) -> Value {
         var files: [(path: String, file: any File)] = []
         defer { for (_, file) in files { file.close() } }
         for name in names {
@@ -85,61 +120,60 @@ extension WAL {
                 ))
         }
         var reader = try LogReader(files)
-        while let record = try reader.next() {
-            if let problem = take(record) { throw reader.corrupt(problem) }
-        }
+        return try body(&reader)
     }
 
-    /// Opens the log for writing, and returns its content from a snapshot on. That content is
-    /// durable on return, even if the process that wrote it was killed before its sync.
-    ///
-    /// If the last record is torn by a power failure, copies the file to `{name}.broken` and
-    /// removes the record. Any other damage is an error with file and offset.
+    /// Locks the log and reads it from a snapshot on. Changes nothing. Damage that a power failure
+    /// cannot have caused is an error with file and offset.
     ///
     /// - Parameter start: must be recorded in the log; index 0 for the beginning of the log.
-    package static func open(
-        fileSystem: any FileSystem, directory: String, at start: WALSnapshot, segmentBytes: Int
-    ) throws(WALError) -> (WAL, WALContents) {
+    package static func examine(
+        fileSystem: any FileSystem, directory: String, at start: WALSnapshot
+    ) throws(WALError) -> ExaminedLog {
         let place = LogDirectory(fileSystem: fileSystem, path: directory)
         let names = try neededSegments(in: place, from: start.index)
         var held: [HeldSegment] = []
         do throws(WALError) {
             for name in names { held.append(try place.hold(name)) }
-            try withFileErrors { () throws(FileError) in
-                try fileSystem.syncAncestors(of: place.path)
-                // Remove files prepared by an earlier run, because their state is unknown.
-                for name in try fileSystem.list(place.path)
-                where name == "0.tmp" || name == "1.tmp" {
-                    try fileSystem.remove("\(place.path)/\(name)")
-                }
-                // The process that renamed the last segment may have been killed right after.
-                try fileSystem.syncDirectory(place.path)
-            }
             var reader = try LogReader(held.map { ($0.path, $0.file) })
             var recovery = LogRecovery(start: start)
-            while let record = try reader.next() {
-                if let problem = recovery.take(record) { throw reader.corrupt(problem) }
-            }
-            let metadata = try recovery.finish(in: place.path)
-            let segment = held.removeLast()
-            defer { held.append(segment) }
-            let tail = try withFileErrors(path: segment.path) { () throws(FileError) in
-                if reader.tear != nil { try repair(segment, in: place, at: reader.offset) }
-                return try cleanTail(segment, at: reader.offset, segmentBytes: segmentBytes)
-            }
-            let wal = WAL(
-                directory: place, metadata: metadata, segmentBytes: segmentBytes, finished: held,
-                tail: tail, checksum: reader.checksum, lastIndex: recovery.lastIndex,
-                hardState: recovery.hardState)
-            return (
-                wal,
-                WALContents(
-                    metadata: metadata, hardState: recovery.hardState, entries: recovery.entries)
-            )
+            let contents = try recovery.read(&reader, in: place.path)
+            return ExaminedLog(
+                contents, in: place, reader: reader, lastIndex: recovery.lastIndex, held: held)
         } catch {
             for segment in held { segment.file.close() }
             throw error
         }
+    }
+
+    /// Opens an examined log for writing. Its content is durable on return, even if the process
+    /// that wrote it was killed before its sync.
+    ///
+    /// If the last write is torn by a power failure, copies the file to `{name}.broken` and removes
+    /// that write.
+    package static func open(_ log: ExaminedLog, segmentBytes: Int) throws(WALError) -> WAL {
+        defer { log.close() }
+        let (place, reader, segment) = (log.place, log.reader, log.held[log.held.count - 1])
+        let fileSystem = place.fileSystem
+        try withFileErrors { () throws(FileError) in
+            try fileSystem.syncAncestors(of: place.path)
+            // Remove files prepared by an earlier run, because their state is unknown.
+            for name in try fileSystem.list(place.path) where name == "0.tmp" || name == "1.tmp" {
+                try fileSystem.remove("\(place.path)/\(name)")
+            }
+            // The process that renamed the last segment may have been killed right after.
+            try fileSystem.syncDirectory(place.path)
+        }
+        let tail = try withFileErrors(path: segment.path) { () throws(FileError) in
+            if reader.tear != nil { try repair(segment, in: place, at: reader.offset) }
+            return try prepareTail(segment, at: reader.offset, segmentBytes: segmentBytes)
+        }
+        let finished = Array(log.held.dropLast())
+        log.held = []
+        return WAL(
+            directory: place, metadata: log.contents.metadata, segmentBytes: segmentBytes,
+            finished: finished, tail: tail, checksum: reader.checksum, lastIndex: log.lastIndex,
+            hardState: log.contents.hardState)
     }
 
     // MARK: Finding segments
@@ -177,7 +211,8 @@ extension WAL {
 
     private static let copyBytes = 1 << 20
 
-    /// Copies the file to another name, and removes the torn record.
+    /// Copies the file to another name, and removes the torn write. If new records overwrote only
+    /// a part of it, the rest would look like damage later.
     private static func repair(_ segment: HeldSegment, in place: LogDirectory, at offset: Int)
         throws(FileError)
     {
@@ -198,23 +233,12 @@ extension WAL {
         try segment.file.sync()
     }
 
-    /// Makes the last segment durable and fills the rest of it with zeros. Parts of a torn write
-    /// may follow the end; if new records overwrote only some of them, the rest would look like
-    /// damage later.
-    private static func cleanTail(_ segment: HeldSegment, at offset: Int, segmentBytes: Int)
+    /// Makes the last segment durable, and allocates the rest of it.
+    private static func prepareTail(_ segment: HeldSegment, at offset: Int, segmentBytes: Int)
         throws(FileError) -> Tail
     {
         let file = segment.file
         var size = try file.size()
-        var position = offset
-        while position < size {
-            let bytes = try file.read(at: position, count: min(copyBytes, size - position))
-            if bytes.isEmpty { break }
-            if !Bytes(bytes).isAllZero {
-                try file.write([UInt8](repeating: 0, count: bytes.count), at: position)
-            }
-            position += bytes.count
-        }
         // The data that was read may exist only in the system's cache.
         try file.sync()
         if size < segmentBytes {

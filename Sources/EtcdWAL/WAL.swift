@@ -65,7 +65,8 @@ package final class WAL {
     /// An entry replaces an earlier one of the same index and all entries after that.
     ///
     /// - Parameter mustSync: whether all data written so far is durable on return. Otherwise a
-    ///   crash may lose the batch, but only together with everything after it.
+    ///   crash may lose the batch, but only together with everything after it. Must be true for
+    ///   entries, a new term and a vote: `LogRemainder` relies on it.
     package func append(entries: [Entry], hardState: HardState?, mustSync: Bool)
         throws(WALError)
     {

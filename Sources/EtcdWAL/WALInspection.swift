@@ -139,10 +139,11 @@ private struct LogSurveyor: LogRecordReceiver {
                             offset: reader.recordOffset, index: survey.lastIndex, problem))
                 }
             }
+            try reader.checkEnd(hardState: hardState, lastIndex: survey.lastIndex)
         } catch {
             guard error.kind == .corrupt else { throw error }
             let reason = reader.damage ?? error.description
-            if reader.segment > 0, reader.recordOffset == 0 {
+            if reader.isChainBroken {
                 // The checksum chain is broken between two segments, so the error is at the end of
                 // the first.
                 let before = survey.segments[first + reader.segment - 1]

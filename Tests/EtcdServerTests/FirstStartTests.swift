@@ -56,6 +56,17 @@ struct FirstStartTests {
         #expect(again.entries == opened.entries)
     }
 
+    @Test(
+        "the first entries have the bytes of the release",
+        arguments: [(SemanticVersion.etcd36, [8, 0, 16, 0]), (.etcd37, [16, 0, 24])]
+            as [(SemanticVersion, [UInt8])])
+    func foundingBytes(release: SemanticVersion, start: [UInt8]) throws {
+        let opened = try Bootstrap.create(
+            directory, in: disk, localID: FirstStartTests.initialMembers[0].id, clusterID: 7,
+            initialMembers: FirstStartTests.initialMembers, release: release, segmentBytes: 4_096)
+        #expect(opened.entries.map { $0.data.array.starts(with: start) } == [true, true, true])
+    }
+
     @Test("a joining member starts with an empty log")
     func joining() throws {
         try create(initialMembers: []).wal.close()

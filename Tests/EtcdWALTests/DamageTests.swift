@@ -123,11 +123,13 @@ import Testing
     @Test func recordsAfterTheEndAreErasedBeforeTheNextWrite() throws {
         let fixture = try DamageTests.fixture()
         let offsets = frameOffsets(fixture.tail)
-        for position in offsets[6]..<offsets[6] + 8 { fixture.tail[position] = 0 }
+        for position in offsets[8]..<offsets[8] + 8 { fixture.tail[position] = 0 }
+        let torn = fixture.tail
         let (wal, contents) = try fixture.open()
-        #expect(contents.entries == entries(1...3))
-        #expect(fixture.tail.suffix(from: offsets[6]).allSatisfy { $0 == 0 })
-        for number in 4...9 as ClosedRange<UInt64> {
+        #expect(contents.entries == entries(1...4))
+        #expect(fixture.tail.suffix(from: offsets[8]).allSatisfy { $0 == 0 })
+        #expect(fixture.disk[fixture.path("\(fixture.segments[0]).broken")] == torn)
+        for number in 5...9 as ClosedRange<UInt64> {
             try wal.append(entries: [entry(number)], hardState: nil, mustSync: true)
             #expect(try fixture.contents().entries == entries(1...number))
         }
@@ -135,22 +137,109 @@ import Testing
 
     @Test(
         arguments: [
-            (UInt64(1) << 27, true),  // longer than the file: a torn write
-            (UInt64(1) << 40, false),  // larger than any record
-            (0x83 << 56 | 44, false),  // wrong padding for its size
-            (0x05 << 56 | 40, false),  // padding without its flag
-            (0x80 << 56, false),  // an empty record
-        ] as [(UInt64, Bool)])
-    func lengths(word: UInt64, isRepaired: Bool) throws {
+            0, UInt64(1) << 27,  // longer than the file
+            UInt64(1) << 40,  // larger than any record
+            0x83 << 56 | 44,  // wrong padding for its size
+            0x05 << 56 | 40,  // padding without its flag
+            0x80 << 56,  // an empty record
+        ] as [UInt64])
+    func lengths(word: UInt64) throws {
         let fixture = try DamageTests.fixture()
         let offset = frameOffsets(fixture.tail)[4]
         for byte in 0..<8 { fixture.tail[offset + byte] = UInt8(word >> (8 * byte) & 255) }
-        if isRepaired {
-            #expect(try fixture.contents().entries == entries(1...1))
-        } else {
-            let error = #expect(throws: WALError.self) { try fixture.contents() }
-            #expect(error?.description.contains("at byte \(offset):") == true, "\(error!)")
+        let error = #expect(throws: WALError.self) { try fixture.contents() }
+        #expect(error?.description.contains("at byte \(offset):") == true, "\(error!)")
+    }
+
+    /// Writes 30 entries as the only voter does, or as a follower, whose commit index lags behind.
+    private static func busyFixture(lags: Bool) throws -> LogFixture {
+        let fixture = LogFixture(segmentBytes: 16_384)
+        let wal = try fixture.create()
+        for number in 1...30 as ClosedRange<UInt64> {
+            let hardState = state(1, commit: lags ? number / 2 : number)
+            try wal.append(
+                entries: [entry(number, bytes: 150)], hardState: lags ? nil : hardState,
+                mustSync: true)
+            if lags { try wal.append(entries: [], hardState: hardState, mustSync: number == 1) }
         }
+        wal.close()
+        return fixture
+    }
+
+    @Test(arguments: [false, true], [8, 512, 2_048])
+    func zerosBeforeALaterWriteAreDamage(lags: Bool, count: Int) throws {
+        let fixture = try DamageTests.busyFixture(lags: lags)
+        let whole = fixture.tail
+        let offsets = frameOffsets(whole)
+        // The last two writes stay.
+        let end = offsets[offsets.count - 5]
+        let starts = count == 8 ? offsets : Array(stride(from: 0, to: end, by: 512))
+        for start in starts where start + count <= end {
+            var damaged = whole
+            damaged.replaceSubrange(start..<start + count, with: repeatElement(0, count: count))
+            fixture.tail = damaged
+            let error = #expect(throws: WALError.self, "at \(start)") { try fixture.open() }
+            #expect(error?.kind == .corrupt)
+            #expect(fixture.tail == damaged)
+            #expect(try fixture.disk.list(LogFixture.directory) == fixture.segments)
+            let survey = try WAL.survey(fileSystem: fixture.disk, directory: LogFixture.directory)
+            #expect(survey.findings.first?.severity == .damage)
+        }
+    }
+
+    @Test func anySectorsOfTheWritesSinceTheLastSyncMayBeLost() throws {
+        let fixture = try DamageTests.busyFixture(lags: true)
+        let synced = fixture.tail
+        let wal = try fixture.open().0
+        for commit in 16...30 as ClosedRange<UInt64> {
+            try wal.append(entries: [], hardState: state(1, commit: commit), mustSync: false)
+        }
+        try wal.append(
+            entries: entries(31...42, term: 2, bytes: 150), hardState: state(2, commit: 42),
+            mustSync: true)
+        wal.close()
+        let written = fixture.tail
+        let first = frameOffsets(synced).last! / 512
+        let count = frameOffsets(written).last! / 512 - first + 1
+        try #require(count >= 5)
+        for lost in 1..<1 << count {
+            var torn = written
+            for sector in 0..<count where lost >> sector & 1 == 1 {
+                let range = (first + sector) * 512..<(first + sector + 1) * 512
+                torn[range] = synced[range]
+            }
+            fixture.tail = torn
+            #expect(try fixture.contents().entries.count >= 30, "sectors \(lost)")
+        }
+    }
+
+    @Test func aLogInATornValueIsNoLaterWrite() throws {
+        let inner = try DamageTests.busyFixture(lags: false).tail
+        for shift in 0..<8 {
+            var fixture = try DamageTests.fixture()
+            fixture.segmentBytes = 16_384
+            let wal = try fixture.open().0
+            let value = [UInt8](repeating: 1, count: 2_000 + shift) + inner.prefix(1_500)
+            try wal.append(
+                entries: [Entry(term: 1, index: 6, data: Bytes(value))], hardState: nil,
+                mustSync: false)
+            let end = frameOffsets(fixture.tail)[10]
+            fixture.tail.replaceSubrange(
+                (end / 512 + 1) * 512..<(end / 512 + 2) * 512, with: repeatElement(0, count: 512))
+            #expect(try fixture.contents().entries.count == 5)
+        }
+    }
+
+    @Test(arguments: [0, 3, 1_000])
+    func aLastSegmentWithoutItsHeadIsDamage(size: Int) throws {
+        let fixture = LogFixture(segmentBytes: 1_000)
+        let wal = try fixture.create()
+        try wal.append(entries: [entry(1, bytes: 1_000)], hardState: nil, mustSync: true)
+        wal.close()
+        try #require(fixture.segments.count == 2)
+        fixture.tail = [UInt8](repeating: 0, count: size)
+        let error = #expect(throws: WALError.self) { try fixture.open() }
+        #expect(error?.description.contains("\(fixture.segments[1]) is damaged at byte 0") == true)
     }
 
     @Test func aLogThatEndsBeforeItsCommitIsRejected() throws {

@@ -6,6 +6,16 @@ import Raft
 import RuntimeCore
 import TestSupport
 
+extension WAL {
+    /// Examines and opens a log.
+    static func open(
+        fileSystem: any FileSystem, directory: String, at start: WALSnapshot, segmentBytes: Int
+    ) throws(WALError) -> (WAL, WALContents) {
+        let log = try examine(fileSystem: fileSystem, directory: directory, at: start)
+        return (try open(log, segmentBytes: segmentBytes), log.contents)
+    }
+}
+
 struct LogFixture {
     static let directory = "/data/member/wal"
     static let metadata = Bytes([8, 1, 16, 2])

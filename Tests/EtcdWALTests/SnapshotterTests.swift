@@ -61,14 +61,14 @@ import Testing
         let first = log.path(log.segments[0])
         let intact = log.disk[first]
         log.disk[first]![500] ^= 1
-        #expect(try files.loadNewest(recordedIn: LogFixture.directory) == snapshot(28))
+        #expect(try files.loadNewest(recordedIn: LogFixture.directory).file == snapshot(28))
         log.disk[first] = intact
         // A crash before the record of a snapshot.
         try files.save(snapshot(30))
-        #expect(try files.loadNewest(recordedIn: LogFixture.directory) == snapshot(28))
+        #expect(try files.loadNewest(recordedIn: LogFixture.directory).file == snapshot(28))
         log.disk["/snap/\(name(30))"] = nil
         log.disk["/snap/\(name(28))"] = [1]
-        #expect(try files.loadNewest(recordedIn: LogFixture.directory) == snapshot(2))
+        #expect(try files.loadNewest(recordedIn: LogFixture.directory).file == snapshot(2))
     }
 
     @Test func filesAreReadableByTheirOwnerOnly() throws {
@@ -93,6 +93,8 @@ import Testing
                 disk[path] = damaged
                 let loaded = try snapshotter.loadNewest(matching: records(10, 20))
                 #expect(loaded == snapshot(10), "byte \(position)")
+                #expect(disk[path] == damaged)
+                try snapshotter.removeLeftOvers()
                 #expect(disk[path] == nil)
                 #expect(disk[path + ".broken"] == damaged)
             }
@@ -104,7 +106,7 @@ import Testing
         for name in ["tmp-0000000000000001-0000000000000014", "tmp123", "db.tmp.7", "db"] {
             try disk.write([], to: "/snap/\(name)")
         }
-        #expect(try snapshotter.loadNewest(matching: records(10)) != nil)
+        try snapshotter.removeLeftOvers()
         #expect(try disk.list("/snap") == [name(10), "db"])
     }
 

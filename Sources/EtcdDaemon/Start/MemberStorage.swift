@@ -26,7 +26,8 @@ struct MemberStorage {
             if config.forceNewCluster { try rejectForce() }
             let opened = try Bootstrap.create(
                 directory, in: fileSystem, localID: local.id,
-                clusterID: clusterID(of: initialMembers.map(\.id)), initialMembers: initialMembers)
+                clusterID: clusterID(of: initialMembers.map(\.id)), initialMembers: initialMembers,
+                release: config.serverVersion)
             return (opened, Cluster())
         case .existingCluster(let local, _, let clusterID):
             if config.forceNewCluster { try rejectForce() }
@@ -38,6 +39,14 @@ struct MemberStorage {
             let opened = try progress.during("reading the log", of: 0) {
                 () throws(BootstrapError) in
                 try Bootstrap.open(directory, in: fileSystem)
+            }
+            if let tear = opened.tear {
+                logger.warning(
+                    "removed an incomplete write from the end of the log",
+                    metadata: [
+                        "path": "\(tear.path)", "offset": "\(tear.offset)",
+                        "copy": "\(tear.path).broken",
+                    ])
             }
             let cluster = try Bootstrap.restoreState(of: opened, into: v2State)
             if cluster.isRemoved(opened.localID) { throw BootstrapError.removed }
@@ -185,6 +194,7 @@ extension ReplicaConfiguration {
             snapshotDirectory: DataDirectory(
                 root: config.dataDirectory, walDirectory: config.walDirectory
             ).snapshots, serverVersion: release)
+        servesV2 = config.enableV2
     }
 }
 

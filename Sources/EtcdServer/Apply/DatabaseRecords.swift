@@ -25,6 +25,21 @@ package struct DowngradeState: Sendable, Hashable {
     }
 }
 
+extension Cluster {
+    /// Returns the membership of a database as it was in the configuration of a snapshot. The
+    /// database of a leader that is still replaying its log can contain later changes.
+    func limited(to confState: ConfState) -> Cluster {
+        let ids = confState.voters + confState.learners
+        let members = ids.map { id in
+            var found = member(id) ?? Member(id: id, peerURLs: [])
+            found.isLearner = confState.learners.contains(id)
+            return found
+        }
+        return Cluster(
+            members: members, removed: removed.filter { !ids.contains($0) }, version: version)
+    }
+}
+
 package enum DatabaseRecords {
     static let meta = StoreBuckets.meta
     static let cluster = Bucket(name: Bytes("cluster"), number: 4, isSequential: false)
@@ -174,16 +189,6 @@ package enum DatabaseRecords {
         return DowngradeState(
             targetVersion: value["target-version"]?.text ?? "",
             isEnabled: value["enabled"]?.bool ?? false)
-    }
-
-    /// Whether the database contains any member; those of releases before 3.5 do not always.
-    static func hasMembers(in backend: Backend) -> Bool {
-        var found = false
-        backend.scan(members, from: .empty, to: nil) { _, _ in
-            found = true
-            return false
-        }
-        return found
     }
 
     /// Returns the membership as of the last entry that the database contains. The newest snapshot

@@ -29,7 +29,6 @@ extension Bootstrap {
     ) throws(BootstrapError) -> V3State {
         do {
             try removeLeftOvers(directory, fileSystem)
-            try checkPresent(directory, fileSystem, snapshot, cluster)
             var backend = try open(directory, fileSystem, settings)
             let received = DatabaseRecords.receivedPath(
                 snapshot.index, in: directory.snapshots)
@@ -61,7 +60,12 @@ extension Bootstrap {
                 random: random,
                 savedIndex: savesIndex
                     ? IndexFiles(directory: directory.savedIndex, in: fileSystem) : nil)
-            if !cluster.members.isEmpty, !DatabaseRecords.hasMembers(in: backend) {
+            // Databases of releases before 3.5 may have no members, or after a restore only those
+            // of the original cluster.
+            let stored = DatabaseRecords.membership(in: backend, otherwise: Cluster()).members
+            if !cluster.members.isEmpty, stored.isEmpty || applied == snapshot.index,
+                stored.allSatisfy({ cluster.member($0.id) == nil })
+            {
                 DatabaseRecords.replaceMembership(with: cluster, in: backend)
             }
             return v3State
@@ -69,7 +73,8 @@ extension Bootstrap {
             throw error
         } catch {
             throw BootstrapError(
-                description: "cannot open the database \(directory.database): \(error)")
+                description: "cannot open the database \(directory.database): "
+                    + explanation(of: error, in: directory))
         }
     }
 
@@ -110,23 +115,6 @@ extension Bootstrap {
                 + "it, or set --wal-dir. If it is lost, remove the member, empty its data "
                 + "directory and add it again. If no other member is left, create a new cluster "
                 + "from the database: snapshot restore --skip-hash-check")
-    }
-
-    /// A snapshot in the log without the database that belongs to it: all keys would be lost
-    /// silently.
-    private static func checkPresent(
-        _ directory: DataDirectory, _ fileSystem: any FileSystem, _ snapshot: SnapshotMetadata,
-        _ cluster: Cluster
-    ) throws {
-        guard snapshot.index > 0, try fileSystem.info(directory.database) == nil,
-            try fileSystem.info(
-                DatabaseRecords.receivedPath(snapshot.index, in: directory.snapshots)) == nil
-        else { return }
-        guard let version = cluster.version.flatMap({ SemanticVersion($0) }), version.major < 3
-        else {
-            throw BootstrapError(
-                description: "database file (\(directory.database)) of the backend is missing")
-        }
     }
 
     /// Removes files of an interrupted transfer or defragmentation.

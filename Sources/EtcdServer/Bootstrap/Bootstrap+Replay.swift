@@ -29,6 +29,8 @@ extension Bootstrap {
         let contents = try WAL.read(
             fileSystem: fileSystem, directory: source.log,
             at: start ?? WALSnapshot(index: 0, term: 0))
+        try StoredDatabase(backend).check(
+            against: contents, from: start ?? WALSnapshot(index: 0, term: 0))
         guard let last = contents.entries.last, last.index > applied else { return applied }
         let v3State = try V3State(
             backend: backend, confState: ConfState(), settings: V3State.Settings(),
@@ -72,6 +74,7 @@ extension Bootstrap {
                 .survey()
             let snapshot = files.compactMap { try? $0.content.get() }.first {
                 $0.metadata.index == start.index && $0.metadata.term == start.term
+                    && !$0.data.isEmpty
             }
             if let snapshot {
                 cluster = try v2State.restore(snapshot).get()

@@ -45,7 +45,7 @@ extension Bootstrap {
             let opened = try createLog(
                 directory, in: fileSystem, localID: localID,
                 clusterID: clusterID(of: initialMembers.map(\.id)), initialMembers: initialMembers,
-                vote: initialMembers[0].id)
+                release: .etcd35, vote: initialMembers[0].id)
             defer { opened.wal.close() }
             try opened.snapshotter.save(
                 Snapshot(metadata: metadata, data: ClusterRecords.saved(cluster)))

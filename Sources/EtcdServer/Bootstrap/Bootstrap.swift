@@ -1,8 +1,10 @@
 //  Creates or opens a data directory, and reads the state that a replica starts with.
 
+import EtcdBackend
 package import EtcdMembership
 import EtcdProto
 package import EtcdWAL
+import Protobuf
 package import Raft
 package import RuntimeCore
 
@@ -43,6 +45,8 @@ package struct OpenedLog {
     package var hardState: HardState
     package var entries: [Entry]
     package let snapshot: Snapshot?
+    /// The incomplete write that was removed from the end of the log.
+    package var tear: (path: String, offset: Int)?
 
     package var snapshotMetadata: SnapshotMetadata {
         snapshot?.metadata ?? SnapshotMetadata(index: 0, term: 0)
@@ -63,17 +67,19 @@ package enum Bootstrap {
 
     /// Creates the files of a member that starts for the first time.
     ///
-    /// - Parameter initialMembers: the members of a new cluster; empty when joining an existing
-    ///   one, whose leader then sends the log.
+    /// - Parameters:
+    ///   - initialMembers: the members of a new cluster; empty when joining an existing one, whose
+    ///     leader then sends the log.
+    ///   - release: the release of etcd whose first entries the log gets.
     package static func create(
         _ directory: DataDirectory, in fileSystem: any FileSystem & Sendable, localID: MemberID,
-        clusterID: UInt64, initialMembers: [Member], segmentBytes: Int = Limits.walSegmentBytes
+        clusterID: UInt64, initialMembers: [Member], release: SemanticVersion = .etcd37,
+        segmentBytes: Int = Limits.walSegmentBytes
     ) throws(BootstrapError) -> OpenedLog {
         try checkUnused(directory, in: fileSystem)
         return try createLog(
             directory, in: fileSystem, localID: localID, clusterID: clusterID,
-            initialMembers: initialMembers,
-            segmentBytes: segmentBytes)
+            initialMembers: initialMembers, release: release, segmentBytes: segmentBytes)
     }
 
     /// Like `create`, but ignores an existing database.
@@ -81,12 +87,13 @@ package enum Bootstrap {
     /// - Parameter vote: the member for which this one has voted in the first term.
     static func createLog(
         _ directory: DataDirectory, in fileSystem: any FileSystem, localID: MemberID,
-        clusterID: UInt64, initialMembers: [Member], vote: MemberID = .none,
+        clusterID: UInt64, initialMembers: [Member], release: SemanticVersion,
+        vote: MemberID = .none,
         segmentBytes: Int = Limits.walSegmentBytes
     ) throws(BootstrapError) -> OpenedLog {
         // The log contains them from its creation on: a later start uses an existing log as it is,
         // and a cluster without members cannot elect a leader.
-        let entries = foundingEntries(initialMembers)
+        let entries = foundingEntries(initialMembers, of: release)
         let hardState = entries.last.map { HardState(term: 1, vote: vote, commit: $0.index) }
         do {
             try fileSystem.createDirectory(directory.root, permissions: 0o700)
@@ -106,41 +113,77 @@ package enum Bootstrap {
         }
     }
 
-    /// The entries that add the initial members. Identical on all of them: ordered by member id,
-    /// term 1.
-    private static func foundingEntries(_ initialMembers: [Member]) -> [Entry] {
-        initialMembers.sorted { $0.id < $1.id }.enumerated().map { position, member in
+    /// The entries that add the initial members. Every one of them writes these itself, with the
+    /// same bytes as etcd: ordered by member id, term 1.
+    private static func foundingEntries(_ initialMembers: [Member], of release: SemanticVersion)
+        -> [Entry]
+    {
+        // From 3.7 on, etcd omits the request id, which is 0 and the first field.
+        let omitted = release >= .etcd37 ? ProtobufSize.field(1, UInt64(0)) : 0
+        return initialMembers.sorted { $0.id < $1.id }.enumerated().map { position, member in
             let change = ConfChange(
                 id: 0, kind: .addNode, node: member.id, context: Bytes(member.json()))
             return Entry(
                 term: 1, index: LogIndex(UInt64(position) + 1), kind: .confChange,
-                data: Bytes(change.encoded))
+                data: Bytes(Array(change.encoded.dropFirst(omitted))))
         }
     }
 
-    /// Opens the files of a member that has run before.
+    /// Opens the log of a member that has run before. Changes no file unless log, snapshots and
+    /// database fit together.
     package static func open(
-        _ directory: DataDirectory, in fileSystem: any FileSystem,
+        _ directory: DataDirectory, in fileSystem: any FileSystem & Sendable,
         segmentBytes: Int = Limits.walSegmentBytes
     ) throws(BootstrapError) -> OpenedLog {
+        let snapshotter = Snapshotter(fileSystem: fileSystem, directory: directory.snapshots)
+        var examined: ExaminedLog?
+        defer { examined?.close() }
+        let plan: StartPlan
         do {
+            plan = try StartPlan(directory, in: fileSystem, snapshotter) { start in
+                examined?.close()
+                let log = try WAL.examine(
+                    fileSystem: fileSystem, directory: directory.log, at: start)
+                examined = log
+                return log.contents
+            }
+        } catch {
+            throw BootstrapError(
+                description: "cannot open the data directory, and nothing was changed: "
+                    + explanation(of: error, in: directory))
+        }
+        guard let examined else { preconditionFailure("a plan without a log") }
+        do {
+            let metadata = try LogMetadata(decoding: plan.contents.metadata)
             try fileSystem.createDirectory(directory.snapshots, permissions: 0o700)
-            let snapshotter = Snapshotter(fileSystem: fileSystem, directory: directory.snapshots)
-            let snapshot = try snapshotter.loadNewest(recordedIn: directory.log)
-            let start =
-                snapshot.map { WALSnapshot(index: $0.metadata.index, term: $0.metadata.term) }
-                ?? WALSnapshot(index: 0, term: 0)
-            let (wal, contents) = try WAL.open(
-                fileSystem: fileSystem, directory: directory.log, at: start,
-                segmentBytes: segmentBytes)
-            let metadata = try LogMetadata(decoding: contents.metadata)
+            try snapshotter.removeLeftOvers()
+            let tear = examined.tear
+            let wal = try WAL.open(examined, segmentBytes: segmentBytes)
+            if plan.isSnapshotRebuilt, let snapshot = plan.snapshot {
+                // Later starts must replay the v2 requests that follow from now on.
+                try wal.raiseCommit(to: snapshot.metadata.index)
+                try snapshotter.save(snapshot)
+                try wal.saveSnapshot(WALSnapshot(snapshot.metadata))
+            }
             return OpenedLog(
                 wal: wal, snapshotter: snapshotter, localID: MemberID(metadata.nodeID),
-                clusterID: metadata.clusterID, hardState: contents.hardState,
-                entries: contents.entries, snapshot: snapshot)
+                clusterID: metadata.clusterID, hardState: plan.contents.hardState,
+                entries: plan.contents.entries, snapshot: plan.snapshot, tear: tear)
         } catch {
             throw BootstrapError(description: "cannot open the data directory: \(error)")
         }
+    }
+
+    /// Returns the text of an error, with the next step if files are damaged or do not fit
+    /// together.
+    static func explanation(of error: any Error, in directory: DataDirectory) -> String {
+        var isDamage = error is StorageMismatch || (error as? WALError)?.isDamage == true
+        if case .corrupt? = error as? BackendError { isDamage = true }
+        guard isDamage else { return "\(error)" }
+        return "\(error). If the other members have a quorum, replace this one: move its data away "
+            + "and start it with --join and --replace. Otherwise restore a backup, or create a new "
+            + "cluster from the database if that is intact: etcd-swift snapshot restore "
+            + "--skip-hash-check \(directory.database)"
     }
 
     /// Restores the v2 keys from the newest snapshot, and returns the membership in it. The apply

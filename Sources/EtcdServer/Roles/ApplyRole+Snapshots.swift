@@ -60,7 +60,10 @@ extension ApplyRole {
     ) {
         // This member is stopping, so consensus needs no response.
         guard !hasFailed else { return }
-        if isReplayingV2Keys { return snapshotRequests.reject(peer, now: now) }
+        // During the replay at a start, the follower would get a database that is ahead of its log.
+        if isReplayingV2Keys || appliedIndex < v3.appliedIndex {
+            return snapshotRequests.reject(peer, now: now)
+        }
         do throws(BackendError) {
             let snapshot = try makeSnapshot(now)
             databases.put(v3.backend.committedSnapshot(), for: peer, now: now)
@@ -134,12 +137,22 @@ extension ApplyRole {
             fail("database of snapshot \(snapshot.metadata.index): \(error)", &outputs)
             return
         }
+        var complete = snapshot
+        if snapshot.data.isEmpty {
+            // From 3.8 on, etcd sends the membership only in the database.
+            let stored = DatabaseRecords.membership(in: v3.backend, otherwise: members.snapshot)
+            let cluster = stored.limited(to: snapshot.metadata.confState)
+            complete = Snapshot(metadata: snapshot.metadata, data: ClusterRecords.saved(cluster))
+        }
         var collected = ReplyBatches()
-        switch v2State.restore(snapshot, endWatch: { collected.add($0, .v2WatchEnded) }) {
+        switch v2State.restore(complete, endWatch: { collected.add($0, .v2WatchEnded) }) {
         case .failure(let error):
             fail("snapshot at index \(snapshot.metadata.index): \(error)", &outputs)
         case .success(let cluster):
-            DatabaseRecords.removeUnknownMembers(to: cluster, from: v3.backend, logger: logger)
+            // A database with later entries may have later members.
+            if v3.appliedIndex == snapshot.metadata.index {
+                DatabaseRecords.removeUnknownMembers(to: cluster, from: v3.backend, logger: logger)
+            }
             logger.info("applySnapshot: opened snapshot backend")
             members.update { $0 = cluster }
             appliedIndex = snapshot.metadata.index
@@ -149,6 +162,8 @@ extension ApplyRole {
             snapshotRequests.discardAll()
             snapshots.saved(
                 appliedIndex, containsV2Keys: !members.clusterRelease.hasV2KeysEntries)
+            // A file with the membership follows, so that a start need not derive it.
+            if snapshot.data.isEmpty { snapshots.force() }
             outputs.append(.peers(.replaceAll(cluster.members)))
             if cluster.isRemoved(members.localID) { outputs.append(.event(.removed)) }
             status.publish(applied: appliedIndex)

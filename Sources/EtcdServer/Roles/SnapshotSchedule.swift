@@ -12,7 +12,8 @@ struct SnapshotSchedule {
     private(set) var last: LogIndex
     /// Whether the newest snapshot contains v2 keys, which etcd from 3.6 on rejects.
     private var containsV2Keys: Bool
-    /// The cluster version has been lowered: the log should not require a newer release.
+    /// The cluster version has been lowered, so that the log should not require a newer release; or
+    /// the file of the newest snapshot is empty.
     private(set) var isForced = false
     /// The size of the entries applied after `last`.
     private var logBytes = 0

@@ -1,5 +1,6 @@
 //  The log role on a simulated disk: when writes are durable, and how the log closes.
 
+import EtcdBackend
 import EtcdProto
 import Raft
 import RuntimeCore
@@ -61,6 +62,14 @@ private final class LogBench {
         return try open()
     }
 
+    /// Creates the database that a snapshot at `index` needs.
+    func commitDatabase(at index: LogIndex) throws {
+        let state = emptyV3State(on: disk)
+        state.noteApplied(index, 1)
+        try state.commit()
+        state.backend.close()
+    }
+
     func open() throws -> OpenedLog {
         try Bootstrap.open(
             LogBench.directory, in: disk, segmentBytes: LogBench.segmentBytes)
@@ -101,6 +110,7 @@ struct LogRoleTests {
             bench.run([append(1, bytes: 10), .saveSnapshot(snapshot)]) == [
                 "persisted 1", "saved 1",
             ])
+        try bench.commitDatabase(at: 1)
         let opened = try bench.reopened()
         #expect(opened.snapshot == snapshot)
         #expect(opened.hardState == HardState(term: 1, vote: 1, commit: 1))
@@ -117,6 +127,7 @@ struct LogRoleTests {
             append(4, bytes: 10), .saveSnapshot(snapshot), append(5, bytes: 10, commit: 3),
         ])
         #expect(outputs == ["persisted 4", "saved 3", "persisted 5"])
+        try bench.commitDatabase(at: 3)
         #expect(try bench.reopened().entries.map(\.index) == [4, 5])
     }
 
@@ -193,6 +204,8 @@ struct LogRoleTests {
             #expect(outputs == ["persisted \(number)"])
         }
         #expect(try bench.segments() == Array(1...6))
+        bench.disk.capacity = .max
+        try bench.commitDatabase(at: 5)
         #expect(try bench.reopened().entries.map(\.index) == [6, 7])
     }
 

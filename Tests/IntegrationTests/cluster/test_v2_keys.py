@@ -1,6 +1,8 @@
 """The keys of the v2 API in clusters with members of etcd 3.7, which has none
 (Documentation/V2Keys.md). The other order, from 3.5 to our program, is in test_mixed_cluster.py."""
 
+import pathlib
+
 import pytest
 
 import harness
@@ -43,7 +45,7 @@ def wait_for_copies(members, value):
     for member in members:
         harness.eventually(lambda: member.value("/x") == value, 20, f"the keys of {member.name}")
         assert member.value("/kept") == "1"
-        assert gauge(member) == ["1"]
+        harness.eventually(lambda: gauge(member) == ["1"], 20, "the metric")
 
 
 def test_read_only_beside_etcd():
@@ -55,9 +57,28 @@ def test_read_only_beside_etcd():
         for member in (first, second):
             assert "runs on late" in reason(member)
             assert member.value("/x", "?quorum=true") in ("1", "no")
-            assert gauge(member) == ["0"]
+            harness.eventually(lambda: gauge(member) == ["0"], 20, "the metric")
         replace(late, PROGRAM)
         wait_for_copies(cluster.members, "2")
+
+
+def test_unused_keys_leave_no_trace():
+    """The tools of etcd read our log: it begins with etcd's bytes, and has no entry of ours."""
+    with harness.Cluster(2, [PROGRAM.etcd, ETCD.etcd]) as cluster:
+        ours = cluster.members[0]
+        harness.eventually(lambda: gauge(ours) == ["0"], 20, "read-only v2 keys")
+        assert "runs on infra1" in reason(ours)
+        ours.terminate()
+        logs = []
+        for member in cluster.members:
+            (segment,) = pathlib.Path(member.data_dir, "member/wal").glob("*.wal")
+            with open(segment, "rb") as file:
+                logs.append(file.read(1 << 16))
+        assert b"cannot store them" not in logs[0]
+        # The kind and the size of the first entry's data, which follow its term and index.
+        first = b"\x08\x01\x10\x01\x18\x01\x22"
+        entries = [log[log.index(first):][:100] for log in logs]
+        assert entries[0] == entries[1]
 
 
 def test_snapshot_of_etcd():

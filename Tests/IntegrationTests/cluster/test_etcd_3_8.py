@@ -1,0 +1,102 @@
+"""Snapshots and data directories of etcd 3.8, which has the membership only in its database.
+ETCD_REFERENCE_3_8 names a directory with that program."""
+
+import os
+import pathlib
+
+import pytest
+
+import harness
+from releases import OURS, Release, agree
+from v3_client import Client, done
+
+ETCD = Release("3.8", os.path.join(os.environ.get("ETCD_REFERENCE_3_8", "/nowhere"), "etcd"), "")
+PROGRAM = OURS[0]
+SHORT_LOG = ["--snapshot-count", "20", "--snapshot-catchup-entries", "5"]
+pytestmark = pytest.mark.skipif(not PROGRAM.available, reason="needs our program")
+needs_etcd = pytest.mark.skipif(not ETCD.available, reason="needs the program of etcd 3.8")
+
+
+def fill(member):
+    with Client(member.client) as client:
+        for number in range(60):
+            client.put("k", str(number))
+
+
+def replace(member, release):
+    member.terminate()
+    return release.run_by(member).start().wait_ready()
+
+
+def lag_behind(cluster, member, leader):
+    """Restarts the member so that it receives a snapshot from `leader`."""
+    if not leader.is_leader():
+        with Client(cluster.leader().client) as client:
+            done(client.call("MoveLeader", targetID=int(leader.id(), 16)))
+    member.terminate()
+    fill(leader)
+    member.start().wait_ready()
+    assert "applied snapshot" in member.log()
+
+
+def check(cluster, member):
+    assert {each["name"] for each in member.members()} == {each.name for each in cluster.members}
+    fill(member)
+    agree(cluster.members)
+    harness.eventually(lambda: member.put("/x", "1").status in (200, 201), 60, "writable v2 keys")
+    assert member.value("/kept", "?quorum=true") == "1"
+
+
+def test_without_snapshot_files():
+    """The log has a gap before a received snapshot, whose file is missing as 3.8 leaves it."""
+    with harness.Cluster(3, flags=SHORT_LOG) as cluster:
+        member = cluster.followers()[0]
+        member.put("/kept", "1")
+        lag_behind(cluster, member, cluster.leader())
+        member.kill()
+        for path in pathlib.Path(member.data_dir, "member/snap").glob("*.snap"):
+            path.unlink()
+        checked = harness.run([harness.OURS, "check", "--data-dir", member.data_dir])
+        assert checked.returncode == 0, checked.stdout
+        check(cluster, member.start().wait_ready())
+
+
+@needs_etcd
+def test_snapshot_from_leader():
+    with harness.Cluster(3, flags=SHORT_LOG) as cluster:
+        member, _, leader = cluster.members
+        member.put("/kept", "1")
+        replace(leader, ETCD)
+        lag_behind(cluster, member, leader)
+        member.kill()
+        member.start().wait_ready()
+        replace(leader, PROGRAM)
+        check(cluster, member)
+
+
+@needs_etcd
+def test_visit():
+    """3.8 receives a snapshot in our directory, and records more of its own."""
+    with harness.Cluster(3, flags=SHORT_LOG) as cluster:
+        member, _, leader = cluster.members
+        member.put("/kept", "1")
+        replace(member, ETCD)
+        lag_behind(cluster, member, leader)
+        fill(member)
+        check(cluster, replace(member, PROGRAM))
+
+
+@needs_etcd
+def test_visit_of_the_only_member(start):
+    """3.8 raises the cluster version, which must be lowered again."""
+    member = start(flags=SHORT_LOG)
+    member.put("/kept", "1")
+    replace(member, ETCD)
+    harness.eventually(lambda: member.cluster_version() == "3.8.0", 30, "cluster version 3.8")
+    fill(member)
+    assert member.gateway("maintenance/downgrade", action="ENABLE", version="3.7").status == 200
+    harness.eventually(lambda: member.request("GET", "/version").json()["storage"] == "3.7.0", 30,
+                       "the schema of 3.7")
+    replace(member, PROGRAM)
+    harness.eventually(lambda: member.put("/x", "1").status == 201, 60, "writable v2 keys")
+    assert member.value("/kept") == "1"
