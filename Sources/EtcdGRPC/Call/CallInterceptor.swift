@@ -69,7 +69,8 @@ extension IncomingCall {
     ///
     /// - Parameter isPermitted: if false, the call counts for its caller's rate limit only, so that
     ///   it cannot use up that of a prefix.
-    func admit(_ keys: @autoclosure () -> [NamedKeys], isPermitted: Bool = true) throws(GRPCStatus) {
+    func admit(_ keys: @autoclosure () -> [NamedKeys], isPermitted: Bool = true) throws(GRPCStatus)
+    {
         try interceptor.check(endpoint, metadata)
         guard let supervision = interceptor.supervision, supervision.limits != nil else { return }
         guard
