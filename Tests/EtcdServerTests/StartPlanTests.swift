@@ -96,6 +96,17 @@ struct StartPlanTests {
         #expect(disk["\(directory.log)/0.tmp"] == nil)
     }
 
+    @Test("entries that the database has applied count as committed")
+    func lostCommitIndex() throws {
+        try makeLog()
+        try makeDatabase(applied: 30)
+        let opened = try open()
+        try opened.wal.append(entries: [Entry(term: 2, index: 31)], hardState: nil, mustSync: true)
+        opened.wal.close()
+        try makeDatabase(applied: 31)
+        #expect(try open().hardState.commit == 31)
+    }
+
     @Test("a log without its last segment ends before the database")
     func lastSegment() throws {
         try makeLog()

@@ -62,6 +62,10 @@ package struct StartPlan {
         }
         contents = try log.get()
         try database.check(against: contents, from: start)
+        if !database.isReceived {
+            // What the database has applied was committed, even if a crash has lost that record.
+            contents.hardState.commit = max(contents.hardState.commit, database.applied)
+        }
         if isSnapshotRebuilt { rebuildSnapshot(at: start, from: database) }
     }
 
@@ -95,7 +99,6 @@ package struct StartPlan {
         }) {
             (metadata.index, metadata.term) = (change.index, change.term)
             contents.entries.removeFirst(change.index - record.index)
-            contents.hardState.commit = max(contents.hardState.commit, change.index)
         } else if let confState = record.confState {
             metadata.confState = confState
             cluster = cluster.limited(to: confState)

@@ -61,7 +61,7 @@ extension ApplyRole {
         // This member is stopping, so consensus needs no response.
         guard !hasFailed else { return }
         // During the replay at a start, the follower would get a database that is ahead of its log.
-        if isReplayingV2Keys || appliedIndex < v3.appliedIndex {
+        if isReplayingV2Keys || appliedIndex < min(v3.appliedIndex, status.committed) {
             return snapshotRequests.reject(peer, now: now)
         }
         do throws(BackendError) {
