@@ -124,11 +124,15 @@ struct ClusterSurvey: Sendable {
             ("metrics", "/metrics", member.metrics != nil),
             ("clock", "/version", member.clockLead != nil),
         ]
+        // With --listen-client-http-urls, etcd has its pages at URLs that it does not advertise.
+        let servesHTTP = pages.contains { $0.2 }
         let unread = pages.filter { !$0.2 }.map { subject, target, _ in
             let url = settings.origin(member.endpoint) + target
             return Measurements.Gap(
-                subject: "the \(subject) of \(member.title)", reason: "no page at \(url)",
-                next: .shell("curl -isS \(url) | head"), isEssential: subject != "clock")
+                subject: "the \(subject) of \(member.title)",
+                reason: "no page at \(url)" + (servesHTTP ? "" : "; the port serves only gRPC"),
+                next: .shell("curl -isS \(url) | head"),
+                isEssential: servesHTTP && subject != "clock")
         }
         let unseen = (member.clientURLs + member.peerURLs).filter { url in
             url.hasPrefix("https://") && !certificates.contains { $0.place == url }

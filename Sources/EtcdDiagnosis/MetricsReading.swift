@@ -29,9 +29,11 @@ struct MetricsReading: Sendable {
                 continue
             }
             let name = String(line.prefix { $0 != "{" && $0 != " " })
-            values[name, default: 0] += value
+            values[name] = Self.sum(values[name], value)
             if name.hasSuffix("_bucket"), let bound = Self.label("le", in: line) {
-                bounds[String(name.dropLast(7)), default: [:]][bound, default: 0] += value
+                let histogram = String(name.dropLast(7))
+                let count = Self.sum(bounds[histogram]?[bound], value)
+                bounds[histogram, default: [:]][bound] = count
             }
             if name == "etcd_network_active_peers" {
                 let peer = Self.label("Remote", in: line).flatMap { UInt64($0, radix: 16) }
@@ -44,6 +46,11 @@ struct MetricsReading: Sendable {
                 clusterVersion = Self.label("cluster_version", in: line)
             }
         }
+    }
+
+    /// Limits the result, so that rules can convert values, differences and rates to `Int`.
+    private static func sum(_ earlier: Double?, _ value: Double) -> Double {
+        min(max((earlier ?? 0) + value, -1e15), 1e15)
     }
 
     private static func label(_ name: String, in line: Substring) -> String? {

@@ -158,6 +158,22 @@ def test_page_without_response(member, closing, page):
     assert found["severity"] == "problem" and page in found["summary"]
 
 
+def test_port_without_pages(member, closing):
+    """As that of a healthy etcd with --listen-client-http-urls."""
+    relay = closing(Relay(member.address, lambda part, _: None if b"GET /" in part else part))
+    result = harness.run([harness.OURS, "diagnose", "--endpoints", relay.url])
+    assert result.returncode == 0 and "only gRPC" in result.stdout, result
+
+
+def test_absurd_metrics(member, closing):
+    """The page keeps its length."""
+    def change(part, _):
+        return re.sub(rb"(?m)^# HELP process_open_fds .*$",
+                      lambda line: b"process_open_fds 1e300".ljust(len(line[0])), part)
+    relay = closing(Relay(member.address, change))
+    assert "descriptors-low" in diagnose("--endpoints", relay.url)
+
+
 def test_other_endpoints(cluster, member):
     """One of another cluster, and one that does not respond."""
     closed = f"127.0.0.1:{harness.free_port()}"
