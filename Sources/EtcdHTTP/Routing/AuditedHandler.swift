@@ -57,6 +57,12 @@ package struct AuditedHandler: HTTPHandler {
         inner.handle(head, body: body, responder: ResponseInterceptor(responder, audit: audit))
     }
 
+    package func noteRejection(of head: HTTPRequestHead, status: Int) {
+        guard let audit = record(of: head) else { return }
+        if let origin = head.headers.first(name: "origin") { audit.record.set("origin", origin) }
+        audit.note(status: status)
+    }
+
     /// Omits the query, which may contain values.
     private func record(of head: HTTPRequestHead) -> PendingRecord? {
         let path: Bytes

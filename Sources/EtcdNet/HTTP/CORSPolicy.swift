@@ -64,8 +64,11 @@ package struct CORSPolicy: Sendable {
     // MARK: Admission
 
     /// Responds with 403 and returns false if the request is from a page that is not allowed.
-    func admits(_ head: HTTPRequestHead, responder: any HTTPResponder) -> Bool {
+    func admits(_ head: HTTPRequestHead, to handler: any HTTPHandler, responder: any HTTPResponder)
+        -> Bool
+    {
         guard let reason = rejection(of: head) else { return true }
+        handler.noteRejection(of: head, status: 403)
         responder.respond(
             status: 403,
             headers: [
@@ -132,8 +135,7 @@ package struct CORSPolicy: Sendable {
     /// unlike those through a reverse proxy, and no TLS, for which it has no certificate.
     private func rebindingRejection(of head: HTTPRequestHead) -> String? {
         guard !head.connection.isTLS, !hosts.contains("*"),
-            let host = head.headers.first(name: "host")?.lowercased(), !host.hasPrefix("["),
-            head.headers.first(name: "origin")?.hasPrefix("https:") != true
+            let host = head.headers.first(name: "host")?.lowercased(), !host.hasPrefix("[")
         else { return nil }
         let parts = host.split(separator: ":")
         let name = String(parts.first ?? "")

@@ -92,6 +92,13 @@ package protocol HTTPHandler: Sendable {
     /// The handler for HTTP/2 requests with a gRPC content type. If `nil`, the default, they are
     /// handled like other requests. Read once per connection.
     var grpcHandler: (any GRPCServerHandler)? { get }
+    /// Called instead of `plan` for a request that the listener rejects for its origin. Does
+    /// nothing by default.
+    func noteRejection(of head: HTTPRequestHead, status: Int)
+}
+
+extension HTTPHandler {
+    package func noteRejection(of head: HTTPRequestHead, status: Int) {}
 }
 
 /// Writes the response to one request. Use on `eventLoop` only.

@@ -9,7 +9,9 @@ extension HTTP1Session {
         let waitsForGo = head.expectation == .proceed && !head.isHTTP10
         // Until `100 Continue` the client sends no body.
         phase = .body(decoder, waitsForGo ? .nowhere(allowance: 0) : discarding)
-        guard loop.settings.origins.admits(request, responder: exchange) else { return }
+        guard loop.settings.origins.admits(request, to: handler, responder: exchange) else {
+            return
+        }
         let plan = handler.plan(for: request, responder: exchange)
         // The response has ended or the connection has closed.
         guard exchange.isOpen, closing == .no else { return }

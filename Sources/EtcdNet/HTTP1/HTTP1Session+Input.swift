@@ -134,7 +134,9 @@ extension HTTP1Session {
     }
 
     private func serve(_ request: HTTPRequestHead, _ exchange: HTTP1Exchange) {
-        guard loop.settings.origins.admits(request, responder: exchange) else { return }
+        guard loop.settings.origins.admits(request, to: handler, responder: exchange) else {
+            return
+        }
         switch handler.plan(for: request, responder: exchange) {
         case .collect, .ignore:
             guard exchange.isOpen else { return }

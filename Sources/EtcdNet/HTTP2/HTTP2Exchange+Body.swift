@@ -22,7 +22,9 @@ extension HTTP2Exchange {
             respond(status: 200, headers: [:], body: ByteBuffer())
             return
         }
-        guard loop.settings.origins.admits(request, responder: self) else { return }
+        guard loop.settings.origins.admits(request, to: session.handler, responder: self) else {
+            return
+        }
         self.request = request
         let plan = session.handler.plan(for: request, responder: self)
         guard isOpen else { return }

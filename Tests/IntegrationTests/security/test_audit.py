@@ -10,6 +10,7 @@ import pytest
 
 import harness
 import rawhttp
+import v3_wire
 from v3_cases import op_delete, op_get, op_put, op_txn, when
 from v3_client import Client
 from websocket import WebSocket, b64
@@ -374,6 +375,36 @@ def test_denied_requests_are_small_and_name_the_user(guarded):
     lines = path.read_bytes().splitlines()
     assert len(lines) == 9 and max(map(len, lines)) < 4096
     assert not any(secret in path.read_text() for secret in SECRETS)
+
+
+def test_a_rejected_call_cannot_be_hidden_by_cancelling_it(tmp_path):
+    """Without a quorum, the permission gate waits for its barrier until the client has left."""
+    path = tmp_path / "audit"
+    flags = ["--audit-log", str(path), "--audit-log-events", "denied", "--bcrypt-cost", "4",
+             "--election-timeout", "5000"]
+    with harness.Cluster(2, flags=flags) as two:
+        leader, follower = two.leader(), two.followers()[0]
+        with Client(leader.client) as client:
+            client.call("UserAdd", name="root", password="secret-password")
+            client.call("UserGrantRole", user="root", role="root")
+            assert client.call("AuthEnable").ok
+            follower.pause()
+            assert client.call("Put", key="probed", timeout=1).code == "DEADLINE_EXCEEDED"
+            noted(path, keys=[{"key": "probed"}], verdict="InvalidArgument")
+            follower.resume()
+
+
+def test_requests_of_foreign_pages_are_recorded(guarded):
+    member, _, path = guarded
+    origin = "http://evil.example"
+    assert member.request("POST", "/v3/kv/put", headers=[("Origin", origin)], body=b"{}").status == 403
+    assert member.request("GET", "/v2/keys/k", headers=[("Origin", origin)]).status == 403
+    with v3_wire.Connection(member.address) as wire:
+        wire.headers(1, v3_wire.grpc_headers(TXN, origin=origin), end=True)
+        wire.finish(1)
+    for method in ("POST /v3/kv/put", "GET /v2/keys/k", f"POST {TXN}"):
+        noted(path, method=method, origin=origin, verdict="403")
+    assert len(records(path)) == 3
 
 
 def test_a_claimed_name_is_not_taken_for_the_user(audited):

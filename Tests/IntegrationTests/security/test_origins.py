@@ -63,6 +63,7 @@ def member():
     [("Sec-Fetch-Site", "same-site"), ("Sec-Fetch-Mode", "navigate"), ("Sec-Fetch-Dest", "iframe")],
     # DNS rebinding
     [("Host", "evil.example:{port}"), ("Origin", "http://evil.example:{port}"), CHROME],
+    [("Host", "evil.example:{port}"), ("Origin", "https://evil.example:{port}"), CHROME],
     [("Host", "evil.example:{port}"), ("X-Forwarded-Host", "localhost"), ("X-Etcd-Console", "1"), CHROME],
 ], ids=lambda fields: " ".join(value[:30] for _, value in fields))
 def test_foreign_pages(member, fields):
