@@ -8,7 +8,7 @@ import struct NIOHTTP1.HTTPHeaders
 
 extension HTTPRouter {
     private static let authPath = Bytes("/v2/auth")
-    private static let keysPath = Bytes("/v2/keys")
+    static let keysPath = Bytes("/v2/keys")
 
     /// Finds the handler of a request that has passed `HostAndCORSCheck`.
     func route(

@@ -167,7 +167,10 @@ package final class HTTPRouter: HTTPHandler {
         if let (gateway, responder) = gateway(for: head, responder) {
             return gateway.plan(for: head, responder: responder)
         }
-        if head.method == "PUT" || head.method == "POST", readsBody(of: head) {
+        if head.method == "PUT" || head.method == "POST",
+            let exchange = exchangeWithBody(head, responder)
+        {
+            if rejectsByHead(exchange) { return .ignore }
             let type = head.headers.first(name: "content-type")
             let isWanted =
                 MediaType.formReading(of: type) == .isForm
@@ -189,12 +192,32 @@ package final class HTTPRouter: HTTPHandler {
         return .ignore
     }
 
-    /// Whether the request will reach a handler that can use a body. Those of the v2 API do.
-    private func readsBody(of head: HTTPRequestHead) -> Bool {
-        guard surface == .clients, settings.servesV2, case .serve = gate.check(head),
-            case .clean(let path, _) = RequestPath.resolve(head.target)
-        else { return false }
-        return HTTPRouter.pathsWithBody.contains { path.prefix($0.count) == $0 }
+    /// `nil` unless the request will reach a handler that can use a body. Those of the v2 API do.
+    private func exchangeWithBody(_ head: HTTPRequestHead, _ responder: any HTTPResponder)
+        -> Exchange?
+    {
+        guard surface == .clients, settings.servesV2, case .serve(let fields) = gate.check(head),
+            case .clean(let path, let query) = RequestPath.resolve(head.target),
+            HTTPRouter.pathsWithBody.contains(where: { path.prefix($0.count) == $0 })
+        else { return nil }
+        return Exchange(
+            head: head, path: path, query: query,
+            client: Client(responder: responder, fields: fields))
+    }
+
+    /// Returns true after it has rejected a request whose head shows that it is not permitted.
+    ///
+    /// This is not left to `handle`: if auth were disabled in between, that would execute the
+    /// request with an empty body.
+    private func rejectsByHead(_ exchange: Exchange) -> Bool {
+        guard members.access.lacksV3Root(exchange.head) else { return false }
+        guard admission.admits(exchange) else { return true }
+        if exchange.path.prefix(HTTPRouter.keysPath.count) == HTTPRouter.keysPath {
+            keys.rejectCredentials(exchange)
+        } else {
+            V2AuthHandler.reject(exchange)
+        }
+        return true
     }
 
     private static let pathsWithBody: [Bytes] = [

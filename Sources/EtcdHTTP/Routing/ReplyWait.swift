@@ -35,12 +35,15 @@ final class ReplyWait: ReplyReceiver {
         }
     }
 
-    /// For work without a request id: `start` returns an error if the work was rejected.
+    /// For work without a request id, whose errors are replies as well.
     static func forWork(
         _ exchange: Exchange, _ handler: RequestHandler, _ dispatchers: ReplyDispatchers,
-        start: (ReplyAddress) -> ServerError?, then: @escaping (Reply) -> Void
+        start: (ReplyAddress) -> Void, then: @escaping (Reply) -> Void
     ) {
-        begin(exchange, handler, dispatchers, then: then) { _, address in start(address) }
+        begin(exchange, handler, dispatchers, then: then) { _, address in
+            start(address)
+            return nil
+        }
     }
 
     private static func begin(

@@ -38,6 +38,15 @@ final class V2Access: Sendable {
 
     private var respectsV3Users: Bool { !ignoresV3Users && handler.v3.auth.isEnabled }
 
+    /// Whether a write needs a v3 user with the role root, and its head shows that it has none. A
+    /// password is not compared.
+    func lacksV3Root(_ head: HTTPRequestHead) -> Bool {
+        guard requiresV3User else { return false }
+        let claimed = BasicCredentials(head.headers.first(name: "authorization") ?? "")
+        let context = claimed.map { CallContext(commonName: $0.name.text) } ?? head.v3Context
+        return handler.adminPermissionError(context) != nil
+    }
+
     /// Calls `body` if the caller may read members, statistics and whether v2 users are enabled;
     /// otherwise responds with an error.
     func whenReader(_ exchange: Exchange, _ body: @escaping () -> Void) {
@@ -147,12 +156,7 @@ final class V2Access: Sendable {
         }
         let head = exchange.head
         guard let credentials = BasicCredentials(head.headers.first(name: "authorization") ?? "")
-        else {
-            // The certificate of a proxy is not that of its clients.
-            let isRelayed = head.headers.contains(name: "x-forwarded-for")
-            let name = isRelayed ? nil : head.connection.commonName
-            return found(CallContext(token: head.token, commonName: name))
-        }
+        else { return found(head.v3Context) }
         let name = credentials.name.text
         guard Bytes(name) == credentials.name, !credentials.password.isEmpty else {
             return then(CallContext())
@@ -180,12 +184,19 @@ final class V2Access: Sendable {
             let requester = PasswordRequester(
                 remoteAddress: exchange.head.connection.remoteAddress, user: credentials.name.text)
             handler.compare(text, with: stored, for: requester, address: address)
-            return nil
         } then: { reply in
             guard case .passwordMatches(true) = reply else { return then(false) }
             self.verified.insert(password, stored)
             then(hash() == stored)
         }
+    }
+}
+
+extension HTTPRequestHead {
+    /// The token and the certificate. That of a proxy does not count for its clients.
+    fileprivate var v3Context: CallContext {
+        let isRelayed = headers.contains(name: "x-forwarded-for")
+        return CallContext(token: token, commonName: isRelayed ? nil : connection.commonName)
     }
 }
 

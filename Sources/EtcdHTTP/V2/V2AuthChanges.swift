@@ -189,7 +189,6 @@ struct V2AuthChanges: Sendable {
         ReplyWait.forWork(exchange, handler, dispatchers) { address in
             let requester = PasswordRequester(remoteAddress: exchange.head.connection.remoteAddress)
             handler.hashForV2(password, for: requester, address: address)
-            return nil
         } then: { reply in
             switch reply {
             case .passwordHash(let hash?): then(.success(hash))

@@ -51,9 +51,7 @@ final class V2KeysHandler: Sendable {
             if isAllowed {
                 self.perform(exchange, request, key: key)
             } else {
-                self.responses.respond(
-                    exchange.client,
-                    error: V2Error(.unauthorized, cause: "Insufficient credentials"))
+                self.rejectCredentials(exchange)
             }
         }
     }
@@ -79,6 +77,11 @@ final class V2KeysHandler: Sendable {
     /// Rejects a request whose body is not a valid form.
     func reject(_ exchange: Exchange, form reason: String) {
         responses.respond(exchange.client, error: V2Error(.invalidForm, cause: reason))
+    }
+
+    func rejectCredentials(_ exchange: Exchange) {
+        responses.respond(
+            exchange.client, error: V2Error(.unauthorized, cause: "Insufficient credentials"))
     }
 
     /// Responds with a read from the local store.

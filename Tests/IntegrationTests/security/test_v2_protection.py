@@ -112,6 +112,21 @@ def test_v3_users_protect_the_v2_api(start):
     assert "--enable-v2 is set" not in member.log()
 
 
+def test_bodies_of_requests_without_permission_are_not_read(start):
+    member = start()
+    enable_users(member)
+    others = [[], basic("none"), basic("bob"), [("Authorization", "wrong.1")],
+              [("Authorization", token(member, "bob"))]]
+    for headers in others:
+        for path in ("/v2/keys/k", "/v2/members/1", "/v2/auth/users/u", "/config/local/log"):
+            with rawhttp.Wire(member.address) as wire:
+                wire.send(rawhttp.encode("PUT", path, [*headers, *FORM, ("Content-Length", str(MIB))]))
+                assert wire.head().status == 401, (headers, path)
+    for headers in (basic("root"), [("Authorization", token(member, "root"))]):
+        written = member.request("PUT", "/v2/keys/k", headers=headers + FORM, body=b"value=1")
+        assert written.json()["node"]["value"] == "1"
+
+
 def test_an_anonymous_watch_ends_when_users_are_enabled(start):
     member = start()
     with rawhttp.Wire(member.address) as wire:
@@ -119,7 +134,7 @@ def test_an_anonymous_watch_ends_when_users_are_enabled(start):
         wire.head()
         enable_users(member)
         assert member.request("PUT", "/v2/keys/k?value=secret", headers=basic("root")).status == 201
-        assert wire.socket.recv(1000) == b""
+        assert wire.socket.recv(1000) == b"0\r\n\r\n", "the last chunk, without the event"
 
 
 def test_an_explicit_flag_opens_the_keys_with_a_warning(start):
