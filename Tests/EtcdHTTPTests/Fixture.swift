@@ -105,7 +105,10 @@ final class Fixture {
                 commonName: commonName))
         let responder = RecordingResponder(loop)
         responder.closesAtStart = leavesAtStart
-        switch router.plan(for: head, responder: responder) {
+        let plan = router.plan(for: head, responder: responder)
+        // As in a listener, a response to the head ends the request.
+        if responder.isFinished { return responder }
+        switch plan {
         case .collect: router.handle(head, body: ByteBuffer(string: body), responder: responder)
         case .ignore: router.handle(head, body: ByteBuffer(), responder: responder)
         case .stream(let sink): sink.complete()
