@@ -32,6 +32,7 @@ private struct Scene {
     /// Running members that cannot connect to the newcomer.
     var blocked: Set<MemberID> = []
     var leader: MemberID = 1
+    var hasLearners = true
     private(set) var seconds: UInt64 = 0
     private var received: [MemberID: Double] = [:]
 
@@ -39,7 +40,7 @@ private struct Scene {
         seconds += 1
         var survey = JoinSurvey(
             time: Instant(nanoseconds: seconds * 1_000_000_000), members: members, leader: leader,
-            reports: [:], links: [:])
+            reports: [:], links: [:], hasLearners: hasLearners)
         for id in running { received[id, default: 0] += 100 }
         for id in running.subtracting(hidden) {
             survey.reports[id] = PeerReport(member: id, receivedBytes: received)
@@ -186,6 +187,16 @@ struct JoinPlanTests {
         #expect(outcome(plan("d", replaces: "x", record: fourth)) == "add")
         let third = Replacement(setting: "x", lost: 9, voters: 3)
         #expect(outcome(plan("d", replaces: "x", record: third)).contains("has no member x"))
+    }
+
+    @Test("without learners, the lost member is removed first, and the added voter continues")
+    func withoutLearners() {
+        #expect(outcome(plan("d", replaces: "c")) { $0.hasLearners = false } == "remove 3")
+        let record = Replacement(setting: "c", lost: 3, voters: 3)
+        let step = outcome(plan("d", replaces: "c", record: record)) {
+            $0.members = [a, b, member(4, "", at: "d")]
+        }
+        #expect(step == "start 4")
     }
 
     @Test("a voter that an operator has added starts with its id")

@@ -66,10 +66,29 @@ extension BootstrapDecision {
             } catch let status as GRPCStatus {
                 let text = "--join \(join.endpoints.joined(separator: ",")): \(status.withAdvice)"
                 guard status.isTemporary else { throw BootstrapError(description: text) }
+                if let mode = try await enterIfAwaited(join, attempt: failures) { return mode }
                 failures += 1
                 try await pause(&progress, because: text)
             }
         }
+    }
+
+    /// Starts as the voter at this address that has never run, if the cluster has no leader. It may
+    /// need this voter for its quorum, and until then no survey succeeds.
+    private func enterIfAwaited(_ join: JoinSettings, attempt: Int) async throws -> BootstrapMode? {
+        let cluster: RunningCluster? = try? await JoinClient.withClient(
+            join, config, attempt: attempt, loop: queries.loop
+        ) { client in
+            guard try await client.status().leader == 0 else { return nil }
+            return try await client.members(linearizable: false)
+        }
+        let peerURLs = Set(config.initialAdvertisePeerURLs.map(\.text))
+        guard let cluster,
+            let member = cluster.members.first(where: { Set($0.peerURLs) == peerURLs }),
+            !member.isStarted, !member.isLearner
+        else { return nil }
+        try await checkNotRunning(member, clusterID: cluster.clusterID)
+        return try enter(cluster, as: member)
     }
 
     /// Executes the steps of the plan until this process is a member.
@@ -96,6 +115,11 @@ extension BootstrapDecision {
                         ? "removed the lost member" : "removed the entry of an earlier start",
                     metadata: ["removed-member-id": "\(member.id)", "name": "\(member.name)"])
             case .add:
+                guard survey.hasLearners || config.join?.promotes == true else {
+                    throw BootstrapError(
+                        description: "--auto-promote-learners=false: a cluster at version 3.3 has "
+                            + "no learners. Raise its version, or omit the setting to add a voter")
+                }
                 try await prepareChange(progress.plan, survey)
                 do {
                     let (member, enlarged) = try await client.add(

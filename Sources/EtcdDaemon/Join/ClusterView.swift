@@ -15,6 +15,8 @@ struct JoinSurvey: Sendable {
     var reports: [MemberID: PeerReport]
     /// The connections between the newcomer and each member.
     var links: [MemberID: PeerLink]
+    /// False at cluster version 3.3, where a member that is added as a learner is a voter.
+    var hasLearners = true
 }
 
 /// Derives from successive surveys which members run. Has no clock and no I/O.

@@ -85,10 +85,9 @@ struct JoinClient: Sendable {
 
     // MARK: Requests
 
-    private func members() async throws(GRPCStatus) -> RunningCluster {
-        // The endpoint may not have applied the removal that another one has acknowledged.
+    func members(linearizable: Bool) async throws(GRPCStatus) -> RunningCluster {
         let response: MemberListResponse = try await call(
-            "Cluster/MemberList", MemberListRequest(linearizable: true))
+            "Cluster/MemberList", MemberListRequest(linearizable: linearizable))
         return RunningCluster(response.members, response.header)
     }
 
@@ -100,13 +99,23 @@ struct JoinClient: Sendable {
     func survey(
         peers: ClusterQueries, links: @Sendable (RunningCluster) async -> [MemberID: PeerLink]
     ) async throws(GRPCStatus) -> (JoinSurvey, RunningCluster) {
-        let cluster = try await members()
+        // The endpoint may not have applied the removal that another one has acknowledged, or may
+        // still follow a lost leader. Before 3.5, only a read of a key waits for the cluster.
+        let release = SemanticVersion(try await status().version) ?? .etcd37
+        if release < .etcd35 {
+            let _: RangeResponse = try await call(
+                "KV/Range", RangeRequest(key: Bytes("_"), keysOnly: true))
+        }
+        let cluster = try await members(linearizable: true)
         let leader = MemberID(try await status().leader)
+        let leaderURLs = cluster.members.first { $0.id == leader }?.peerURLs ?? []
+        async let versions = peers.versions(from: leaderURLs, timeout: Self.reportTimeout)
         async let reported = reports(of: cluster.members, peers: peers)
         let linked = await links(cluster)
+        let version = await versions?.cluster?.settled ?? release
         let survey = JoinSurvey(
             time: SystemClock().monotonic(), members: cluster.members, leader: leader,
-            reports: await reported, links: linked)
+            reports: await reported, links: linked, hasLearners: version >= .etcd34)
         return (survey, cluster)
     }
 

@@ -24,6 +24,8 @@ struct JoinCompletion: Sendable {
 
     /// Returns when the member is a voter, or has caught up and is to remain a learner.
     func run() async {
+        // A cluster without learners has added this member as a voter.
+        defer { if isVoter { config.replacementFile.remove() } }
         var failures = 0
         var reported = ""
         while (try? await Task.sleep(for: .seconds(1))) != nil, !isVoter {

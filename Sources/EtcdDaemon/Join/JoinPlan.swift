@@ -18,7 +18,7 @@ struct JoinPlan: Sendable {
         case remove(Member)
         /// Add this member as a learner.
         case add
-        /// Start as this member, which an operator has added.
+        /// Start as this member, which an operator or an earlier start has added as a voter.
         case start(Member)
     }
 
@@ -91,7 +91,9 @@ struct JoinPlan: Sendable {
         guard view.state(of: lost.id) == .lost else { return .wait(view.doubt(about: lost)) }
         replacement = Replacement(
             setting: replaces, lost: lost.id, voters: others.count { !$0.isLearner } + 1)
-        return removesFirst || lost.isLearner || hasOwnAddress(lost) ? .remove(lost) : .add
+        // Only a learner removes the lost member later.
+        let mustRemove = removesFirst || !survey.hasLearners
+        return mustRemove || lost.isLearner || hasOwnAddress(lost) ? .remove(lost) : .add
     }
 
     /// Returns the member to replace, or `nil` if there is none or it has been removed.
@@ -105,8 +107,9 @@ struct JoinPlan: Sendable {
                 description: "--replace: several members have the name \(replaces); set the id of "
                     + "the lost one: \(list(found))")
         }
-        // For a former self, `checkUnique` has the better advice.
-        if found.isEmpty, replaces != name, !members.contains(where: isFormerSelf),
+        // A voter at the own address has filled the vacancy, or `checkUnique` has better advice.
+        if found.isEmpty, replaces != name,
+            !members.contains(where: { !$0.isLearner && hasOwnAddress($0) }),
             !Replacement.hasVacancy(among: members, after: replacement)
         {
             throw BootstrapError(

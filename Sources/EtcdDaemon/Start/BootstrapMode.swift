@@ -117,7 +117,7 @@ struct BootstrapDecision: Sendable {
     }
 
     /// Rejects settings that were copied from a running member, whose id this process would take.
-    private func checkNotRunning(_ local: Member, clusterID: UInt64) async throws(BootstrapError) {
+    func checkNotRunning(_ local: Member, clusterID: UInt64) async throws(BootstrapError) {
         for url in local.peerURLs {
             let occupant = await queries.occupant(
                 of: url, member: local.id, clusterID: clusterID, process: nil,

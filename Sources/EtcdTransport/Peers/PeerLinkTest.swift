@@ -28,6 +28,8 @@ package struct PeerLink: Sendable, Hashable {
 /// Each member receives a pre-vote request of term 1 from an id that is no member. Every cluster
 /// that has elected a leader is in a later term, so Raft rejects the request and changes no state.
 /// The transport, etcd's as well, posts the rejection to the URLs that came with the request.
+/// etcd 3.3 ignores the request, and rejects only an outdated heartbeat. That comes second, because
+/// etcd may drop a response to its leader in favour of this rejection.
 package final class PeerLinkTest: HTTPHandler {
     private static let timeoutMilliseconds: Int64 = 2_000
     private static let pollMilliseconds: Int64 = 20
@@ -69,26 +71,33 @@ package final class PeerLinkTest: HTTPHandler {
     private func test(
         _ member: Member, _ identity: PeerIdentity, _ client: HTTPClient, _ loop: any EventLoop
     ) async -> PeerLink {
-        var bytes: [UInt8] = []
-        Message(.preVote, to: member.id, from: identity.localID, term: 1).encode(into: &bytes)
         var headers = identity.requestHeaders()
         headers.add(name: "Content-Type", value: "application/protobuf")
-        for url in member.peerURLs {
-            let request = HTTPClientRequest(
-                method: "POST", origin: url, target: "/raft", headers: headers,
-                body: ByteBuffer(bytes: bytes), isRepeatable: true)
-            let response = try? await client.execute(
-                request, on: loop, timeout: .milliseconds(Self.timeoutMilliseconds),
-                maximumBody: 64 << 10
-            ).get()
-            guard response?.status == 204 else { continue }
-            for _ in 0..<Self.timeoutMilliseconds / Self.pollMilliseconds {
-                if hasConnected(member.id) { break }
-                try? await Task.sleep(for: .milliseconds(Self.pollMilliseconds))
+        let messages = [
+            Message(.preVote, to: member.id, from: identity.localID, term: 1),
+            Message(.heartbeat, to: member.id, from: identity.localID, term: 1),
+        ]
+        var outbound = false
+        for url in member.peerURLs where !outbound {
+            for message in messages {
+                var bytes: [UInt8] = []
+                message.encode(into: &bytes)
+                let request = HTTPClientRequest(
+                    method: "POST", origin: url, target: "/raft", headers: headers,
+                    body: ByteBuffer(bytes: bytes), isRepeatable: true)
+                let response = try? await client.execute(
+                    request, on: loop, timeout: .milliseconds(Self.timeoutMilliseconds),
+                    maximumBody: 64 << 10
+                ).get()
+                guard response?.status == 204 else { break }
+                outbound = true
+                for _ in 0..<Self.timeoutMilliseconds / 2 / Self.pollMilliseconds {
+                    if hasConnected(member.id) { return PeerLink(outbound: true, inbound: true) }
+                    try? await Task.sleep(for: .milliseconds(Self.pollMilliseconds))
+                }
             }
-            return PeerLink(outbound: true, inbound: hasConnected(member.id))
         }
-        return PeerLink(outbound: false, inbound: hasConnected(member.id))
+        return PeerLink(outbound: outbound, inbound: hasConnected(member.id))
     }
 
     private func hasConnected(_ id: MemberID) -> Bool { callers.withLock { $0[id] == true } }

@@ -241,3 +241,47 @@ def test_member_that_never_started(release, closing):
     # The files of 3.4 could be those of 3.3.
     reaches(members, "3.3" if release is ETCD34 else release.version)
     swap(members[0].wait_ready(), release)
+
+
+def running(release, program, size, closing, flags=()):
+    """A cluster of this release in which `program` has taken the place of every member."""
+    cluster = created(release, size, closing, flags)
+    if program.is_ours:
+        for member in cluster.members:
+            member.terminate()
+        for member in cluster.members:
+            run(program, member)
+        for member in cluster.members:
+            member.wait_ready()
+    return cluster
+
+
+def joining(cluster, member, *flags):
+    urls = ",".join(other.client for other in cluster.members)
+    return member.start(command=member.standard_flags()[:-4] + ["--join", urls, *flags])
+
+
+@of(ETCD33, ETCD34)
+@pytest.mark.parametrize("swapped", [False, True], ids=["etcd", "ours"])
+def test_replace(release, swapped, closing):
+    """Without learners and without the strict check, nothing else would remove the lost member."""
+    cluster = running(release, PROGRAM if swapped else release, 3, closing,
+                      ["--strict-reconfig-check=false"])
+    lost = cluster.leader()
+    lost.kill()
+    late = joining(cluster, closing(harness.Member("late")), "--replace", lost.name).wait_ready()
+    assert_held(late, release)
+    harness.eventually(lambda: not os.path.exists(f"{late.data_dir}/member/replacement"), 40,
+                       "the end of the replacement")
+    first, second = cluster.alive()
+    assert sorted(m["name"] for m in late.members()) == [first.name, second.name, "late"]
+    first.kill()
+    cluster.write_anywhere("/after", "1")
+
+
+@of(ETCD33)
+def test_no_permanent_learner(release, closing):
+    cluster = running(release, PROGRAM, 1, closing)
+    late = joining(cluster, closing(harness.Member("late")), "--auto-promote-learners=false")
+    assert late.wait_exit() == 1 and "has no learners" in late.log()
+    assert len(cluster.members[0].members()) == 1

@@ -145,6 +145,16 @@ def test_interrupted(newcomer, keeps_data):
         assert member.value("/meanwhile", "?quorum=true") == "1"
 
 
+def test_awaited_voter(newcomer):
+    """A single member has no quorum until the voter that was added to it starts. An interrupted
+    start leaves this state in a cluster without learners."""
+    with harness.Cluster(1) as cluster:
+        member = newcomer(cluster, "second")
+        assert cluster.members[0].add_member(member.peer).status == 201
+        wait_voter(member.start())
+        assert names(member) == ["infra0", "second"]
+
+
 def test_replace_under_load(three, newcomer):
     """One of three is killed; an empty machine takes its place while clients write."""
     lost, survivor = three.members[2], three.members[0]
