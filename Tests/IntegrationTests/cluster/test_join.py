@@ -331,6 +331,9 @@ def test_replace_with_tls_and_users(closing, tmp_path, binary):
     harness.eventually(lambda: "ready to serve client requests" in member.log(), 60, "a learner")
     member.kill()
     wait_voter(member.start())
+    with Client(first.client) as client:
+        first.credentials = [
+            ("Authorization", done(client.call("Authenticate", name="root", password="secret")).token)]
     assert names(first) == ["a", "b", "c", "e"]
 
 
