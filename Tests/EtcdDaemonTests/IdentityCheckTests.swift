@@ -8,10 +8,19 @@ import Testing
 
 @Suite("Identity of a process")
 struct IdentityCheckTests {
-    private func decision(_ occupants: [String: IdentityCheck.Occupant], isClaimed: Bool)
-        -> IdentityCheck.Decision
-    {
-        IdentityCheck.Decision(urls: ["x", "y"], occupants: occupants) { isClaimed }
+    private func decision(
+        _ occupants: [String: IdentityCheck.Occupant], isAddressed: Bool = false, isClaimed: Bool
+    ) -> IdentityCheck.Decision {
+        IdentityCheck.Decision(urls: ["x", "y"], occupants: occupants, isAddressed: isAddressed) {
+            isClaimed
+        }
+    }
+
+    @Test("a peer's request confirms the identity, unless another process responds")
+    func addressed() {
+        #expect(decision([:], isAddressed: true, isClaimed: false) == .confirmed)
+        let both = decision(["y": .otherProcess], isAddressed: true, isClaimed: true)
+        #expect(both == .copy(of: "y"))
     }
 
     @Test("a response takes precedence over the settings", arguments: [true, false])

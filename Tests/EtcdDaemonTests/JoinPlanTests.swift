@@ -132,6 +132,19 @@ struct JoinPlanTests {
         #expect(leader.hasPrefix("error: --replace: member c (3) is running"))
     }
 
+    @Test("a leader that gives no report ends the start, which names the way by hand")
+    func missingReport() throws {
+        var (replacing, scene) = (plan("d", replaces: "c"), Scene())
+        let error = #expect(throws: BootstrapError.self) {
+            for _ in 0..<3 {
+                var survey = scene.survey()
+                survey.reports = [:]
+                _ = try replacing.nextStep(survey)
+            }
+        }
+        #expect(scene.seconds == 3 && error?.description.contains("member remove 3") == true)
+    }
+
     @Test("only the leader's reports of five seconds show that a member is lost")
     func evidence() {
         var (view, scene) = (ClusterView(electionMilliseconds: 1_000), Scene())

@@ -73,8 +73,9 @@ struct ClusterView: Sendable {
     func doubt(about member: Member) -> String {
         survey.reports[survey.leader] == nil
             ? "--replace: cannot read from the leader whether member \(member.title) is lost. Make "
-                + "its peer port reachable, for etcd also /metrics of its client port, or remove "
-                + "the member by hand: etcdctl member remove \(member.id)"
+                + "its peer port reachable, for etcd also /metrics of its client port. Or make "
+                + "sure that the member is lost, run etcdctl member remove \(member.id), and "
+                + "start again without --replace"
             : "--replace: checking that the cluster receives nothing from member \(member.title)"
     }
 

@@ -2,6 +2,7 @@
 
 import EtcdMembership
 import EtcdServer
+import EtcdTransport
 import Raft
 import RuntimeCore
 
@@ -34,6 +35,8 @@ struct JoinPlan: Sendable {
     private(set) var replacement: Replacement?
     private var view: ClusterView
     private var unlinkedSince: Instant?
+    /// Successive surveys in which the leader could be reached, but gave no report.
+    private var missingReports = 0
     private var removesFirst = false
 
     /// - Parameter replacement: the record of an earlier start.
@@ -88,6 +91,9 @@ struct JoinPlan: Sendable {
         // The voters reach this process at the remnant's address, so the remnant is not there.
         if let remnant { return .remove(remnant) }
         guard let lost else { return .add }
+        let isLinked = survey.links[survey.leader]?.outbound == true
+        missingReports = isLinked && survey.reports[survey.leader] == nil ? missingReports + 1 : 0
+        if missingReports == 3 { throw BootstrapError(description: view.doubt(about: lost)) }
         guard view.state(of: lost.id) == .lost else { return .wait(view.doubt(about: lost)) }
         replacement = Replacement(
             setting: replaces, lost: lost.id, voters: others.count { !$0.isLearner } + 1)

@@ -174,8 +174,9 @@ final class MemberService: Sendable {
         let listeners = try await MemberListeners.open(
             ports, config, parts: parts, tls: tls, logger: logger)
         let identity = IdentityCheck(
-            config: config, cluster: committed, localID: opened.localID,
-            clusterID: opened.clusterID, process: transport.process, queries: queries)
+            config: config, cluster: committed, stored: known.member(opened.localID),
+            localID: opened.localID, clusterID: opened.clusterID, transport: transport,
+            queries: queries)
         let isConfirmed = hasLog ? try await identity.wait(systemd: systemd, logger: logger) : true
         // The replay of the log must not connect to members that a later entry removes: after
         // `--force-new-cluster` on a copy, they are the peers of the original.
@@ -253,7 +254,8 @@ final class MemberService: Sendable {
             }
             if let identity = self.unconfirmed {
                 group.addTask {
-                    if let reason = await identity.watch() { self.stop.yield(.failed(reason)) }
+                    let reason = await identity.watch(applied: self.parts.members)
+                    if let reason { self.stop.yield(.failed(reason)) }
                 }
             }
             if let join = self.config.join {

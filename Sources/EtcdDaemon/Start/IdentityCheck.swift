@@ -4,6 +4,7 @@ import EtcdConfig
 import EtcdMembership
 import EtcdProto
 import EtcdServer
+import EtcdTransport
 import Logging
 import NIOCore
 import Raft
@@ -19,22 +20,28 @@ struct IdentityCheck: Sendable {
 
     enum Decision: Sendable, Hashable {
         case confirmed
-        /// No process responds at the address, but the settings claim it. A host behind NAT, or one
-        /// whose name is not published yet, cannot connect to itself.
+        /// Nothing leads to this process yet, but its settings are those of the member. A host
+        /// whose name is published only when it serves cannot be reached before.
         case assumed
         /// The member runs at this URL.
         case copy(of: String)
         /// The cluster expects the member at these URLs, which are not those of this process.
         case elsewhere([String])
 
-        /// - Parameter isClaimed: whether this process listens on or advertises one of the URLs.
-        init(urls: [String], occupants: [String: Occupant], isClaimed: () -> Bool) {
+        /// - Parameters:
+        ///   - isAddressed: whether a peer's request for the member has reached this process. It is
+        ///     the only proof behind NAT, where a host cannot connect to itself.
+        ///   - isPlausible: whether the settings allow a start without proof.
+        init(
+            urls: [String], occupants: [String: Occupant], isAddressed: Bool,
+            isPlausible: () -> Bool
+        ) {
             if let url = urls.first(where: { occupants[$0] == .otherProcess }) {
                 self = .copy(of: url)
-            } else if occupants.values.contains(.thisProcess) {
+            } else if isAddressed || occupants.values.contains(.thisProcess) {
                 self = .confirmed
             } else {
-                self = isClaimed() ? .assumed : .elsewhere(urls)
+                self = isPlausible() ? .assumed : .elsewhere(urls)
             }
         }
     }
@@ -44,10 +51,11 @@ struct IdentityCheck: Sendable {
     let config: ServerConfig
     /// The membership according to the data directory.
     let cluster: Cluster
+    /// The member according to the database, with the name and client URLs that it has published.
+    let stored: Member?
     let localID: MemberID
     let clusterID: UInt64
-    /// The number by which the peer port identifies this process.
-    let process: UInt64
+    let transport: PeerTransport
     let queries: ClusterQueries
 
     /// Returns when this process may act as the member, and waits while it is at another address.
@@ -57,12 +65,14 @@ struct IdentityCheck: Sendable {
     func wait(systemd: ServiceManager, logger: Logger) async throws -> Bool {
         var rounds = 0
         while true {
-            switch await decide() {
+            let (decision, recorded) = await decide()
+            switch decision {
             case .confirmed: return true
             case .assumed: return false
             case .copy(let url): throw BootstrapError(description: copyText(url))
             case .elsewhere(let urls):
-                if rounds.isMultiple(of: 30) { report(urls, systemd, logger) }
+                // Not at once: peers need a moment to connect.
+                if rounds % 30 == 2 { report(urls, recorded, systemd, logger) }
             }
             rounds += 1
             try await Task.sleep(for: .seconds(1))
@@ -71,10 +81,11 @@ struct IdentityCheck: Sendable {
 
     /// Repeats the check until the identity is confirmed or the task is cancelled.
     ///
+    /// - Parameter applied: the membership of the running member, used if no peer responds.
     /// - Returns: the reason to stop, if the member turns out to run in another process.
-    func watch() async -> String? {
+    func watch(applied: MemberDirectory) async -> String? {
         while (try? await Task.sleep(for: .seconds(2))) != nil {
-            switch await unlessCancelled({ await self.decide() }) {
+            switch await unlessCancelled({ await self.decide(otherwise: applied.list).0 }) {
             case .confirmed: return nil
             case .copy(let url): return copyText(url)
             default: continue
@@ -83,18 +94,34 @@ struct IdentityCheck: Sendable {
         return nil
     }
 
-    private func decide() async -> Decision {
+    /// Returns the decision, and the member with the attributes that the cluster has recorded.
+    ///
+    /// - Parameter fallback: the current members if no peer responds.
+    private func decide(otherwise fallback: [Member] = []) async -> (Decision, Member?) {
         let peers = cluster.members.filter { $0.id != localID }
         // Without peers there is no cluster to disturb, and the address is free to change.
-        guard let local = cluster.member(localID), !peers.isEmpty else { return .confirmed }
-        let urls = Self.peerURLs(of: local, current: await currentMembers(from: peers))
+        guard let local = cluster.member(localID), !peers.isEmpty else { return (.confirmed, nil) }
+        let current = await currentMembers(from: peers) ?? fallback
+        let urls = Self.peerURLs(of: local, current: current)
         var occupants: [String: Occupant] = [:]
         for url in urls {
             occupants[url] = await queries.occupant(
-                of: url, member: localID, clusterID: clusterID, process: process,
+                of: url, member: localID, clusterID: clusterID, process: transport.process,
                 timeout: Self.timeout)
         }
-        return Decision(urls: urls, occupants: occupants) { urls.contains(where: isClaimed) }
+        let recorded =
+            current.first { $0.id == localID && !$0.clientURLs.isEmpty } ?? stored ?? local
+        let decision = Decision(
+            urls: urls, occupants: occupants, isAddressed: transport.isAddressed
+        ) {
+            guard recorded.name.isEmpty || recorded.name == config.name else { return false }
+            // No other member could record that the only voter has moved.
+            if (peers + current).allSatisfy({ $0.isLearner || $0.id == localID }) { return true }
+            let own = Set(config.advertiseClientURLs.map(\.text))
+            return (recorded.clientURLs.isEmpty || Set(recorded.clientURLs) == own)
+                && urls.contains(where: isClaimed)
+        }
+        return (decision, recorded)
     }
 
     /// Returns the URLs at which the member may be. Either list of members may be the outdated one.
@@ -106,13 +133,16 @@ struct IdentityCheck: Sendable {
         return updated + local.peerURLs.filter { !listed.contains($0) }
     }
 
-    /// Returns the list of the first peer that responds, or an empty one.
-    private func currentMembers(from peers: [Member]) async -> [Member] {
+    /// Returns the list of the first peer that responds. The requests name their receivers, so
+    /// that members which all start at once confirm each other.
+    private func currentMembers(from peers: [Member]) async -> [Member]? {
         await withTaskGroup(of: RunningCluster?.self) { group in
             for peer in peers {
                 group.addTask {
                     await unlessCancelled {
-                        await queries.members(from: peer.peerURLs, timeout: Self.timeout)
+                        await queries.members(
+                            from: peer.peerURLs, timeout: Self.timeout,
+                            headers: transport.headers(addressing: peer.id))
                     }
                 }
             }
@@ -120,7 +150,7 @@ struct IdentityCheck: Sendable {
             for await running in group {
                 if let running, running.clusterID == clusterID { return running.members }
             }
-            return []
+            return nil
         }
     }
 
@@ -139,15 +169,26 @@ struct IdentityCheck: Sendable {
             + "data in a separate cluster, run etcd-swift recover on the copy"
     }
 
-    private func report(_ urls: [String], _ systemd: ServiceManager, _ logger: Logger) {
-        let own = config.initialAdvertisePeerURLs.map(\.text).joined(separator: ",")
+    private func report(
+        _ urls: [String], _ recorded: Member?, _ systemd: ServiceManager, _ logger: Logger
+    ) {
+        // Neither the default nor the old address is where the member has moved to.
+        let new = config.initialAdvertisePeerURLs.filter {
+            $0.host != "localhost" && !urls.contains($0.text)
+        }
+        let own = new.isEmpty ? "URL" : new.map(\.text).joined(separator: ",")
         let expected = urls.joined(separator: ",")
+        var settings = "--initial-advertise-peer-urls=\(expected)"
+        if let recorded, !recorded.name.isEmpty { settings += " --name=\(recorded.name)" }
+        if let recorded, !recorded.clientURLs.isEmpty {
+            settings += " --advertise-client-urls=\(recorded.clientURLs.joined(separator: ","))"
+        }
         logger.warning(
             "the cluster expects this member at another address; waiting",
             metadata: [
                 "local-member-id": "\(localID)", "peer-urls": "\(expected)",
                 "if-it-has-moved": "etcdctl member update \(localID) --peer-urls=\(own)",
-                "if-that-is-its-address": "--initial-advertise-peer-urls=\(expected)",
+                "if-it-runs-nowhere-else": "\(settings)",
             ])
         systemd.status("waiting: the cluster expects this member at \(expected)")
     }

@@ -33,9 +33,12 @@ struct ClusterQueries: Sendable {
     /// Returns the first response from `urls`, tried in order, or `nil` if none responds.
     ///
     /// Ignores empty lists: a new member does not know the members until it has received the log.
-    func members(from urls: [String], timeout: TimeAmount) async -> RunningCluster? {
+    func members(from urls: [String], timeout: TimeAmount, headers: HTTPHeaders = [:]) async
+        -> RunningCluster?
+    {
         for url in urls {
-            guard let response = await get("/members", at: url, timeout: timeout),
+            guard let response = await fetch("/members", at: url, timeout, headers: headers),
+                response.status == 200,
                 let id = response.headers.first(name: "X-Etcd-Cluster-ID"),
                 let clusterID = UInt64(id, radix: 16),
                 let members = try? parseMemberList(bytes(of: response)), !members.isEmpty
@@ -112,10 +115,10 @@ struct ClusterQueries: Sendable {
     }
 
     private func fetch(
-        _ target: String, at origin: String, _ timeout: TimeAmount,
+        _ target: String, at origin: String, _ timeout: TimeAmount, headers: HTTPHeaders = [:],
         bodyMax: Int = ClusterQueries.bodyMax
     ) async -> HTTPClientResponse? {
-        let request = HTTPClientRequest(origin: origin, target: target)
+        let request = HTTPClientRequest(origin: origin, target: target, headers: headers)
         return try? await client.execute(request, on: loop, timeout: timeout, maximumBody: bodyMax)
             .get()
     }

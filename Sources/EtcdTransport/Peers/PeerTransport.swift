@@ -4,6 +4,7 @@ package import EtcdMembership
 package import EtcdNet
 package import Logging
 package import NIOCore
+package import NIOHTTP1
 package import Raft
 package import RuntimeCore
 import Synchronization
@@ -76,6 +77,7 @@ package final class PeerTransport: Sendable {
     private let client: HTTPClient
     private let loops: [any EventLoop]
     private let state = Mutex(State())
+    private let addressed = Atomic<Bool>(false)
     /// Counters of all peers since the start, so that totals survive the replacement of a peer.
     private let counters = Mutex<[MemberID: PeerCounters]>([:])
 
@@ -253,6 +255,23 @@ package final class PeerTransport: Sendable {
             "ignored snapshot send request; unknown remote peer target",
             metadata: ["unknown-target-peer-id": "\(message.to)"])
         delegate.snapshotSent(to: message.to, succeeded: false)
+    }
+
+    // MARK: Identity
+
+    /// Whether a request for this member has arrived. Peers send it to the member's peer URLs only.
+    package var isAddressed: Bool { addressed.load(ordering: .relaxed) }
+
+    /// The headers that name the receiver of a request, as in every request for a stream.
+    package func headers(addressing id: MemberID) -> HTTPHeaders {
+        [PeerHeader.clusterID: identity.clusterIDText, PeerHeader.to: id.description]
+    }
+
+    func noteReceiver(in headers: HTTPHeaders) {
+        guard !isAddressed, headers.first(name: PeerHeader.to) == identity.localID.description,
+            headers.first(name: PeerHeader.clusterID) == identity.clusterIDText
+        else { return }
+        addressed.store(true, ordering: .relaxed)
     }
 
     // MARK: Status and statistics

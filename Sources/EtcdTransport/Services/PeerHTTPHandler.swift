@@ -51,6 +51,7 @@ package struct PeerHTTPHandler: HTTPHandler {
     package func handle(
         _ head: EtcdNet.HTTPRequestHead, body: ByteBuffer, responder: any HTTPResponder
     ) {
+        transport.noteReceiver(in: head.headers)
         let path = PeerPath(head.target)
         if let method = path.method, method != head.method {
             reply(responder).methodNotAllowed(path.reportsMethod ? method : nil)

@@ -5,6 +5,7 @@ import shutil
 import pytest
 
 import harness
+from test_join import isolated
 from v3_reference import ETCD35, HAVE35, WHY35
 
 pytestmark = pytest.mark.skipif(harness.TESTING_REFERENCE, reason="etcd lets a copy take part")
@@ -93,12 +94,60 @@ def test_while_the_original_is_down(three, copy_of):
     assert original.start().wait_exit() == 1 and f"running at {moved.peer}" in original.log()
 
 
+def test_copy_that_advertises_the_original(three, copy_of):
+    """The original does not respond, and the copy has another name or other client URLs."""
+    leader, original = three.leader(), three.followers()[0]
+    before, claim = leader.members(), ["--initial-advertise-peer-urls", original.peer]
+    copies = [copy_of(original, "copy", *claim, "--advertise-client-urls", original.client),
+              copy_of(original, original.name, *claim)]
+    original.pause()
+    for copy in copies:
+        copy.start()
+    for copy in copies:
+        harness.eventually(lambda: WAITS in copy.log() or "added remote peer" in copy.log(), 30,
+                           "a decision")
+        assert "added remote peer" not in copy.log() and "--peer-urls=URL" in copy.log()
+    assert leader.put("/meanwhile", "1").status == 201
+    original.resume()
+    assert [copy.wait_exit() for copy in copies] == [1, 1] and leader.members() == before
+    harness.eventually(lambda: original.value("/meanwhile") == "1", 20, "the original's return")
+
+
+@pytest.mark.parametrize("count", [1, 3])
+def test_behind_nat(three, count):
+    """Members that cannot connect to their own URLs, and whose settings do not have them."""
+    members, undo = three.members[:count], []
+    try:
+        for member in members:
+            undo.append(isolated(member, member.peer))
+            member.kill()
+        for member in members:
+            member.start(["--initial-advertise-peer-urls", "http://localhost:2380",
+                          "--listen-peer-urls", member.peer.replace("127.0.0.1", "0.0.0.0")])
+        for member in members:
+            member.wait_ready()
+    finally:
+        for command in undo:
+            harness.run(command)
+
+
+def test_only_voter_moves(closing, copy_of):
+    """No other member could serve `member update`. A copy still gives way to its original."""
+    original = closing(harness.Member("voter")).start().wait_ready()
+    learner = f"http://127.0.0.1:{harness.free_port()}"
+    assert original.gateway("cluster/member/add", peerURLs=[learner], isLearner=True).status == 200
+    rejected(copy_of(original, original.name))
+    original.kill()
+    assert copy_of(original, original.name).start().wait_ready().put("/moved", "1").status == 201
+
+
 def test_address_that_does_not_lead_back(three, copy_of):
-    """Behind NAT, a member cannot connect to the URL that it advertises. It starts, but gives way
-    to a process that does respond there."""
+    """A member whose name is not published yet cannot be reached at the URL that it advertises. It
+    starts, but gives way to a process that does respond there."""
     original = three.followers()[0]
     original.kill()
-    copy = copy_of(original, original.name, "--initial-advertise-peer-urls", original.peer)
+    copy = copy_of(original, original.name, "--initial-advertise-peer-urls", original.peer,
+                   "--advertise-client-urls", original.client)
     copy.start().wait_ready()
     # Without peers, so that it cannot fail for the entries that the copy has acknowledged.
     for member in three.alive():

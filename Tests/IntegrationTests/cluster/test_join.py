@@ -370,6 +370,29 @@ def test_replace_in_newest_etcd(newcomer):
         assert names(cluster.alive()[0]) == [*(m.name for m in cluster.alive()), "new"]
 
 
+@pytest.mark.skipif(not GO[-1].available, reason="needs etcd 3.7")
+def test_leader_without_metrics(newcomer):
+    """The client port of etcd serves gRPC only. The start ends, and the way that it names works."""
+    with GO[-1].cluster(3) as cluster:
+        lost = cluster.members[2]
+        number = lost.id()
+        for member in cluster.members:
+            member.kill()
+        for member in cluster.members[:2]:
+            member.start(["--listen-client-http-urls", member.client,
+                          "--listen-client-urls", (grpc := elsewhere()),
+                          "--advertise-client-urls", grpc])
+        for member in cluster.members[:2]:
+            member.wait_ready()
+        urls = [url for m in cluster.leader().members() if m["id"] != number for url in m["clientURLs"]]
+        member = newcomer(cluster, "new", "--replace", lost.name)
+        member.urls = urls
+        refused(member, f"etcdctl member remove {number}, and start again without --replace")
+        harness.settled(lambda: cluster.leader().remove_member(number))
+        member.flags = []
+        wait_voter(member.start())
+
+
 @pytest.mark.skipif(not HAVE35, reason=WHY35)
 def test_into_etcd(newcomer):
     """Members of etcd 3.5 add no member while one is down: the lost one is removed first."""
