@@ -76,13 +76,36 @@ struct YAMLFileTests {
             ("\n<<: 5", "line 2: map merge requires map or sequence of maps as the value"),
             ("? [name]\n: x", "line 1: a key must be a text"),
             ("%YAML 1.3\n---\nname: x", "line 1: found incompatible YAML document"),
-            ("name: !!binary eA==", "line 1: settings cannot be !!binary"),
         ])
     func errors(_ text: String, _ expected: String) {
         let (message, code) = failure(Self.outcome(text))
         #expect(
             message.contains("/c: error converting YAML to JSON: yaml: \(expected)"), "\(message)")
         #expect(code == 1)
+    }
+
+    @Test(
+        "an unknown key only causes a warning, whatever its value",
+        arguments: [
+            "\n  - a: 1\n    b: [1, {c: 2}]\n  - - x", "{a: [{b: 1}]}", "[[]]", "!!binary eA==",
+            "[!!binary eA==]",
+        ])
+    func unknownKey(_ value: String) {
+        let outcome = Self.outcome("extra: \(value)\nname: x")
+        #expect(started(outcome)?.name == "x")
+        #expect(notices(outcome).contains { $0.message.hasPrefix("unrecognized key") })
+    }
+
+    @Test(
+        "settings and their maps cannot have such values",
+        arguments: [
+            ("name: !!binary eA==", "name cannot be !!binary"),
+            ("cors: [a, [b]]", "cors cannot be a list of anything but texts"),
+            ("client-transport-security:\n  - cert-file: x", "client-transport-security cannot"),
+        ])
+    func knownKey(_ text: String, _ expected: String) {
+        let (message, code) = failure(Self.outcome(text))
+        #expect(message.contains("/c: line 1: \(expected)") && code == 1, "\(message)")
     }
 
     @Test("nesting and aliases cannot exhaust stack, memory or time")

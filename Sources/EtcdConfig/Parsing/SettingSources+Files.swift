@@ -61,6 +61,10 @@ extension SettingSources {
 
     private mutating func take(_ entry: YAMLFile.Entry, _ path: String) {
         let place = "\(path):\(entry.line)"
+        if let defect = entry.defect, Setting.isKnown(yamlKey: entry.key) {
+            problem("config-file", "\(path): line \(entry.line): \(entry.key) \(defect)")
+            return
+        }
         guard let (name, setting) = Setting.with(yamlKey: entry.key) else {
             takeUnknown(entry, place)
             return

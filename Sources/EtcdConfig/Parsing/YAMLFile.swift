@@ -13,6 +13,8 @@ struct YAMLFile {
         var isNull = false
         /// Starts at 1.
         let line: Int
+        /// Why no setting can have this value, which `text` then only indicates.
+        var defect: String?
     }
 
     private(set) var entries: [Entry] = []
@@ -48,12 +50,18 @@ struct YAMLFile {
             try count(key, line)
             switch value.content {
             case .mapping(let inner): try flatten(inner, below: key + ".")
+            case .binary:
+                entries.append(
+                    Entry(key: key, text: "!!binary", line: line, defect: "cannot be !!binary"))
+            case .sequence(let items) where !items.allSatisfy(\.isScalar):
+                size += items.count
+                entries.append(
+                    Entry(
+                        key: key, text: "[...]", line: line,
+                        defect: "cannot be a list of anything but texts"))
             case .sequence(let items):
                 var texts: [String] = []
-                for item in items {
-                    guard case .scalar(let text, _) = item.content else {
-                        throw ValueError("line \(line): \(key) must be a list of texts")
-                    }
+                for case .scalar(let text, _) in items.map(\.content) {
                     try count(text, line)
                     texts.append(text)
                 }
@@ -98,7 +106,19 @@ struct YAMLFile {
     }
 }
 
+extension YAMLNode {
+    fileprivate var isScalar: Bool {
+        if case .scalar = content { true } else { false }
+    }
+}
+
 extension Setting {
+    /// Returns whether a YAML key is that of a setting, or of a map of settings.
+    static func isKnown(yamlKey key: String) -> Bool {
+        let prefix = key.lowercased() + "."
+        return with(yamlKey: key) != nil || byYAMLKey.keys.contains { $0.hasPrefix(prefix) }
+    }
+
     /// Returns the setting for a YAML key, including the maps that contain it. Case-insensitive.
     static func with(yamlKey key: String) -> (name: String, setting: Setting)? {
         byYAMLKey[key.lowercased()]

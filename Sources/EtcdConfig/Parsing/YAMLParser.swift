@@ -7,6 +7,8 @@ struct YAMLNode {
     enum Content {
         /// Only a plain scalar, without quotes, can be a number, a boolean or null.
         case scalar(String, isPlain: Bool)
+        /// A scalar with the tag `!!binary`.
+        case binary
         case sequence([YAMLNode])
         case mapping(YAMLMapping)
     }
@@ -45,6 +47,7 @@ final class YAMLParser {
         /// The text of a scalar, the name of an alias.
         var text = ""
         var isPlain = false
+        var isBinary = false
         var anchor: String?
     }
 
@@ -106,7 +109,7 @@ final class YAMLParser {
             let mapping = try mapping(depth: depth + 1)
             height = 1 + (mapping.pairs.map(\.value.height).max() ?? 0)
             content = .mapping(mapping)
-        default: content = .scalar(event.text, isPlain: event.isPlain)
+        default: content = event.isBinary ? .binary : .scalar(event.text, isPlain: event.isPlain)
         }
         let node = YAMLNode(content: content, height: height)
         if let anchor = event.anchor { anchors[anchor] = node }
@@ -176,8 +179,7 @@ final class YAMLParser {
             switch YAMLParser.string(scalar.tag) {
             case nil: event.isPlain = scalar.style == YAML_PLAIN_SCALAR_STYLE
             case "!", YAML_STR_TAG: break
-            case "tag:yaml.org,2002:binary":
-                throw ValueError("line \(event.line): settings cannot be !!binary")
+            case "tag:yaml.org,2002:binary": event.isBinary = true
             default: event.isPlain = true
             }
         default: break
