@@ -12,6 +12,8 @@ int ppoll(struct pollfd *descriptors, unsigned long count, const struct timespec
 int fallocate(int descriptor, int mode, long offset, long length);
 // SYNC_FILE_RANGE_WRITE is 2.
 int sync_file_range(int descriptor, long offset, long count, unsigned int flags);
+// `status` has the 256 bytes of struct statx.
+int statx(int directory, const char *path, int flags, unsigned int mask, void *status);
 int pthread_setname_np(unsigned long thread, const char *name);
 // For one database of nsswitch.conf(5), such as "hosts"; -1 if `sources` cannot be read.
 int __nss_configure_lookup(const char *database, const char *sources);

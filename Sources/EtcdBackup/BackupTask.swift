@@ -42,6 +42,11 @@ package struct BackupTask {
     private let metrics: BackupMetrics
     private let clock: any Clock
     private let logger: Logger
+    private let recordArrival: @Sendable (UInt64) -> Void
+    /// The member may be a copy of the one that made the backups before this log index.
+    private var arrival: UInt64?
+    /// Until then, other members may continue the line from before the arrival.
+    private var waitsUntil: WallTime?
     /// The start of the last interval that has a backup.
     private var completed: WallTime?
     /// The last known starts. A snapshot from a leader of etcd has none.
@@ -59,10 +64,17 @@ package struct BackupTask {
     /// Since the last interval with a backup.
     private var earlyRemovals = 0
 
+    /// - Parameters:
+    ///   - arrival: the log index since which the member has run in its present place; `nil` if
+    ///     it has arrived with this start.
+    ///   - recordArrival: saves that index for later starts.
     package init(
-        _ settings: BackupSettings, store: any BackupStore, member: Member, metrics: BackupMetrics,
+        _ settings: BackupSettings, store: any BackupStore, member: Member, arrival: UInt64? = 0,
+        recordArrival: @escaping @Sendable (UInt64) -> Void = { _ in }, metrics: BackupMetrics,
         clock: any Clock, logger: Logger
     ) {
+        self.arrival = arrival
+        self.recordArrival = recordArrival
         schedule = BackupSchedule(intervalNanoseconds: settings.intervalNanoseconds)
         retention = settings.retention
         self.store = store
@@ -86,7 +98,9 @@ package struct BackupTask {
         let turn = schedule.turn(position, of: voters, from: start)
         if now < turn { return turn }
         do {
-            let newest = try await findOrMakeBackup(at: now)
+            guard let newest = try await findOrMakeBackup(at: now, voters: voters) else {
+                return later
+            }
             let oldest = own.first?.name.origin?.index ?? 0
             lost = lost.filter { $0.origin?.index ?? 0 >= oldest }
             metrics.note(newest: newest)
@@ -106,13 +120,23 @@ package struct BackupTask {
         }
     }
 
-    /// Returns the verified backup of the interval that contains `now`.
-    private mutating func findOrMakeBackup(at now: WallTime) async throws -> StoredBackup {
+    /// Returns the verified backup of the interval that contains `now`; `nil` while this member
+    /// leaves it to the others.
+    private mutating func findOrMakeBackup(
+        at now: WallTime, voters: Int
+    ) async throws -> StoredBackup? {
         let backups = try await store.backups()
         // After the list, so that it is not older than any backup of this cluster in it.
         let history = try await currentHistory()
         let lines = BackupLine.all(in: backups)
-        let line = history.ownLine(among: lines)
+        let arrived = arrivalIndex(in: history)
+        let line = history.ownLine(among: lines.filter { $0.newest.order.0 >= arrived })
+        if line == nil, voters > 1, let former = history.ownLine(among: lines),
+            waitsForOthers(toContinue: former, at: now, voters: voters)
+        {
+            metrics.note(newest: former.newest)
+            return nil
+        }
         let others = lines.filter { $0.id != line?.id }
         let start = schedule.start(of: now)
         reportMissing(from: backups, line: line, at: now)
@@ -135,6 +159,29 @@ package struct BackupTask {
         await checkEarlier(own.dropLast())
         await remove(expired(own, at: now))
         return backup
+    }
+
+    private mutating func arrivalIndex(in history: BackupHistory) -> UInt64 {
+        // A higher one belongs to a log that has been replaced.
+        if let arrival, arrival <= history.index { return arrival }
+        arrival = history.index
+        recordArrival(history.index)
+        return history.index
+    }
+
+    /// Returns whether some voter has not yet had its turn to continue a line.
+    private mutating func waitsForOthers(
+        toContinue line: BackupLine, at now: WallTime, voters: Int
+    ) -> Bool {
+        let start = schedule.start(of: now)
+        let next = start.advanced(byNanoseconds: schedule.intervalNanoseconds)
+        let isDone = line.newest.name.time >= start
+        let limit = schedule.turn(voters, of: voters, from: next)
+        // The minimum, because the clock may have been set back.
+        let end = min(
+            waitsUntil ?? (isDone ? limit : schedule.turn(voters, of: voters, from: now)), limit)
+        waitsUntil = end
+        return now < end
     }
 
     private mutating func currentHistory() async throws -> BackupHistory {

@@ -238,4 +238,41 @@ private struct WrongClock: Clock {
         #expect(backups.first == shared.first)
         #expect(BackupLine.all(in: backups).map(\.backups.count).sorted() == [2, 3])
     }
+
+    /// One of three voters, in the first turn, whose last start is at `index`.
+    private func voter(index: UInt64, arrival: UInt64?) throws -> BackupTask {
+        BackupTask(
+            BackupSettings(
+                location: .directory(place.path), intervalSeconds: 3_600, retention: .newest(2),
+                s3: try S3Settings(endpoint: "", region: "", credentialsFile: "")),
+            store: store,
+            member: BackupTask.Member(turn: { (0, 3) }) {
+                BackupHistory(
+                    cluster: 1, member: 1, index: index, revision: 5,
+                    starts: (1...index).map { MemberStart(id: $0, index: $0, revision: 5) })
+            } open: {
+                BackupImage(size: 512, read: { Array(repeating: 0, count: $1) }, check: { [] })
+            }, arrival: arrival, metrics: BackupMetrics(intervalNanoseconds: Self.hour),
+            clock: clock, logger: RecordedLog().logger)
+    }
+
+    @Test(
+        "A member in another place continues the line only after another member has",
+        arguments: [true, false], [nil, 2, 1_000] as [UInt64?])
+    func moved(isContinued: Bool, arrival: UInt64?) async throws {
+        var original = try voter(index: 1, arrival: 0)
+        _ = await original.run()
+        let before = try await store.backups()
+        var moved = try voter(index: 2, arrival: arrival)
+        var other = try voter(index: 2, arrival: 0)
+        for hour in 0..<6 {
+            _ = await moved.run()
+            if isContinued, hour == 1 { _ = await other.run() }
+            clock.advance(milliseconds: 3_600_000)
+        }
+        let backups = try await store.backups()
+        let counts = BackupLine.all(in: backups).map(\.backups.count).sorted()
+        #expect(counts == (isContinued ? [2] : [1, 2]))
+        #expect(backups.contains(before[0]) != isContinued)
+    }
 }

@@ -22,7 +22,8 @@ extension MemberComponents {
     /// - Parameter isPublished: whether the log has this start of the member. Until then, a copy of
     ///   a data directory has the same history as its original.
     func makeBackups(
-        _ settings: BackupSettings, isPublished: @escaping @Sendable () -> Bool, logger: Logger
+        _ settings: BackupSettings, place: MemberPlace,
+        isPublished: @escaping @Sendable () -> Bool, logger: Logger
     ) async {
         guard let metrics = backupMetrics else { return }
         let store: any BackupStore
@@ -38,6 +39,7 @@ extension MemberComponents {
                 member: BackupTask.Member(
                     turn: { isPublished() ? backupTurn() : nil },
                     history: { try await backupHistory() }, open: { try await openBackup() }),
+                arrival: place.arrival, recordArrival: { place.record(arrival: $0) },
                 metrics: metrics, clock: clock, logger: logger)
             while !Task.isCancelled {
                 let next = await task.run().unixNanoseconds

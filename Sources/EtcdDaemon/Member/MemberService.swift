@@ -33,6 +33,7 @@ final class MemberService: Sendable {
     private let listeners: MemberListeners
     /// `nil` if this process is known to be the member.
     private let unconfirmed: IdentityCheck?
+    private let place: MemberPlace
     private let systemd: ServiceManager
     private let logger: Logger
     private let events: AsyncStream<ReplicaEvent>
@@ -41,8 +42,8 @@ final class MemberService: Sendable {
 
     private init(
         config: ServerConfig, parts: MemberComponents, tls: MemberTLS, wiring: RoleWiring,
-        listeners: MemberListeners, unconfirmed: IdentityCheck?, systemd: ServiceManager,
-        logger: Logger, events: AsyncStream<ReplicaEvent>,
+        listeners: MemberListeners, unconfirmed: IdentityCheck?, place: MemberPlace,
+        systemd: ServiceManager, logger: Logger, events: AsyncStream<ReplicaEvent>,
         stops: AsyncStream<StopReason>, stop: AsyncStream<StopReason>.Continuation
     ) {
         self.config = config
@@ -51,6 +52,7 @@ final class MemberService: Sendable {
         self.wiring = wiring
         self.listeners = listeners
         self.unconfirmed = unconfirmed
+        self.place = place
         self.systemd = systemd
         self.logger = logger
         self.events = events
@@ -142,6 +144,7 @@ final class MemberService: Sendable {
             opened.entries, upTo: max(opened.hardState.commit, database.appliedIndex))
         if committed.isRemoved(opened.localID) { throw BootstrapError.removed }
         storage.record(release)
+        let place = MemberPlace(config, directory: directory, isNew: !hasLog, logger: logger)
         let replica = Replica(
             configuration: ReplicaConfiguration(config, release: release), localID: opened.localID,
             clusterID: opened.clusterID, snapshot: opened.snapshotMetadata, v2State: v2State,
@@ -212,8 +215,8 @@ final class MemberService: Sendable {
         wiring.start()
         return MemberService(
             config: config, parts: parts, tls: tls, wiring: wiring, listeners: listeners,
-            unconfirmed: isConfirmed ? nil : identity, systemd: systemd, logger: logger,
-            events: events, stops: stops, stop: stop)
+            unconfirmed: isConfirmed ? nil : identity, place: place, systemd: systemd,
+            logger: logger, events: events, stops: stops, stop: stop)
     }
 
     /// Sends messages; a snapshot message with the database that the apply role has pinned for it.
@@ -267,7 +270,8 @@ final class MemberService: Sendable {
             if let backup = self.config.backup {
                 group.addTask {
                     await self.parts.makeBackups(
-                        backup, isPublished: { self.listeners.acceptsClients }, logger: self.logger)
+                        backup, place: self.place, isPublished: { self.listeners.acceptsClients },
+                        logger: self.logger)
                 }
             }
             if let traces = self.parts.traces { group.addTask { await traces.run() } }

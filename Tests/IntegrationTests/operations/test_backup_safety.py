@@ -121,6 +121,42 @@ def test_return_to_the_past(start, url, tmp_path, how):
     assert metric(member, "revision_went_back") == (how == "older copy")
 
 
+@pytest.mark.parametrize("how", ["copied files", "other addresses", "forced"])
+def test_copy_of_the_volume(start, closing, url, tmp_path, how):
+    """Staging has all backed-up writes of production. Each case leaves it one sign that it is a copy: a
+    renamed directory stands for a clone of the file system, which has the same inodes."""
+    member = start(flags=backing_up(url))
+    put(member, 3, "good")
+    await_backups(3, member)
+    expected = content(member)
+    member.kill()
+    good = names(url)
+    line, = {row[5] for row in listed(url)[0]}
+    addresses = {} if how == "other addresses" else {"client": member.client, "peer": member.peer}
+    staging = closing(harness.Member(member.name, flags=member.flags, **addresses))
+    (shutil.copytree if how == "copied files" else os.rename)(member.data_dir, staging.data_dir)
+    staging.start(extra=["--force-new-cluster"] * (how == "forced")).wait_ready()
+    put(staging, 5, "bad")
+    await_backups(3, staging)
+    staging.kill()
+    first = names(url) - good
+    staging.start().wait_ready()
+    await_backups(3, staging)
+    staging.kill()
+    assert {row[0] for row in listed(url)[0] if row[5] == line} == good
+    assert not first & names(url), "after a restart, the copy continues its own line"
+    assert content(restored(closing, url, "--line", line)) == expected
+    if how == "copied files":
+        # As in a new container: the same volume at another path, with other permissions.
+        os.rename(member.data_dir, tmp_path / "mounted")
+        member.data_dir = str(tmp_path / "mounted")
+        os.chmod(tmp_path / "mounted/member", 0o750)
+        member.start().wait_ready()
+        await_backups(3, member)
+        member.kill()
+        assert not good & names(url) and len({row[5] for row in listed(url)[0]}) == 2
+
+
 def test_one_line_for_a_cluster(closing, url):
     """Members that restart or join continue the line. A forced new cluster begins another one."""
     cluster = closing(harness.Cluster(3, flags=backing_up(url, "3"))).start()
