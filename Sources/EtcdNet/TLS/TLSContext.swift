@@ -13,6 +13,8 @@ package final class TLSContext: Sendable {
         var serverConfiguration: TLSConfiguration?
         /// Holds the sessions of clients. Replaced to end them.
         var server: NIOSSLContext?
+        /// Replaced with `server`. Empty without a revocation list.
+        var chains = SessionChains()
         var client: NIOSSLContext?
         /// Verifies clients and dialled servers, because BoringSSL's rules differ from etcd's.
         var verifier: CertificateVerifier?
@@ -23,6 +25,25 @@ package final class TLSContext: Sendable {
         case list(RevocationList)
         /// The file has not been readable yet: all client certificates are rejected.
         case unknown(TLSError)
+
+        func rejection(of serials: [[UInt8]]) -> String? {
+            switch self {
+            case .noList: return nil
+            case .unknown(let error): return error.description
+            case .list(let list):
+                guard let revoked = serials.first(where: { list.contains($0) }) else { return nil }
+                let serial = revoked.drop { $0 == 0 }.map { byte in
+                    byte < 16 ? "0" + String(byte, radix: 16) : String(byte, radix: 16)
+                }
+                return "transport: certificate serial \(serial.joined()) revoked"
+            }
+        }
+    }
+
+    /// An accepted connection with a client certificate.
+    private struct Connection: Sendable {
+        let serials: [[UInt8]]
+        let close: @Sendable (String) -> Void
     }
 
     private struct State: Sendable {
@@ -30,6 +51,20 @@ package final class TLSContext: Sendable {
         var revoked: ReloadableFiles<Revoked>
         /// When an authority expires on which the sessions of clients depend.
         var sessionsEnd = Int.max
+        /// Empty without a revocation list.
+        var connections: [ObjectIdentifier: Connection] = [:]
+        var isPolling = false
+
+        /// Returns the connections that the list rejects, with the reasons.
+        mutating func removeRevoked() -> [(Connection, String)] {
+            var removed: [(Connection, String)] = []
+            for (id, connection) in connections {
+                guard let reason = revoked.value.rejection(of: connection.serials) else { continue }
+                connections[id] = nil
+                removed.append((connection, reason))
+            }
+            return removed
+        }
     }
 
     package let options: TLSOptions
@@ -72,14 +107,15 @@ package final class TLSContext: Sendable {
     /// - Parameter rejected: called before the handshake fails, with the reason, and with the
     ///   client's certificate if an authority has signed it.
     func serverHandler(rejected: @escaping (TLSError, X509Certificate?) -> Void) throws(TLSError)
-        -> NIOSSLServerHandler
+        -> (NIOSSLServerHandler, SessionChains)
     {
         let contexts = refresh()
         let context = try Self.server(of: contexts)
+        let chains = contexts.chains
         guard options.verifiesClients, let verifier = contexts.verifier else {
-            return NIOSSLServerHandler(context: context)
+            return (NIOSSLServerHandler(context: context), chains)
         }
-        return NIOSSLServerHandler(context: context) { shown, promise in
+        let handler = NIOSSLServerHandler(context: context) { shown, promise in
             do throws(TLSError) {
                 let chain = try Self.certificates(shown, of: "client")
                 let end = try verifier.verify(chain, as: .client)
@@ -87,13 +123,15 @@ package final class TLSContext: Sendable {
                     rejected(TLSError(rejection), chain.first)
                     return promise.succeed(.failed)
                 }
-                self.endSessions(at: end)
+                let hasRoom = self.options.revocationFile.isEmpty || chains.add(chain)
+                self.endSessions(at: hasRoom ? end : 0)
                 promise.succeed(.certificateVerified)
             } catch {
                 rejected(error, nil)
                 promise.succeed(.failed)
             }
         }
+        return (handler, chains)
     }
 
     /// Ensures that no session from before `time`, in seconds since 1970, is resumed after it.
@@ -173,15 +211,37 @@ package final class TLSContext: Sendable {
     }
 
     private func listRejection(_ certificate: X509Certificate) -> String? {
-        switch state.withLock({ $0.revoked.value }) {
-        case .noList: return nil
-        case .unknown(let error): return error.description
-        case .list(let list):
-            guard list.contains(certificate.serial) else { return nil }
-            let serial = certificate.serial.drop { $0 == 0 }.map { byte in
-                byte < 16 ? "0" + String(byte, radix: 16) : String(byte, radix: 16)
+        state.withLock { $0.revoked.value }.rejection(of: [certificate.serial])
+    }
+
+    /// Calls `close` with the reason when a later revocation list has one of the serial numbers,
+    /// once and on any thread. Returns the reason instead if the present list has one.
+    func watchRevocation(
+        of serials: [[UInt8]], on channel: any Channel, close: @escaping @Sendable (String) -> Void
+    ) -> String? {
+        let id = ObjectIdentifier(channel)
+        let (rejection, mustPoll): (String?, Bool) = state.withLock { state in
+            if let rejection = state.revoked.value.rejection(of: serials) {
+                return (rejection, false)
             }
-            return "transport: certificate serial \(serial.joined()) revoked"
+            state.connections[id] = Connection(serials: serials, close: close)
+            return (nil, !exchange(&state.isPolling, with: true))
+        }
+        channel.closeFuture.whenComplete { _ in self.state.withLock { $0.connections[id] = nil } }
+        if mustPoll { pollList(on: channel.eventLoop) }
+        return rejection
+    }
+
+    /// Checks the list for changes while connections depend on it, since no new one may arrive.
+    private func pollList(on loop: any EventLoop) {
+        loop.scheduleTask(in: .seconds(1)) { [weak self] in
+            guard let self else { return }
+            _ = refresh(onlyList: true)
+            let continues = state.withLock { state in
+                state.isPolling = !state.connections.isEmpty
+                return state.isPolling
+            }
+            if continues { pollList(on: loop) }
         }
     }
 
@@ -197,19 +257,27 @@ package final class TLSContext: Sendable {
 
     // MARK: Files
 
-    private func refresh(isForced: Bool = false) -> Contexts {
-        let (contexts, notices) = state.withLock { state in
+    private func refresh(isForced: Bool = false, onlyList: Bool = false) -> Contexts {
+        var revoked: [(Connection, String)] = []
+        let (contexts, notices): (Contexts, [TLSNotice?]) = state.withLock { state in
             let second = state.revoked.refresh(isForced: isForced) { () throws(TLSError) in
                 try Self.makeRevoked(options)
             }
-            let first = state.contexts.refresh(isForced: isForced) { () throws(TLSError) in
-                try Self.makeContexts(options)
+            var first: TLSNotice?
+            if !onlyList {
+                first = state.contexts.refresh(isForced: isForced) { () throws(TLSError) in
+                    try Self.makeContexts(options)
+                }
             }
             var endsSessions = time(nil) > state.sessionsEnd
             if endsSessions { state.sessionsEnd = .max }
-            if case .reloaded? = second, options.verifiesClients { endsSessions = true }
+            if case .reloaded? = second, options.verifiesClients {
+                endsSessions = true
+                revoked = state.removeRevoked()
+            }
             state.contexts.amend { contexts in
                 guard endsSessions || contexts.server == nil else { return }
+                contexts.chains = SessionChains()
                 // Not from the files, which may be invalid at this moment.
                 contexts.server = contexts.serverConfiguration.flatMap {
                     try? TLSContextMaker(options).server($0)
@@ -217,6 +285,7 @@ package final class TLSContext: Sendable {
             }
             return (state.contexts.value, [first, second])
         }
+        for (connection, reason) in revoked { connection.close(reason) }
         for case let notice? in notices where !notice.files.isEmpty {
             report(notice)
         }

@@ -20,6 +20,7 @@ final class TLSHandshake: ChannelDuplexHandler, RemovableChannelHandler, ServerC
     private let handler: any HTTPHandler
     private let tls: ListenerTLS
     private var library: NIOSSLServerHandler?
+    private var chains: SessionChains?
     private var context: ChannelHandlerContext?
     private var phase = Phase.shaking
     /// Data that the client sent before it was accepted.
@@ -39,11 +40,12 @@ final class TLSHandshake: ChannelDuplexHandler, RemovableChannelHandler, ServerC
         in pipeline: ChannelPipeline.SynchronousOperations,
         position: ChannelPipeline.SynchronousOperations.Position, _ handshake: TLSHandshake
     ) throws {
-        let library = try handshake.tls.context.serverHandler {
+        let (library, chains) = try handshake.tls.context.serverHandler {
             [weak handshake] error, certificate in
             handshake?.certificateRejection = (error, certificate)
         }
         handshake.library = library
+        handshake.chains = chains
         // In this order this handler receives all events of `NIOSSLServerHandler`.
         try pipeline.addHandler(handshake, position: position)
         try pipeline.addHandler(library, position: .before(handshake))
@@ -171,6 +173,9 @@ final class TLSHandshake: ChannelDuplexHandler, RemovableChannelHandler, ServerC
 
     private func admit(_ certificate: X509Certificate?) {
         guard phase != .ended, let context else { return }
+        if let certificate, let reason = watchRevocation(of: certificate, on: context.channel) {
+            return reject(reason, certificate)
+        }
         let info = ConnectionInfo(
             remoteAddress: remoteAddress, localAddress: localAddress, isTLS: true,
             commonName: tls.identifiesUsers ? certificate?.commonName : nil,
@@ -188,6 +193,21 @@ final class TLSHandshake: ChannelDuplexHandler, RemovableChannelHandler, ServerC
         }
         if holdsRead { context.read() }
         context.pipeline.syncOperations.removeHandler(self, promise: nil)
+    }
+
+    /// Arranges that the connection ends when its chain is revoked. Returns why it already is.
+    private func watchRevocation(of leaf: X509Certificate, on channel: any Channel) -> String? {
+        guard !tls.context.options.revocationFile.isEmpty, let chains else { return nil }
+        let (address, names) = (remoteAddress, (leaf.addressTexts, leaf.dnsNames))
+        return tls.context.watchRevocation(of: chains.serials(of: leaf), on: channel) {
+            [rejected = tls.rejected] reason in
+            channel.eventLoop.execute {
+                // Below TLS, which would pass on requests while it waits for a close_notify.
+                let pipeline = channel.pipeline.syncOperations
+                try? pipeline.context(handlerType: NIOSSLServerHandler.self).close(promise: nil)
+                rejected(TLSRejection(remoteAddress: address, reason: reason, names: names))
+            }
+        }
     }
 
     private func reject(_ reason: String, _ certificate: X509Certificate? = nil) {
@@ -210,6 +230,7 @@ final class TLSHandshake: ChannelDuplexHandler, RemovableChannelHandler, ServerC
         end()
         context = nil
         library = nil
+        chains = nil
         received = ByteBuffer()
         loop.remove(self)
     }

@@ -2,6 +2,7 @@
 
 import contextlib
 import datetime
+import http.client
 import socket
 import ssl
 import subprocess
@@ -99,6 +100,37 @@ def test_revoked(world):
     world.ca.revoke(world.middle, leaf)
     assert ever_served(doomed) == []
     assert all(visitor.is_served() for visitor in others)
+    assert "revoked" in world.member.log()
+
+
+def test_revocation_closes_open_connections(world):
+    """Also resumed ones, which have presented no chain; without a signal or a new connection."""
+    def connect(pair):
+        wires = []
+        for visitor in world.visitors(pair):
+            for session in (None, visitor.session):
+                plain = socket.create_connection(harness.address_of(visitor.url), 15)
+                wires.append(stack.enter_context(visitor.context.wrap_socket(plain, session=session)))
+                assert wires[-1].session_reused == (session is not None) and is_served(wires[-1])
+        return wires
+
+    def is_served(wire):
+        try:
+            wire.sendall(b"GET /nothing HTTP/1.1\r\nHost: a\r\n\r\n")
+            response = http.client.HTTPResponse(wire)
+            response.begin()
+            response.read()
+            return True
+        except (ConnectionError, ssl.SSLError):
+            return False
+
+    leaf = world.ca.leaf("leaf")
+    with contextlib.ExitStack() as stack:
+        doomed = connect(world.middle.leaf("below", with_chain=True)) + connect(leaf)
+        others = connect(world.ca.leaf("other"))
+        world.ca.revoke(world.middle, leaf)
+        harness.eventually(lambda: not any(map(is_served, doomed)), 20, "closed connections")
+        assert all(map(is_served, others))
     assert "revoked" in world.member.log()
 
 
