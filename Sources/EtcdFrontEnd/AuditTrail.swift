@@ -31,6 +31,8 @@ package struct AuditRecord: Sendable {
     package var isWrite: Bool
     /// Empty if the client did not identify itself.
     package var user: String
+    /// Whether `user` is only the name that the client has given.
+    package var isUserClaimed = false
     /// `ip:port`, or the path of a unix socket.
     package var remoteAddress: String
     /// Of the client's verified certificate.
@@ -39,6 +41,8 @@ package struct AuditRecord: Sendable {
     package var keys: [NamedKeys]
     /// The keys that a transaction compares or reads.
     package var readKeys: [NamedKeys] = []
+    /// How many of the first `readKeys` the user may not read.
+    package var deniedReadKeys = 0
     /// Other objects, such as `role` or `lease`, by the names of their fields.
     package var details: [(name: String, value: Bytes)] = []
     /// The status returned to the client: a gRPC code such as `OK` or `PermissionDenied`, or an
@@ -48,6 +52,9 @@ package struct AuditRecord: Sendable {
     package var isDenied: Bool
     /// Whether `AuditTrail.admits` has accepted the request.
     package var isAdmitted = false
+    /// Whether the client has neither proved its identity nor had access to data. Any client can
+    /// cause any number of such records.
+    package var isAnonymous = false
 
     package init(
         api: API, method: String, isWrite: Bool, user: String = "", remoteAddress: String,

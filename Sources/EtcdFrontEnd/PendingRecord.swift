@@ -8,13 +8,16 @@ package final class PendingRecord {
     package var record: AuditRecord
     /// The user that the request names without proof. Recorded only if it is denied.
     package var claimedUser = ""
+    /// Whether the request may access data without credentials.
+    package var needsNoUser = false
     /// False once the record has been passed on or discarded.
     package private(set) var isOpen = true
     private let trail: any AuditTrail
-    private let user: () -> String
+    private let user: () -> String?
 
-    /// - Parameter user: returns the user of the request's token or certificate, if it is valid.
-    package init(_ record: AuditRecord, _ trail: any AuditTrail, user: @escaping () -> String) {
+    /// - Parameter user: returns the user of the request's token or certificate, if it is valid;
+    ///   `nil` while auth is disabled.
+    package init(_ record: AuditRecord, _ trail: any AuditTrail, user: @escaping () -> String?) {
         self.record = record
         self.trail = trail
         self.user = user
@@ -25,7 +28,8 @@ package final class PendingRecord {
     /// Looks up the user unless it is known. A token may become valid only after the request has
     /// arrived, and the request itself may revoke it.
     package func identify() {
-        if record.user.isEmpty { record.user = user() }
+        guard record.user.isEmpty else { return }
+        if let name = user() { record.user = name } else { needsNoUser = true }
     }
 
     /// Returns whether the request may be executed. If so, its record will not be dropped.
@@ -38,6 +42,8 @@ package final class PendingRecord {
     package func note(_ decision: String, isDenied: Bool) {
         guard isOpen else { return }
         identify()
+        let isVerified = !record.user.isEmpty && !record.isUserClaimed
+        record.isAnonymous = !isVerified && (isDenied || !needsNoUser)
         if isDenied, record.user.isEmpty { record.user = claimedUser }
         record.decision = decision
         record.isDenied = isDenied
@@ -53,6 +59,7 @@ package final class PendingRecord {
     /// Leaves the request to another record. Releases the keys, since a stream may last long.
     package func discard() {
         isOpen = false
+        needsNoUser = false
         record.keys = []
         record.readKeys = []
         record.details = []

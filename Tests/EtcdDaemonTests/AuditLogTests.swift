@@ -76,35 +76,89 @@ struct AuditLogTests {
         #expect(AuditLine(large, at: WallTime(unixNanoseconds: 0)).bytes.count < 32 << 10)
     }
 
-    @Test("a full disk stops writes, and their records are kept for the next file")
-    func fullDisk() throws {
-        let place = LogPlace()
-        #expect(symlink("/dev/full", place.path) == 0)
-        let log = try AuditLog(
-            ServerConfig.AuditSettings(path: place.path, events: .writes), clock: SystemClock(),
-            background: ImmediatePool(), logger: .silent)
+    /// An admitted write whose line has about 24 kB.
+    private var large: AuditRecord {
         var write = record
         write.keys = Array(
             repeating: NamedKeys(Bytes([UInt8](repeating: 97, count: 990))), count: 24)
         write.isAdmitted = true
+        return write
+    }
+
+    private func open(_ place: LogPlace, _ pool: any BackgroundPool) throws -> AuditLog {
+        try AuditLog(
+            ServerConfig.AuditSettings(path: place.path, events: .writes), clock: SystemClock(),
+            background: pool, logger: .silent)
+    }
+
+    @Test("a full disk stops no write; records are kept for the next file, or counted")
+    func fullDisk() throws {
+        let place = LogPlace()
+        #expect(symlink("/dev/full", place.path) == 0)
+        let log = try open(place, ImmediatePool())
+        for _ in 0..<200 {
+            #expect(log.admits(large))
+            log.note(large)
+        }
+        log.tick()
+        #expect(unlink(place.path) == 0)
+        log.reopen()
+        let lines = try place.lines()
+        #expect(lines.count > 100)
+        #expect(lines.last?.hasSuffix("\"lost\":\(201 - lines.count)}") == true)
+    }
+
+    @Test("a slow disk stops writes and keeps their records; a stalled one does not stop them")
+    func slowDisk() throws {
+        let (place, pool) = (LogPlace(), ManualPool())
+        let log = try open(place, pool)
         var count = 1
-        while count < 1_000, log.admits(write) {
-            log.note(write)
+        while count < 1_000, log.admits(large) {
+            log.note(large)
             count += 1
         }
         #expect(count < 1_000)
         // One that was in flight, and one that was rejected.
-        log.note(write)
+        log.note(large)
         log.note(record)
         var read = record
         read.isWrite = false
         #expect(log.admits(read))
-        #expect(unlink(place.path) == 0)
-        log.reopen()
-        #expect(log.admits(write))
-        let lines = try PosixFileSystem().contents(of: place.path).split(separator: 0x0A)
+        for _ in 0..<30 { log.tick() }
+        #expect(!log.admits(large))
+        log.tick()
+        #expect(log.admits(large))
+        pool.runFirst()
+        let lines = try place.lines()
         #expect(lines.count == count + 1)
-        #expect(String(decoding: lines.last ?? [], as: UTF8.self).hasSuffix("\"lost\":1}"))
+        #expect(lines.last?.hasSuffix("\"lost\":1}") == true)
+    }
+
+    @Test("anonymous requests leave room for others, and are summarized once per interval")
+    func anonymous() throws {
+        let (place, pool) = (LogPlace(), ManualPool())
+        let log = try open(place, pool)
+        var flood = large
+        flood.isAnonymous = true
+        for number in 0..<500 {
+            flood.remoteAddress = "127.0.0.\(number % 100):7"
+            log.note(flood)
+        }
+        #expect(log.admits(large))
+        pool.runFirst()
+        let written = try place.lines().count
+        #expect((40..<50).contains(written))
+        log.note(flood)
+        for _ in 0..<60 {
+            log.tick()
+            pool.runFirst()
+        }
+        log.note(flood)
+        pool.runFirst()
+        let lines = try place.lines()
+        try #require(lines.count == written + 2)
+        #expect(lines[written].contains("\"summarized\":\(501 - written),"))
+        #expect(lines[written].ranges(of: "127.0.0.").count == 32)
     }
 
     @Test("an error names a file that cannot be created")

@@ -251,6 +251,9 @@ private let faults: [Fault] = [
         let page = "etcd_debugging_mvcc_slow_watcher_total 7"
         $0.setMetrics(0, page, earlier: page)
     },
+    Fault("audit-log-failing", .problem, "writable is 0") {
+        $0.setMetrics(0, "etcd_swift_audit_log_writable 0")
+    },
     Fault("v2-read-only", .note, "is 0 on a") {
         $0.setMetrics(0, "etcd_swift_v2_keys_writable 0", earlier: "etcd_swift_v2_keys_writable 0")
     },

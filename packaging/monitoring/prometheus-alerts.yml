@@ -85,6 +85,13 @@ groups:
         annotations:
           summary: "{{ $value }} watchers of {{ $labels.instance }} read events more slowly than they occur"
 
+      - alert: EtcdAuditLogFailing
+        expr: etcd_swift_audit_log_writable{job=~".*etcd.*"} == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} cannot write its audit log, and serves requests without records"
+
       - alert: EtcdV2KeysReadOnly
         expr: etcd_swift_v2_keys_writable{job=~".*etcd.*"} == 0
         for: 1h

@@ -32,6 +32,24 @@ struct AuditLine {
         bytes += "}\n".utf8
     }
 
+    /// The line for records that could not be kept.
+    init(lost: Int, at time: WallTime) {
+        add("ts", Bytes(TimestampText.microseconds(time)))
+        bytes += ",\"lost\":\(lost)}\n".utf8
+    }
+
+    /// The line for anonymous requests without records of their own.
+    init(summarized: Int, byHost hosts: [String: Int], at time: WallTime) {
+        add("ts", Bytes(TimestampText.microseconds(time)))
+        bytes += ",\"summarized\":\(summarized),\"remotes\":{".utf8
+        for (position, host) in hosts.sorted(by: { $0.value > $1.value }).enumerated() {
+            if position > 0 { bytes.append(UInt8(ascii: ",")) }
+            append(Bytes(host.key), bytesMax: AuditLine.textBytesMax)
+            bytes += ":\(host.value)".utf8
+        }
+        bytes += "}}\n".utf8
+    }
+
     private mutating func add(_ name: String, _ value: Bytes) {
         bytes += "\(bytes.isEmpty ? "{" : ",")\"\(name)\":".utf8
         append(value, bytesMax: AuditLine.textBytesMax)
@@ -45,7 +63,8 @@ struct AuditLine {
         let total = record.keys.count + record.readKeys.count
         let listed = min(total, budget / AuditLine.shares.lowerBound)
         var left = listed
-        for (name, all) in [("keys", record.keys), ("read_keys", record.readKeys)]
+        let written = record.keys.prefix(listed - min(record.deniedReadKeys, listed / 2))
+        for (name, all) in [("keys", written), ("read_keys", record.readKeys[...])]
         where left > 0 && !all.isEmpty {
             bytes += ",\"\(name)\":[".utf8
             for keys in all.prefix(left) {

@@ -1,30 +1,82 @@
 //  The audit log: one JSON object per line, written in the background so that no event loop waits
-//  for the disk. No executed request loses its record: while the file falls behind or cannot be
-//  written, requests are rejected instead.
+//  for the disk. While the file falls behind, requests are rejected, so that a flood cannot hide a
+//  write. While it cannot be written at all, requests are served, and lost records are counted.
+//  Anonymous requests have a budget, so that they cause neither.
 
 import EtcdConfig
 import EtcdFrontEnd
+import EtcdServer
 import Glibc
 import Logging
 import RuntimeCore
 import Synchronization
 
 final class AuditLog: AuditTrail {
+    /// The period of the budget and the summary of anonymous requests.
+    private static let intervalSeconds = 60
+    /// For the records of anonymous requests: in one interval, and of the queue.
+    private static let anonymousBytesMax = 1 << 20
+    private static let summaryHostsMax = 32
+    /// A file that does not accept `chunkBytes` in this time counts as not writable.
+    private static let stalledSecondsMax = 30
+    private static let chunkBytes = 64 << 10
+
     private struct State {
         var descriptor: Int32
         /// Lines that are not written yet.
         var waiting: [UInt8] = []
         /// The size of `waiting` and of the lines that are being written.
         var backlog = 0
-        /// The number of requests without a record, none of which has changed anything.
+        /// The number of requests without a record that the file does not mention yet.
         var lost = 0
+        var lostTotal = 0
         /// How much of the first waiting line a failed write has left in the file.
         var torn = 0
         var isFailing = false
         var isWriting = false
         var mustReopen = false
+        var seconds = 0
+        var stalledSeconds = 0
+        /// The size of the records of anonymous requests in this interval.
+        var anonymousBytes = 0
+        /// The anonymous requests for the next summary, and their first hosts.
+        var summarized = 0
+        var summarizedHosts: [String: Int] = [:]
+        var summarizedTotal = 0
 
         var hasRoom: Bool { backlog < Limits.auditBytesMax }
+
+        mutating func append(_ line: AuditLine) {
+            waiting += line.bytes
+            backlog += line.bytes.count
+        }
+
+        mutating func lose(_ count: Int) {
+            lost += count
+            lostTotal += count
+        }
+
+        /// Counts an anonymous request, unless there is room for its record.
+        mutating func summarizes(_ record: AuditRecord) -> Bool {
+            guard max(anonymousBytes, backlog) >= AuditLog.anonymousBytesMax else { return false }
+            summarized += 1
+            summarizedTotal += 1
+            let host = record.remoteAddress.withoutPort
+            if summarizedHosts.count < AuditLog.summaryHostsMax || summarizedHosts[host] != nil {
+                summarizedHosts[host, default: 0] += 1
+            }
+            return true
+        }
+
+        mutating func appendSummary(at time: WallTime) {
+            guard summarized > 0 else { return }
+            if hasRoom {
+                append(AuditLine(summarized: summarized, byHost: summarizedHosts, at: time))
+            } else {
+                lose(summarized)
+            }
+            (summarized, summarizedHosts) = (0, [:])
+        }
     }
 
     private let path: String
@@ -53,15 +105,51 @@ final class AuditLog: AuditTrail {
     func reopen() { change { $0.mustReopen = true } }
 
     /// Writes the remaining records on the calling thread. Call when `background` has stopped.
-    func finish() { writeAll() }
+    func finish() {
+        state.withLock { $0.appendSummary(at: clock.now().wall) }
+        writeAll()
+        let unwritten = state.withLock { $0.lost + $0.waiting.count { $0 == UInt8(ascii: "\n") } }
+        if unwritten > 0 { logger.error("lost audit records", metadata: ["count": "\(unwritten)"]) }
+    }
+
+    /// Call once a second. Ends intervals, detects a stalled file, and retries a failed write.
+    func tick() {
+        var problem: String?
+        change { state in
+            state.seconds += 1
+            if state.seconds.isMultiple(of: AuditLog.intervalSeconds) {
+                state.anonymousBytes = 0
+                state.appendSummary(at: clock.now().wall)
+                if state.isFailing { problem = "\(state.lostTotal) records are lost so far" }
+            }
+            state.stalledSeconds = state.isWriting ? state.stalledSeconds + 1 : 0
+            if state.stalledSeconds > AuditLog.stalledSecondsMax, !state.isFailing {
+                state.isFailing = true
+                problem = "no progress for \(AuditLog.stalledSecondsMax) s"
+            }
+        }
+        if let problem { reportFailure(problem) }
+    }
+
+    func write(into text: inout MetricsText) {
+        let (isFailing, lost, summarized) = state.withLock {
+            ($0.isFailing, $0.lostTotal, $0.summarizedTotal)
+        }
+        text.gauge(
+            "etcd_swift_audit_log_writable", "Whether the audit log can be written.",
+            isFailing ? 0 : 1)
+        text.counter(
+            "etcd_swift_audit_records_lost_total", "Audit records that could not be kept.",
+            UInt64(lost))
+        text.counter(
+            "etcd_swift_audit_records_summarized_total",
+            "Anonymous requests that the audit log has only counted.", UInt64(summarized))
+    }
 
     // MARK: AuditTrail
 
     func admits(_ record: AuditRecord) -> Bool {
-        if !needsRoom(record) || state.withLock({ $0.hasRoom }) { return true }
-        // Tries again if the last write has failed.
-        change { _ in }
-        return false
+        !needsRoom(record) || state.withLock { $0.hasRoom || $0.isFailing }
     }
 
     func note(_ record: AuditRecord) {
@@ -70,16 +158,14 @@ final class AuditLog: AuditTrail {
         case .writes: if !record.isWrite, !record.isDenied { return }
         case .denied: if !record.isDenied { return }
         }
-        let line = AuditLine(record, at: clock.now().wall).bytes
+        if record.isAnonymous, state.withLock({ $0.summarizes(record) }) { return }
+        let line = AuditLine(record, at: clock.now().wall)
         // Only requests in flight can exceed the limit, since no others are admitted.
         let isPromised = record.isAdmitted && needsRoom(record)
-        change { state in
-            if state.hasRoom || isPromised {
-                state.waiting += line
-                state.backlog += line.count
-            } else {
-                state.lost += 1
-            }
+        change(retries: false) { state in
+            guard state.hasRoom || isPromised && !state.isFailing else { return state.lose(1) }
+            state.append(line)
+            if record.isAnonymous { state.anonymousBytes += line.bytes.count }
         }
     }
 
@@ -87,9 +173,12 @@ final class AuditLog: AuditTrail {
     private func needsRoom(_ record: AuditRecord) -> Bool { record.isWrite || events == .all }
 
     /// Changes the state, and starts the writer unless it runs.
-    private func change(_ body: (inout State) -> Void) {
+    ///
+    /// - Parameter retries: whether to start it even if the last write has failed.
+    private func change(retries: Bool = true, _ body: (inout State) -> Void) {
         let mustStart = state.withLock { state in
             body(&state)
+            guard retries || !state.isFailing else { return false }
             defer { state.isWriting = true }
             return !state.isWriting
         }
@@ -103,15 +192,12 @@ final class AuditLog: AuditTrail {
     }
 
     /// Returns false if there is nothing more to write, or after an error. The lines then stay, and
-    /// the next request starts another attempt.
+    /// the next tick starts another attempt.
     private func writeWaiting() -> Bool {
         let (taken, lost) = state.withLock { state in
             let lost = state.hasRoom ? state.lost : 0
             if lost > 0 {
-                let time = TimestampText.microseconds(clock.now().wall)
-                let line = "{\"ts\":\"\(time)\",\"lost\":\(lost)}\n".utf8
-                state.waiting += line
-                state.backlog += line.count
+                state.append(AuditLine(lost: lost, at: clock.now().wall))
                 state.lost = 0
             }
             let taken = state
@@ -124,13 +210,12 @@ final class AuditLog: AuditTrail {
         if lines.isEmpty, !taken.mustReopen { return false }
         if lost > 0 { logger.warning("lost audit records", metadata: ["count": "\(lost)"]) }
         // Only this thread changes the descriptor.
-        let written = DescriptorLog.write(lines, to: taken.descriptor, from: taken.torn)
-        let isComplete = written == lines.count
-        if !isComplete, !taken.isFailing {
-            logger.error(
-                "cannot write the audit log",
-                metadata: ["path": "\(path)", "error": "\(String(cString: strerror(errno)))"])
-        }
+        let (written, error) = write(lines, to: taken.descriptor, from: taken.torn)
+        let isComplete = error == nil
+        // `tick` may have found the file stalled meanwhile.
+        let wasFailing = state.withLock { exchange(&$0.isFailing, with: !isComplete) }
+        if let error, !wasFailing { reportFailure(error) }
+        if isComplete, wasFailing { logger.info("the audit log can be written again") }
         let whole = lines[..<written].lastIndex(of: UInt8(ascii: "\n")).map { $0 + 1 } ?? 0
         let rest = whole == 0 ? lines : Array(lines[whole...])
         let isReplaced = taken.mustReopen && replaceFile(taken.descriptor)
@@ -138,10 +223,28 @@ final class AuditLog: AuditTrail {
             state.waiting = state.waiting.isEmpty ? rest : rest + state.waiting
             state.backlog -= whole
             state.torn = isReplaced ? 0 : written - whole
-            state.isFailing = !isComplete
             state.isWriting = isComplete || isReplaced || state.mustReopen
             return state.isWriting
         }
+    }
+
+    /// Returns the end of the bytes that are in the file, and why that is not the end of `lines`.
+    private func write(_ lines: [UInt8], to descriptor: Int32, from start: Int) -> (Int, String?) {
+        var end = start
+        while end < lines.count {
+            let chunk = Array(lines[end...].prefix(AuditLog.chunkBytes))
+            let count = DescriptorLog.write(chunk, to: descriptor, from: 0)
+            end += count
+            if count < chunk.count { return (end, String(cString: strerror(errno))) }
+            state.withLock { $0.stalledSeconds = 0 }
+        }
+        return (end, nil)
+    }
+
+    private func reportFailure(_ error: String) {
+        logger.error(
+            "cannot write the audit log; serving requests although their records may be lost",
+            metadata: ["path": "\(path)", "error": "\(error)"])
     }
 
     private func replaceFile(_ old: Int32) -> Bool {

@@ -126,7 +126,7 @@ struct MemberComponents: Sendable {
             leaderStatistics: statistics,
             metrics: MemberComponents.metricsPage(
                 replica, transport, httpMetrics, methods, backupMetrics, memoryMonitor,
-                enabled: config.featureGates),
+                audit: audit, enabled: config.featureGates),
             httpMetrics: httpMetrics,
             grpcHandler: GRPCServer(
                 table: methods, dispatchers: dispatchers,
@@ -164,7 +164,7 @@ struct MemberComponents: Sendable {
     private static func metricsPage(
         _ replica: Replica, _ transport: PeerTransport, _ http: HTTPMetrics,
         _ methods: MethodRegistry, _ backups: BackupMetrics?, _ memory: ClientMemoryMonitor,
-        enabled: Set<FeatureGate>
+        audit: AuditLog?, enabled: Set<FeatureGate>
     ) -> MetricsPage {
         MetricsPage([
             { text in
@@ -203,6 +203,7 @@ struct MemberComponents: Sendable {
             { text in http.write(into: &text) },
             { text in methods.write(into: &text) },
             { text in text.write(memory) },
+            { text in audit?.write(into: &text) },
             { text in backups?.write(into: &text) },
             { text in ProcessStatistics.write(into: &text) },
             { text in ProxyCounters().write(into: &text, cachedResponses: 0) },

@@ -96,6 +96,11 @@ final class MemberService: Sendable {
         let audit = try config.audit.map { settings throws(FileError) in
             try AuditLog(settings, clock: clock, background: auditWriter, logger: logger)
         }
+        if let audit {
+            loops.next().scheduleRepeatedTask(initialDelay: .seconds(1), delay: .seconds(1)) { _ in
+                audit.tick()
+            }
+        }
         let client = HTTPClient(
             loops: loops, tls: tls.peer,
             localAddress: config.memberLocalAddress.isEmpty

@@ -13,6 +13,7 @@ extension Diagnosis {
         ("etcd_network_snapshot_send_failures", "failed-snapshots", "snapshots are not sent", 0),
         ("etcd_network_snapshot_receive_failures", "failed-snapshots", "snapshots are lost", 0),
         ("etcd_swift_client_memory_exceeded_total", "client-memory", "clients lack memory", 0),
+        ("etcd_swift_audit_records_lost_total", "lost-audit-records", "audit records are lost", 0),
         ("etcd_swift_trace_spans_dropped_total", "dropped-traces", "traces are dropped", 0),
     ]
 
@@ -26,6 +27,16 @@ extension Diagnosis {
                     evidence: "\(count) in \(Int(metrics.seconds)) s (\(metric))",
                     next: .host(memberLog, member: member.title))
             }
+        }
+    }
+
+    static let auditLog: Rule = { measured in
+        let name = "etcd_swift_audit_log_writable"
+        return measured.members.filter { $0.metrics?.latest[name] == 0 }.map { member in
+            Finding(
+                .problem, "audit-log-failing", "\(member.title) cannot write its audit log",
+                evidence: "\(name) is 0",
+                next: .host("journalctl -u 'etcd*' | grep audit | tail", member: member.title))
         }
     }
 

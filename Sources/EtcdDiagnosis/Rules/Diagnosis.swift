@@ -10,7 +10,8 @@ enum Diagnosis {
         clocks, peerPort,
         certificates, versions, downgrade, polling, watches, leases, failedProposals, slowRequests,
         brokenLinks, slowLinks, otherClusters, stalled, failingBackups, oldBackup, backupStore,
-        failures, descriptors, slowWatchers, readOnlyV2Keys, uncompared, heldVersion, gaps,
+        failures, descriptors, slowWatchers, readOnlyV2Keys, auditLog, uncompared, heldVersion,
+        gaps,
     ]
 
     /// Returns all findings, the most severe first.

@@ -31,7 +31,8 @@ package struct AuditInterceptor: Sendable {
             api: api, method: path, isWrite: isWrite,
             remoteAddress: metadata.connection.remoteAddress,
             commonName: metadata.connection.commonName)
-        return PendingAudit(PendingRecord(record, trail) { user(metadata) })
+        let pending = PendingRecord(record, trail) { handler.auditedUser(metadata.context) }
+        return PendingAudit(pending) { handler.deniedOperations(of: $0, metadata.context) }
     }
 
     /// Whether the rate limits allow one more request. The logins from an address have a limit of

@@ -47,6 +47,17 @@ extension AuditRecord {
         addKeys(of: txn, response)
     }
 
+    /// Moves the keys of some operations to the front, because not all keys may be listed.
+    mutating func listFirst(denied operations: [RequestOp]) {
+        var denied = self
+        denied.setKeys(of: TxnRequest(success: operations), nil)
+        let (writes, reads) = (Set(denied.keys), Set(denied.readKeys))
+        keys = keys.filter(writes.contains) + keys.filter { !writes.contains($0) }
+        let first = readKeys.filter(reads.contains)
+        readKeys = first + readKeys.filter { !reads.contains($0) }
+        deniedReadKeys = first.count
+    }
+
     /// The revision identifies all changes of a request, even if not all its keys are listed.
     mutating func setRevision(_ header: ResponseHeader?) {
         if let header { set("revision", "\(header.revision)") }
@@ -88,6 +99,7 @@ extension AuditRecord {
         switch request {
         case let login as AuthenticateRequest:
             user = login.name
+            isUserClaimed = true
             set("target_user", login.name)
         case let add as AuthUserAddRequest: set("target_user", add.name)
         case let get as AuthUserGetRequest: set("target_user", get.name)

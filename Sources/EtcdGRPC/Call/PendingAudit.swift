@@ -19,6 +19,7 @@ final class PendingAudit: ReplyReceiver, EndlessResponse {
         ].map(\.text) + [ServerError.tooManyRequests.text])
 
     private let pending: PendingRecord
+    private let deniedOperations: (TxnRequest) -> [RequestOp]
     private var hasRequest = false
     /// Retained until it is known which branch was executed.
     private var txn: TxnRequest?
@@ -28,7 +29,10 @@ final class PendingAudit: ReplyReceiver, EndlessResponse {
     /// The first decision of the `PermissionGate`, until the gate has confirmed or reversed it.
     var unconfirmed: PermissionGate.Decision?
 
-    init(_ pending: PendingRecord) { self.pending = pending }
+    init(_ pending: PendingRecord, deniedOperations: @escaping (TxnRequest) -> [RequestOp]) {
+        self.pending = pending
+        self.deniedOperations = deniedOperations
+    }
 
     /// Begins the record of a request that cannot be described yet.
     func expectRequest() {
@@ -67,6 +71,10 @@ final class PendingAudit: ReplyReceiver, EndlessResponse {
         let isDenied =
             [.permissionDenied, .unauthenticated, .resourceExhausted].contains(status.code)
             || status.code != .ok && PendingAudit.denials.contains(status.message)
+        if status.code == .ok { pending.record.isUserClaimed = false }
+        if status.code == .permissionDenied, let txn {
+            pending.record.listFirst(denied: deniedOperations(txn))
+        }
         note(status.code.name, isDenied: isDenied)
     }
 

@@ -26,7 +26,8 @@ struct Admission: Sendable {
 
     /// Counts a valid and permitted request towards the limits of prefixes, which all users share.
     func admits(_ exchange: Exchange, key: Bytes) -> Bool {
-        limits == nil || admits(exchange, user: nil, keys: [NamedKeys(key)])
+        exchange.client.audit?.needsNoUser = true
+        return limits == nil || admits(exchange, user: nil, keys: [NamedKeys(key)])
     }
 
     private func admits(_ exchange: Exchange, user: String?, keys: [NamedKeys]) -> Bool {

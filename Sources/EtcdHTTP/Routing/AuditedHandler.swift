@@ -93,7 +93,7 @@ package struct AuditedHandler: HTTPHandler {
         }
         let credentials = BasicCredentials(head.headers.first(name: "authorization") ?? "")
         let context = CallContext(token: credentials == nil ? head.token : nil)
-        let audit = PendingRecord(record, trail) { [handler] in handler.userName(context) }
+        let audit = PendingRecord(record, trail) { [handler] in handler.auditedUser(context) }
         audit.claimedUser = credentials?.name.text ?? ""
         return audit
     }

@@ -11,6 +11,9 @@ struct PermissionChecks {
     let lessor: Lessor
     let info: AuthInfo
 
+    /// More than an audit record lists. Bounds the work for puts with a lease of many keys.
+    private static let deniedOperationsMax = 32
+
     /// The decision of apply.
     func rejection(of kind: InternalRaftRequest.Kind, in release: SemanticVersion) -> AuthError? {
         switch kind {
@@ -74,17 +77,35 @@ struct PermissionChecks {
             }
         }
         for operation in request.success + request.failure {
-            let rejection: AuthError? =
-                switch operation.request {
-                case .range(let range): self.rejection(of: range)
-                case .put(let put): self.rejection(of: put, &leases)
-                case .deleteRange(let delete): self.rejection(of: delete)
-                case .txn(let txn): self.rejection(of: txn, &leases)
-                case nil: nil
-                }
-            if let rejection { return rejection }
+            if let rejection = rejection(of: operation, &leases) { return rejection }
         }
         return nil
+    }
+
+    private func rejection(of operation: RequestOp, _ leases: inout Set<Int64>) -> AuthError? {
+        switch operation.request {
+        case .range(let range): rejection(of: range)
+        case .put(let put): rejection(of: put, &leases)
+        case .deleteRange(let delete): rejection(of: delete)
+        case .txn(let txn): rejection(of: txn, &leases)
+        case nil: nil
+        }
+    }
+
+    func addDeniedOperations(
+        of request: TxnRequest, to denied: inout [RequestOp], _ leases: inout Set<Int64>
+    ) {
+        let comparisons = request.compare.map {
+            RequestOp(request: .range(RangeRequest(key: $0.key, rangeEnd: $0.rangeEnd)))
+        }
+        for operation in request.success + request.failure + comparisons
+        where denied.count < Self.deniedOperationsMax {
+            if case .txn(let inner)? = operation.request {
+                addDeniedOperations(of: inner, to: &denied, &leases)
+            } else if rejection(of: operation, &leases) != nil {
+                denied.append(operation)
+            }
+        }
     }
 
     /// The end of a lease deletes its keys, so using or revoking it requires write permission for

@@ -37,6 +37,22 @@ extension RequestHandler {
         if case .success(let info) = authInfo(context) { info.username } else { "" }
     }
 
+    /// As `userName`, but `nil` if auth is disabled.
+    package func auditedUser(_ context: CallContext) -> String? {
+        v3.auth.isEnabled ? userName(context) : nil
+    }
+
+    /// Returns the first comparisons and operations of a transaction that the caller may not
+    /// execute. A comparison is returned as a range.
+    package func deniedOperations(of request: TxnRequest, _ context: CallContext) -> [RequestOp] {
+        guard case .success(let info) = authInfo(context) else { return [] }
+        var denied: [RequestOp] = []
+        var leases: Set<Int64> = []
+        PermissionChecks(auth: v3.auth, lessor: v3.lessor, info: info)
+            .addDeniedOperations(of: request, to: &denied, &leases)
+        return denied
+    }
+
     /// Returns an error if `check` rejects the caller, or if its token is not valid.
     func rejection(
         _ context: CallContext, _ check: (PermissionChecks) -> AuthError?

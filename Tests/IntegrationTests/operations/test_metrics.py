@@ -391,7 +391,8 @@ def test_monitoring_files(cluster, tmp_path):
     assert tested.returncode == 0, tested.stdout + tested.stderr
     page = Page(cluster.leader())
     with contextlib.closing(
-            harness.single(flags=["--backup-url", f"file://{tmp_path}"])) as member:
+            harness.single(flags=["--backup-url", f"file://{tmp_path}",
+                                  "--audit-log", "/dev/null"])) as member:
         page.types |= Page(member).types
     for name in "prometheus-alerts.yml", "grafana-dashboard.json":
         named = set(re.findall(r"\b(?:etcd|grpc|process)_\w+?(?=_bucket\b|\b)",

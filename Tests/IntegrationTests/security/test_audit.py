@@ -1,6 +1,7 @@
 """The audit log and the rate limits, which etcd does not have: who asked for what, and whoever asks
 for too much is told so. No value, password or token is ever noted."""
 
+import functools
 import json
 import os
 import signal
@@ -442,3 +443,89 @@ def test_no_write_is_executed_without_a_record(tmp_path):
     found = [json.loads(line) for line in lines]
     assert any(r.get("keys") == [{"key": "later"}] and r["verdict"] == "OK" for r in found)
     assert sum(r.get("lost", 0) + (r.get("method") == TXN) for r in found) >= 250
+
+
+def metric(member, name):
+    return float(next(line.split()[1] for line in member.request("GET", "/metrics").body.decode()
+                      .splitlines() if line.startswith(f"etcd_swift_audit_{name} ")))
+
+
+def logged_in(member, name):
+    client = Client(member.client)
+    token = client.call("Authenticate", name=name, password="secret-password").token
+    client.call = functools.partial(client.call, metadata=[("token", token)])
+    return client
+
+
+def test_a_flood_without_credentials_is_summarized(tmp_path, closing):
+    path = tmp_path / "audit"
+    member = closing(harness.single(flags=["--audit-log", str(path), "--bcrypt-cost", "4",
+                                           "--enable-v2"]))
+    with Client(member.client) as stranger:
+        stranger.call("UserAdd", name="root", password="secret-password")
+        stranger.call("UserGrantRole", user="root", role="root")
+        assert stranger.call("AuthEnable").ok
+        flood = [op_get(b"\x01" * 60) for _ in range(21)]
+        for _ in range(800):
+            assert not stranger.call("Txn", success=flood).ok
+        assert metric(member, "records_summarized_total") > 0
+        # Neither a claimed name nor an error other than a denial evades the budget.
+        before = metric(member, "records_summarized_total")
+        assert not stranger.call("Authenticate", name="root", password="wrong").ok
+        assert member.request("POST", "/v3/none", body=b"{}").status == 404
+        assert member.request("POST", "/v3/kv/put", body=b"{").status == 400
+        harness.eventually(lambda: metric(member, "records_summarized_total") == before + 3, 20,
+                           "three more")
+    with logged_in(member, "root") as root:
+        assert root.call("Put", key="by-root").ok
+    assert member.put("/by-guest", "1").status == 201
+    assert member.terminate() == 0
+    noted(path, method=LOGIN, user="root", verdict="OK")
+    noted(path, keys=[{"key": "by-root"}], user="root", verdict="OK")
+    noted(path, keys=[{"key": "/by-guest"}], verdict="201")
+    found = records(path)
+    assert sum(r.get("summarized", 0) + (r.get("method") == TXN) for r in found) == 803
+    assert found[-1]["remotes"] == {"127.0.0.1": found[-1]["summarized"]}
+    assert path.stat().st_size < 1.1 * 2**20
+
+
+def test_a_full_disk_is_reported_and_stops_no_request(tmp_path, closing):
+    path = tmp_path / "audit"
+    path.symlink_to("/dev/full")
+    member = closing(harness.single(flags=["--audit-log", str(path)]))
+    with Client(member.client) as client:
+        for _ in range(200):
+            assert client.call("Txn", success=[op_get(b"k" * 980)] * 24).ok
+        client.put("served")
+        assert member.put("/served", "1").status == 201
+    assert metric(member, "log_writable") == 0 and metric(member, "records_lost_total") > 0
+    assert "cannot write the audit log" in member.log()
+    report = harness.run([harness.OURS, "diagnose", "-w", "json", "--endpoints", member.client])
+    assert {f["name"]: f["severity"]
+            for f in json.loads(report.stdout)["findings"]}["audit-log-failing"] == "problem"
+    path.unlink()
+    member.process.send_signal(signal.SIGHUP)
+    harness.eventually(lambda: metric(member, "log_writable") == 1, 20, "the recovery")
+    noted(path, lost=metric(member, "records_lost_total"))
+
+
+def test_a_denied_transaction_lists_the_denied_keys_first(guarded):
+    member, _, path = guarded
+    with logged_in(member, "root") as root:
+        root.call("RoleAdd", name="bob")
+        root.call("RoleGrantPermission", name="bob",
+                  perm={"permType": "READWRITE", "key": b"/b/", "range_end": b"/b0"})
+        assert root.call("UserGrantRole", user="bob", role="bob").ok
+    padding = [op_put(f"/b/{n}") for n in range(30)] + [op_get(f"/b/{n}") for n in range(30)]
+    cases = [
+        ("keys", "/put", {"success": padding + [op_put("/put")]}),
+        ("keys", "/inner", {"success": padding, "failure": [op_txn(success=[op_delete("/inner")])]}),
+        ("read_keys", "/get", {"success": padding + [op_get("/get")]}),
+        ("read_keys", "/if", {"success": padding, "compare": [when("/if", version=1)]}),
+    ]
+    with logged_in(member, "bob") as bob:
+        for number, (field, key, request) in enumerate(cases):
+            assert bob.call("Txn", **request).code == "PERMISSION_DENIED"
+            harness.eventually(lambda: len(records(path)) > number, 20, "the record")
+            record = records(path)[number]
+            assert record[field][0] == {"key": key} and record["omitted_keys"] == 40
