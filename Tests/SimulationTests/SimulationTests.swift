@@ -5,7 +5,7 @@ import Simulator
 import Testing
 
 /// Seeds that found a bug; see the table in Tests/README.md.
-let seedsOfBugs: [UInt64] = []
+let seedsOfBugs: [UInt64] = [477]
 
 @Suite("Simulation")
 struct SimulationTests {

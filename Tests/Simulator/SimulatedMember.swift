@@ -130,7 +130,7 @@ final class SimulatedMember {
             consensus = replica.makeConsensusRole(
                 Replica.ConsensusStart(opened), random: random)
             log = replica.makeLogRole(wal: opened.wal, snapshotter: opened.snapshotter)
-            apply = replica.makeApplyRole(v3: database)
+            apply = replica.makeApplyRole(v3: database, peers: connectivity)
         }
     }
 

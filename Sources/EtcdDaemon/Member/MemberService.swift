@@ -197,8 +197,8 @@ final class MemberService: Sendable {
         }
         let wiring = RoleWiring(
             replica: replica, mailboxes: mailboxes, opened: opened, database: database,
-            clock: clock,
-            seed: SystemEntropy.seed(),
+            clock: clock, seed: SystemEntropy.seed(),
+            connectivity: TransportConnectivity(transport: transport),
             listeners: RoleWiring.Listeners(
                 loops: loops,
                 send: { MemberService.send($0, by: transport, databases: replica.databases) },

@@ -55,7 +55,8 @@ final class RoleWiring: Sendable {
 
     init(
         replica: Replica, mailboxes: RoleMailboxes, opened: sending OpenedLog,
-        database: sending V3State, clock: any Clock, seed: UInt64, listeners: Listeners
+        database: sending V3State, clock: any Clock, seed: UInt64,
+        connectivity: (any PeerConnectivity)? = nil, listeners: Listeners
     ) {
         self.mailboxes = mailboxes
         let (consensus, log, apply) = (mailboxes.consensus, mailboxes.log, mailboxes.apply)
@@ -86,7 +87,7 @@ final class RoleWiring: Sendable {
             }
         }
         thread.host(apply) {
-            replica.makeApplyRole(v3: v3State.take())
+            replica.makeApplyRole(v3: v3State.take(), peers: connectivity)
         } route: { outputs in
             for output in outputs {
                 switch output {

@@ -65,7 +65,12 @@ extension ApplyRole {
             return snapshotRequests.reject(peer, now: now)
         }
         do throws(BackendError) {
-            let snapshot = try makeSnapshot(now)
+            var snapshot = try makeSnapshot(now)
+            // An etcd from 3.6 on stops at v2 keys, also while the cluster is lowered to 3.5.
+            if peers?.v2Keys(of: peer) == .unsupported {
+                snapshot = Snapshot(
+                    metadata: snapshot.metadata, data: ClusterRecords.saved(members.snapshot))
+            }
             databases.put(v3.backend.committedSnapshot(), for: peer, now: now)
             outputs.append(.consensus(.snapshotReady(snapshot, peer: peer)))
         } catch {

@@ -73,6 +73,8 @@ package struct ApplyRole: Role {
     let status: ReplicaStatus
     let metrics: ReplicaMetrics
     let logger: Logger
+    /// Decides on the form of the snapshots for followers; `nil` in a replica without peers.
+    var peers: (any PeerConnectivity)?
 
     private var applier: Applier
     var appliedIndex: LogIndex

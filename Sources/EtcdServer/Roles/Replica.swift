@@ -150,8 +150,8 @@ package final class Replica: Sendable {
             logger: logger, now: clock.monotonic(), onWritten: onWritten)
     }
 
-    package func makeApplyRole(v3: V3State) -> ApplyRole {
-        ApplyRole(
+    package func makeApplyRole(v3: V3State, peers: (any PeerConnectivity)? = nil) -> ApplyRole {
+        var role = ApplyRole(
             settings: ApplyRole.Settings(
                 snapshotCount: configuration.snapshotCount,
                 maxLearners: configuration.maxLearners, name: configuration.name,
@@ -165,6 +165,8 @@ package final class Replica: Sendable {
             v2State: v2State, v3: v3, members: members, registry: registry, status: status,
             metrics: metrics, databases: databases, ids: ids, clock: clock, logger: logger,
             now: clock.now())
+        role.peers = peers
+        return role
     }
 
     package func makeRequestHandler(
