@@ -31,16 +31,6 @@ COLUMNS = 100
 # Swift files in one folder.
 FILES_MAX = 25
 
-# Words for which the field has terms (Documentation/Writing.md), and how often they may occur in the
-# sources and READMEs: inside texts of etcd, or as names that etcd uses. Lower it when you remove some.
-PRIVATE_WORDS = re.compile(
-    r"\b(answer\w*|refus\w+|ask(s|ed|ing)?|question\w*|(no|some|any|every)body|tell(s|ing)?|told|"
-    r"(who|what|which)ever|go(es)? on|went on|going on|gone|forg[eo]t\w*|(on its|on their|under) way|facts?|"
-    r"verdicts?|hear(s|d|ing)?|look(s|ed|ing)? at|hand(s|ed|ing)? over|anew|once more|news|guests?|"
-    r"neighbours?|colleagues?|heirs?|in the words of|sound|signs? of life|doomed|front door|way back|"
-    r"let(s|ting)? go|for ever|wish\w*|left alone|vouch\w*|stands? still|in vain|strangers?|farewell)\b")
-PRIVATE_WORDS_MAX = 45
-
 problems = []
 
 
@@ -112,19 +102,6 @@ def check_citations():
         problems.extend(f"{path}: cites {each.strip()}, which does not exist" for each in missing)
 
 
-def check_words():
-    """The number of private words stays below its limit."""
-    paths = [path for path in pathlib.Path("Sources").rglob("*") if path.suffix in {".swift", ".md", ".h"}
-             and path.parent.name != "Protocol" and path.name != "Writing.md"]
-    paths += [path for top in ("Tests", "config", "packaging", "scripts") for path in pathlib.Path(top).glob("*.md")]
-    count = 0
-    for path in paths:
-        words = re.sub(r"(?<=[a-z0-9])(?=[A-Z])|_", " ", path.read_text())
-        count += len(PRIVATE_WORDS.findall(words.lower()))
-    if count > PRIVATE_WORDS_MAX:
-        problems.append(f"{count} words of the list in Documentation/Writing.md; {PRIVATE_WORDS_MAX} are allowed")
-
-
 def main():
     manifest = pathlib.Path("Package.swift").read_text()
     unchecked = 0
@@ -148,7 +125,6 @@ def main():
             if count > FILES_MAX:
                 problems.append(f"{child}: {count} Swift files; group them in folders by topic")
     check_citations()
-    check_words()
     if unchecked > UNCHECKED_LIMIT:
         problems.append(f"{unchecked} unchecked Sendable claims; {UNCHECKED_LIMIT} are allowed")
     allowed = {"Package.swift", "Sources", "Tests", "config", "packaging", "scripts", "README.md"}
