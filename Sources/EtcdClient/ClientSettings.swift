@@ -1,6 +1,7 @@
 //  Endpoints, TLS and credentials of a client.
 
 package import EtcdNet
+package import NIOCore
 
 package struct ClientSettings: Sendable {
     package struct User: Sendable, Hashable {
@@ -13,8 +14,7 @@ package struct ClientSettings: Sendable {
         }
     }
 
-    /// `http://host:port`, `https://host:port`, `unix://path`, or `host:port` alone. Tried in this
-    /// order; never empty.
+    /// `http://host:port`, `https://host:port`, `unix://path`, or `host:port` alone. Never empty.
     package var endpoints: [String]
     /// For endpoints with TLS. Trusts the system's certificate authorities unless it names others.
     package var tls = TLSOptions()
@@ -25,6 +25,14 @@ package struct ClientSettings: Sendable {
     package var user: User?
     /// The token of all calls, instead of a login; empty for none.
     package var token = ""
+    /// How long a call waits while no endpoint can be connected, before it fails with their errors;
+    /// `nil` for as long as its deadline permits, as in etcd's client. Unless this is zero, reads
+    /// and watches are also repeated on the same endpoint.
+    package var outageTimeout: TimeAmount? = .zero
+    /// The longest request that is sent.
+    package var requestBytesMax = Int.max
+    /// Called on an event loop with the reason why a call was still waiting at its deadline.
+    package var onTimeout: (@Sendable (RemoteMethod, GRPCStatus) -> Void)?
     package var connection = GRPCClientSettings()
 
     package init(endpoints: [String]) {

@@ -5,7 +5,7 @@ package import EtcdClient
 import EtcdNet
 import EtcdProto
 import Glibc
-import NIOCore
+package import NIOCore
 import NIOPosix
 import RuntimeCore
 import RuntimePosix
@@ -19,10 +19,13 @@ package struct SnapshotSave {
     /// The path of the backup; until it is complete, its name ends with `.part`.
     private let path: String
     private let settings: ClientSettings
+    private let deadline: NIODeadline?
     private let files = PosixFileSystem()
     private var partPath: String { path + ".part" }
 
-    package init(path: String, settings: ClientSettings) {
+    /// - Parameter deadline: for the whole transfer; `nil` for none.
+    package init(path: String, settings: ClientSettings, deadline: NIODeadline? = nil) {
+        self.deadline = deadline
         self.path = path
         self.settings = settings
     }
@@ -54,11 +57,11 @@ package struct SnapshotSave {
             let parts = path.split(separator: "/", omittingEmptySubsequences: false).dropLast()
             try files.syncDirectory(parts.isEmpty ? "." : parts.joined(separator: "/"))
         } catch {
-            await client.close()
+            client.close()
             if let error = error as? FileError { throw ToolError(error) }
             throw error as? ToolError ?? ToolError("\(error)")
         }
-        await client.close()
+        client.close()
         return version
     }
 
@@ -66,15 +69,13 @@ package struct SnapshotSave {
     private func receive(
         from client: Client, into output: any File, _ progress: ProgressLine
     ) async throws -> String {
-        let stream = try await client.open(
-            "/etcdserverpb.Maintenance/Snapshot", SnapshotRequest(), as: SnapshotResponse.self)
         var digest = SHA256()
         // Only the last bytes are the digest, so they are held back.
         var heldBack: [UInt8] = []
         var position = 0
         var step = 0
         var version = ""
-        while let response = try await stream.next() {
+        for try await response in client.snapshot(until: deadline) {
             version = response.version
             let bytes = Array(response.blob.array)
             try output.write(bytes, at: position)
@@ -126,9 +127,16 @@ extension SnapshotSave {
         }
         let path = invocation.arguments[0]
         ToolOutput.note("fetching snapshot", ["endpoint": settings.endpoints[0]])
+        // A member may be restarting. As in etcd, only a timeout that was given limits the
+        // transfer.
+        var settings = settings
+        let timeout = TimeAmount.nanoseconds(invocation.signed("command-timeout"))
+        settings.outageTimeout = timeout
+        let deadline = invocation.isGiven("command-timeout") ? NIODeadline.now() + timeout : nil
         let version: String
         do throws(ToolError) {
-            version = try await SnapshotSave(path: path, settings: settings).run()
+            version = try await SnapshotSave(path: path, settings: settings, deadline: deadline)
+                .run()
         } catch {
             throw ToolError(error.message, exitCode: ToolExit.interrupted)
         }

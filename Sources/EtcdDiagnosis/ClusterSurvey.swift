@@ -69,15 +69,13 @@ struct ClusterSurvey: Sendable {
         let client = connect(settings.endpoints)
         var failure: GRPCStatus?
         do throws(GRPCStatus) {
-            let response: AuthenticateResponse = try await client.call(
-                "/etcdserverpb.Auth/Authenticate",
-                AuthenticateRequest(name: user.name, password: user.password), timeout: timeout,
-                isRepeatable: true)
+            let response = try await client.call(
+                AuthenticateRequest(name: user.name, password: user.password), timeout: timeout)
             settings.token = response.token
         } catch {
             failure = GRPCStatus(error.code, "login: \(error.message)")
         }
-        await client.close()
+        client.close()
         return failure
     }
 
@@ -150,9 +148,8 @@ struct ClusterSurvey: Sendable {
         let client = connect(contacts.map(\.endpoint))
         let listed: [ClusterMember]
         do throws(GRPCStatus) {
-            let response: MemberListResponse = try await client.call(
-                "/etcdserverpb.Cluster/MemberList", MemberListRequest(), timeout: timeout,
-                isRepeatable: true)
+            let response = try await client.call(
+                MemberListRequest(), timeout: timeout)
             listed = response.members
         } catch {
             found.gaps.append(gap("the list of members", error))
@@ -173,7 +170,7 @@ struct ClusterSurvey: Sendable {
         }
         await measurePrefixes(client, &found)
         await measureHashes(&found)
-        await client.close()
+        client.close()
     }
 
     // MARK: Members
@@ -187,7 +184,7 @@ struct ClusterSurvey: Sendable {
             try? await Task.sleep(for: Self.tokenPause)
             result = await self.status(client, endpoint)
         }
-        await client.close()
+        client.close()
         return result
     }
 
@@ -195,8 +192,8 @@ struct ClusterSurvey: Sendable {
         _ client: Client, _ endpoint: String
     ) async -> Result<Contact, GRPCStatus> {
         do throws(GRPCStatus) {
-            let status: StatusResponse = try await client.call(
-                "/etcdserverpb.Maintenance/Status", StatusRequest(), timeout: timeout)
+            let status = try await client.call(
+                StatusRequest(), timeout: timeout)
             return .success(Contact(endpoint: endpoint, status: status))
         } catch {
             return .failure(error)
@@ -275,9 +272,8 @@ struct ClusterSurvey: Sendable {
 
     private func measureAlarms(_ client: Client, _ found: inout Measurements) async {
         do throws(GRPCStatus) {
-            let response: AlarmResponse = try await client.call(
-                "/etcdserverpb.Maintenance/Alarm", AlarmRequest(), timeout: timeout,
-                isRepeatable: true)
+            let response = try await client.call(
+                AlarmRequest(), timeout: timeout)
             found.alarms = response.alarms
         } catch {
             found.gaps.append(gap("alarms", error))
@@ -286,17 +282,14 @@ struct ClusterSurvey: Sendable {
 
     private func measureLeases(_ client: Client, _ found: inout Measurements) async {
         do throws(GRPCStatus) {
-            let response: LeaseLeasesResponse = try await client.call(
-                "/etcdserverpb.Lease/LeaseLeases", LeaseLeasesRequest(), timeout: timeout,
-                isRepeatable: true)
+            let response = try await client.call(
+                LeaseLeasesRequest(), timeout: timeout)
             let all = response.leases
             found.leases.count = all.count
             guard all.count >= Self.manyLeases else { return }
             for place in stride(from: 0, to: all.count, by: all.count / Self.examinedLeases + 1) {
-                let lease: LeaseTimeToLiveResponse = try await client.call(
-                    "/etcdserverpb.Lease/LeaseTimeToLive",
-                    LeaseTimeToLiveRequest(id: all[place].id, keys: true), timeout: timeout,
-                    isRepeatable: true)
+                let lease = try await client.call(
+                    LeaseTimeToLiveRequest(id: all[place].id, keys: true), timeout: timeout)
                 // Expired since.
                 if lease.ttl < 0 { continue }
                 found.leases.sampled += 1
@@ -313,7 +306,7 @@ struct ClusterSurvey: Sendable {
         do {
             let sample = PrefixSample { request in
                 try await client.call(
-                    "/etcdserverpb.KV/Range", request, timeout: timeout, isRepeatable: true)
+                    request, timeout: timeout)
             }
             found.prefixes = try await PrefixSize.largest { try await sample.sizes(below: $0) }
         } catch {
@@ -336,7 +329,7 @@ struct ClusterSurvey: Sendable {
             let client = connect([found.members[place].endpoint])
             do throws(GRPCStatus) {
                 found.members[place].hash = try await client.call(
-                    "/etcdserverpb.Maintenance/HashKV", HashKVRequest(revision: revision),
+                    HashKVRequest(revision: revision),
                     timeout: timeout)
             } catch {
                 let isCompacted = error.code == .outOfRange
@@ -344,7 +337,7 @@ struct ClusterSurvey: Sendable {
                     found.gaps.append(gap("the hash of \(found.members[place].title)", error))
                 }
             }
-            await client.close()
+            client.close()
         }
     }
 

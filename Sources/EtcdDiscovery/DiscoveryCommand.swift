@@ -214,10 +214,10 @@ package enum DiscoveryCommand {
             try await V3Registry(client, token: options.token, requestTimeout: .seconds(5))
                 .create(size: options.size)
         } catch {
-            await client.close()
+            client.close()
             throw error
         }
-        await client.close()
+        client.close()
         var lines = """
             A token for \(options.size) members; start each of them with
               --discovery-token \(options.token) \

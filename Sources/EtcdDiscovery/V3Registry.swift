@@ -37,12 +37,12 @@ package struct V3Registry: DiscoveryRegistry {
     private var membersPrefix: String { prefix + "/members/" }
 
     func size() async throws(RegistryFailure) -> String? {
-        let reply = try await range(RangeRequest(key: Bytes(prefix + "/_config/size")))
+        let reply = try await call(RangeRequest(key: Bytes(prefix + "/_config/size")))
         return reply.kvs.first { _ in true }?.value.text
     }
 
     func registrations() async throws(RegistryFailure) -> Registrations {
-        let reply = try await range(
+        let reply = try await call(
             RangeRequest(key: Bytes(membersPrefix), rangeEnd: membersEnd))
         var found: [(created: Int64, member: RegisteredMember)] = []
         for entry in reply.kvs {
@@ -57,34 +57,29 @@ package struct V3Registry: DiscoveryRegistry {
             position: UInt64(max(0, reply.header?.revision ?? 0)))
     }
 
-    private var membersEnd: Bytes {
-        var end = Array(membersPrefix.utf8)
-        end[end.count - 1] += 1
-        return Bytes(end)
-    }
+    private var membersEnd: Bytes { KeyRange.end(ofPrefix: Bytes(membersPrefix)) }
 
     /// Overwrites an existing registration, so that a member that has lost its data can register
     /// again.
     func register(_ member: RegisteredMember) async throws(RegistryFailure) -> Bool {
         let request = PutRequest(key: Bytes(membersPrefix + member.id), value: Bytes(member.value))
-        let _: PutResponse = try await call("/etcdserverpb.KV/Put", request)
+        try await call(request)
         return true
     }
 
     func waitForEvent(after position: UInt64) async throws(RegistryFailure) {
-        var create = WatchCreateRequest()
-        create.key = Bytes(membersPrefix)
-        create.rangeEnd = membersEnd
-        create.startRevision = V3Registry.revision(after: position)
+        let request = WatchCreateRequest(
+            key: Bytes(membersPrefix), rangeEnd: membersEnd,
+            startRevision: V3Registry.revision(after: position))
         do throws(GRPCStatus) {
-            let stream: ClientStream<WatchResponse> = try await client.open(
-                "/etcdserverpb.Watch/Watch", WatchRequest(request: .create(create)),
-                timeout: Self.waitTimeout, keepsOpen: true)
-            while let response = try await stream.next() {
-                if !response.events.isEmpty || response.canceled { return }
+            try await firstToFinish { () throws(GRPCStatus) in
+                for try await response in client.watch(request) where !response.events.isEmpty {
+                    return
+                }
+            } or: { () throws(GRPCStatus) in
+                try await (NIODeadline.now() + Self.waitTimeout).wait()
             }
         } catch {
-            if error.code == .deadlineExceeded { return }
             throw V3Registry.failure(error)
         }
     }
@@ -96,20 +91,16 @@ package struct V3Registry: DiscoveryRegistry {
     func create(size: Int) async throws(RegistryFailure) {
         let request = PutRequest(
             key: Bytes(prefix + "/_config/size"), value: Bytes(String(size)))
-        let _: PutResponse = try await call("/etcdserverpb.KV/Put", request)
+        try await call(request)
     }
 
-    private func range(_ request: RangeRequest) async throws(RegistryFailure) -> RangeResponse {
-        try await call("/etcdserverpb.KV/Range", request)
-    }
-
-    private func call<Response: ProtobufMessage>(_ path: String, _ request: some ProtobufMessage)
-        async throws(RegistryFailure) -> Response
-    {
+    @discardableResult
+    private func call<Request: ClientRequest>(
+        _ request: Request
+    ) async throws(RegistryFailure) -> Request.Response {
         do throws(GRPCStatus) {
             // Repeating a registration has no further effect.
-            return try await client.call(
-                path, request, timeout: requestTimeout, isRepeatable: true)
+            return try await client.call(request, timeout: requestTimeout, isIdempotent: true)
         } catch {
             throw V3Registry.failure(error)
         }

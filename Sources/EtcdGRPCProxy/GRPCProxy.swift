@@ -17,8 +17,6 @@ package final class GRPCProxy: Sendable {
         package var directory: ProxyDirectory.Settings
         /// The prefix of all keys; empty for none.
         package var namespace = ""
-        /// The longest request that is forwarded.
-        package var requestBytesMax = 3 << 19
         /// How long the response to a serializable range is repeated.
         package var cacheAgeMax = Duration.seconds(10)
         /// Whether revisions of serializable reads never decrease.
@@ -39,6 +37,7 @@ package final class GRPCProxy: Sendable {
     package let pageHandler: any HTTPHandler
     private let settings: Settings
     private let connections: MemberConnections
+    /// For the calls of the proxy itself.
     private let client: Client
     private let dispatchers: ReplyDispatchers
     private let directory: ProxyDirectory
@@ -58,13 +57,17 @@ package final class GRPCProxy: Sendable {
     ) {
         self.settings = settings
         self.logger = logger
+        var cluster = cluster
+        // As in etcd's proxy, a call waits for a member as long as its client does.
+        cluster.outageTimeout = nil
         connections = MemberConnections(cluster, tls: tls, loops: loops.all)
-        let client = Client(cluster, tls: tls, loop: loops.next())
+        let clients = connections.clients
+        let client = clients[clients.count - 1]
         self.client = client
         dispatchers = ReplyDispatchers(loops.all)
         let namespace = KeyNamespace(Bytes(settings.namespace))
         let counters = ProxyCounters()
-        let forwarder = Forwarder(connections, requestBytesMax: settings.requestBytesMax)
+        let forwarder = Forwarder(connections: connections)
         leasing =
             settings.leasingPrefix.isEmpty
             ? nil
@@ -95,7 +98,7 @@ package final class GRPCProxy: Sendable {
         let origins = cluster.endpoints.map(cluster.origin).shuffled()
         func pages(_ grpcHandler: (any GRPCServerHandler)?) -> ProxyPages {
             ProxyPages(
-                grpcHandler: grpcHandler, client: client, requests: requests, origins: origins,
+                grpcHandler: grpcHandler, clients: clients, requests: requests, origins: origins,
                 metrics: metrics)
         }
         var limits = GRPCServer.Settings(maxRequestBytes: 0)
@@ -114,9 +117,8 @@ package final class GRPCProxy: Sendable {
         logger.info("waiting for linearized read from cluster to recover ordering")
         while !Task.isCancelled {
             do throws(GRPCStatus) {
-                let response: RangeResponse = try await client.call(
-                    "/etcdserverpb.KV/Range", RangeRequest(key: Bytes("_"), keysOnly: true),
-                    timeout: .seconds(5), isRepeatable: true)
+                let response = try await client.call(
+                    RangeRequest(key: Bytes("_"), keysOnly: true), timeout: .seconds(5))
                 return keys.note(revision: response.header?.revision ?? 0)
             } catch {
                 logger.warning(
@@ -143,9 +145,8 @@ package final class GRPCProxy: Sendable {
     package func endCalls() { dispatchers.memberStops() }
 
     /// Closes the connections to the members.
-    package func close() async {
-        connections.close()
-        await client.close()
+    package func close() {
+        for client in connections.clients { client.close() }
     }
 }
 

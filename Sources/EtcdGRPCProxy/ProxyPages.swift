@@ -1,19 +1,20 @@
 //  The pages of the proxy: health and metrics, of the cluster and of the proxy itself.
 
 import EtcdClient
-package import EtcdNet
+import EtcdNet
 import EtcdProto
-package import NIOCore
+import NIOCore
 import Protobuf
 import RuntimeCore
 
 import struct NIOHTTP1.HTTPHeaders
 
 /// Serves a listener of the proxy. Shared by all its connections.
-package struct ProxyPages: HTTPHandler {
+struct ProxyPages: HTTPHandler {
     /// Serves gRPC; `nil` for a listener with pages only.
-    package let grpcHandler: (any GRPCServerHandler)?
-    let client: Client
+    let grpcHandler: (any GRPCServerHandler)?
+    /// Those that serve the calls of the proxy's clients.
+    let clients: [Client]
     /// For the metrics of a member.
     let requests: HTTPClient
     /// Origins of the members, in random order.
@@ -23,11 +24,11 @@ package struct ProxyPages: HTTPHandler {
     private static let metricsTimeout = TimeAmount.seconds(10)
     private static let metricsBytesMax = 64 << 20
 
-    package func plan(for head: HTTPRequestHead, responder: any HTTPResponder) -> HTTPBodyPlan {
+    func plan(for head: HTTPRequestHead, responder: any HTTPResponder) -> HTTPBodyPlan {
         .ignore
     }
 
-    package func handle(_ head: HTTPRequestHead, body: ByteBuffer, responder: any HTTPResponder) {
+    func handle(_ head: HTTPRequestHead, body: ByteBuffer, responder: any HTTPResponder) {
         switch RequestTarget(head.target).rawPath {
         case "/metrics": respond(responder) { await clusterMetrics() }
         case "/proxy/metrics":
@@ -57,7 +58,7 @@ package struct ProxyPages: HTTPHandler {
     private func clusterMetrics() async -> HTTPClientResponse {
         for origin in origins {
             let response = try? await requests.execute(
-                HTTPClientRequest(origin: origin, target: "/metrics"), on: client.loop,
+                HTTPClientRequest(origin: origin, target: "/metrics"), on: clients[0].loop,
                 timeout: ProxyPages.metricsTimeout, maximumBody: ProxyPages.metricsBytesMax
             ).get()
             if let response { return .metrics(response.body) }
@@ -67,26 +68,38 @@ package struct ProxyPages: HTTPHandler {
 
     // MARK: Health
 
-    /// Returns why clients cannot read from the cluster, or `nil`.
+    /// Returns why the clients of some event loop cannot read from the cluster, or `nil`.
     private func clusterFault() async -> String? {
+        await withTaskGroup(of: String?.self) { group in
+            for client in clients { group.addTask { await Self.readFault(of: client) } }
+            for await fault in group where fault != nil { return fault }
+            return nil
+        }
+    }
+
+    private static func readFault(of client: Client) async -> String? {
         do throws(GRPCStatus) {
-            let _: RangeResponse = try await client.call(
-                "/etcdserverpb.KV/Range", RangeRequest(key: Bytes("a")), timeout: .seconds(1),
-                isRepeatable: true)
+            try await client.call(RangeRequest(key: Bytes("a")), timeout: .seconds(1))
             return nil
         } catch {
-            return error.code == .permissionDenied ? nil : "GET ERROR:\(error)"
+            // The proxy has no user. A member checks that only after it has reached a quorum.
+            let isRejected =
+                error.code == .permissionDenied || error.message == "etcdserver: user name is empty"
+            return isRejected ? nil : "GET ERROR:\(error)"
         }
     }
 
     /// Returns why clients cannot read or watch through the proxy, or `nil`.
     private func proxyFault() async -> String? {
         if let fault = await clusterFault() { return fault }
-        let request = WatchRequest(request: .create(WatchCreateRequest(key: Bytes("a"))))
-        let stream: ClientStream<WatchResponse>? = try? await client.open(
-            "/etcdserverpb.Watch/Watch", request, timeout: .seconds(3), keepsOpen: true)
-        let response = try? await stream?.next()
-        return response == nil ? "WATCH TIMEOUT" : nil
+        let watch = clients[0].watch(WatchCreateRequest(key: Bytes("a")))
+        let responds = try? await firstToFinish { () throws(GRPCStatus) -> Bool in
+            try await watch.next() != nil
+        } or: { () throws(GRPCStatus) -> Bool in
+            try await (NIODeadline.now() + .seconds(3)).wait()
+            return false
+        }
+        return responds == true ? nil : "WATCH TIMEOUT"
     }
 }
 

@@ -148,15 +148,8 @@ struct ForwardingTests {
                 let id = (try? LeaseKeepAliveRequest(decoding: message))?.id ?? 0
                 call.send(LeaseKeepAliveResponse(id: id, ttl: id == 3 ? 0 : 10))
             }
-        ]) { fixture in
-            let streams = [
-                try await fixture.client.open(
-                    keepAlivePath, LeaseKeepAliveRequest(id: 1), as: LeaseKeepAliveResponse.self,
-                    keepsOpen: true),
-                try await fixture.client.open(
-                    keepAlivePath, LeaseKeepAliveRequest(id: 2), as: LeaseKeepAliveResponse.self,
-                    keepsOpen: true),
-            ]
+        ]) { (fixture) async throws in
+            let streams = [renew(1, fixture), renew(2, fixture)]
             #expect(try await streams[0].next()?.id == 1)
             #expect(try await streams[1].next()?.id == 2)
             streams[0].send(LeaseKeepAliveRequest(id: 3))

@@ -56,10 +56,13 @@ package final class CallServer: HTTPHandler, GRPCServerHandler {
     private let events = Mutex<[String]>([])
     private let listener = Mutex<Listener?>(nil)
 
-    package init(_ scripts: [String: CallScript]) async throws {
+    /// - Parameter streamsMax: the limit of concurrent calls on a connection.
+    package init(_ scripts: [String: CallScript], streamsMax: UInt32? = nil) async throws {
         self.scripts = scripts
+        var settings = ListenerSettings()
+        if let streamsMax { settings.http2.concurrentStreams = streamsMax }
         let listener = try await Listener.bind(
-            .tcp(host: "127.0.0.1", port: 0), loops: loops, handler: self)
+            .tcp(host: "127.0.0.1", port: 0), loops: loops, settings: settings, handler: self)
         self.listener.withLock { $0 = listener }
     }
 

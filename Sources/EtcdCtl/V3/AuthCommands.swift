@@ -1,5 +1,6 @@
 //  `auth`: enables and disables users and permissions.
 
+import EtcdClient
 import EtcdCommandLine
 import EtcdNet
 import EtcdProto
@@ -24,9 +25,7 @@ enum AuthCommands {
                 body: { invocation in
                     try requireNoArguments(invocation)
                     let context = try await CommandContext(invocation)
-                    _ =
-                        try await context.call("Auth/AuthDisable", AuthDisableRequest())
-                        as AuthDisableResponse
+                    try await context.call(AuthDisableRequest())
                     ToolOutput.write("Authentication Disabled\n")
                     return 0
                 }),
@@ -35,8 +34,8 @@ enum AuthCommands {
                 body: { invocation in
                     try requireNoArguments(invocation)
                     let context = try await CommandContext(invocation)
-                    let response: AuthStatusResponse = try await context.call(
-                        "Auth/AuthStatus", AuthStatusRequest(), isRepeatable: true)
+                    let response = try await context.call(
+                        AuthStatusRequest())
                     try context.output.show(
                         response, header: response.header,
                         simple: {
@@ -59,9 +58,7 @@ enum AuthCommands {
     /// Gives the user root its role first if it has none.
     private static func enable(_ context: CommandContext) async throws(ToolError) {
         func enable() async throws(ToolError) {
-            _ =
-                try await context.call("Auth/AuthEnable", AuthEnableRequest())
-                as AuthEnableResponse
+            try await context.call(AuthEnableRequest())
         }
         do throws(ToolError) {
             try await enable()
@@ -69,13 +66,9 @@ enum AuthCommands {
             guard error.message == "etcdserver: root user does not have root role" else {
                 throw error
             }
-            _ =
-                try await context.call("Auth/RoleAdd", AuthRoleAddRequest(name: "root"))
-                as AuthRoleAddResponse
-            _ =
-                try await context.call(
-                    "Auth/UserGrantRole", AuthUserGrantRoleRequest(user: "root", role: "root"))
-                as AuthUserGrantRoleResponse
+            try await context.call(AuthRoleAddRequest(name: "root"))
+            try await context.call(
+                AuthUserGrantRoleRequest(user: "root", role: "root"))
             try await enable()
         }
     }

@@ -167,10 +167,8 @@ enum CheckCommands {
         _ context: CommandContext, quote: String
     ) async throws(ToolError) -> Bytes {
         let prefix = ArgumentText.bytes(context.invocation.text("prefix"))
-        let response: RangeResponse = try await context.call(
-            "KV/Range",
-            RangeRequest(key: prefix, rangeEnd: KeyRange.end(ofPrefix: prefix), limit: 1),
-            isRepeatable: true)
+        let response = try await context.call(
+            RangeRequest(key: prefix, rangeEnd: KeyRange.end(ofPrefix: prefix), limit: 1))
         if response.kvs.isEmpty { return prefix }
         throw ToolError(
             "prefix \"\(prefix.text)\" has keys. Delete with \(quote)etcdctl del --prefix "
@@ -186,17 +184,15 @@ enum CheckCommands {
             let deleted = try await ProgressLine.duringRequest("deleting the keys of the test") {
                 () async throws(GRPCStatus) in
                 try await context.cluster.call(
-                    "KV/DeleteRange",
                     DeleteRangeRequest(key: prefix, rangeEnd: KeyRange.end(ofPrefix: prefix)),
-                    as: DeleteRangeResponse.self, until: deadline())
+                    until: deadline())
             }
             if context.invocation.isOn("auto-compact") {
                 let revision = deleted.header?.revision ?? 0
                 ToolOutput.write("Compacting with revision \(revision)\n")
-                _ =
-                    try await context.cluster.call(
-                        "KV/Compact", CompactionRequest(revision: revision, physical: true),
-                        until: deadline()) as CompactionResponse
+                try await context.cluster.call(
+                    CompactionRequest(revision: revision, physical: true),
+                    until: deadline())
                 ToolOutput.write("Compacted with revision \(revision)\n")
             }
         } catch {
@@ -207,10 +203,8 @@ enum CheckCommands {
             let cluster = try await context.settings.connect(to: [endpoint])
             ToolOutput.write("Defragmenting \"\(endpoint)\"\n")
             do throws(GRPCStatus) {
-                _ =
-                    try await cluster.call(
-                        "Maintenance/Defragment", DefragmentRequest(), until: deadline())
-                    as DefragmentResponse
+                try await cluster.call(
+                    DefragmentRequest(), until: deadline())
             } catch {
                 throw ToolError(error)
             }

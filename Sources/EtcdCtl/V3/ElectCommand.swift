@@ -28,93 +28,39 @@ enum ElectCommand {
                 throw ToolError.arguments("proposal given but -l is set")
             }
             do throws(GRPCStatus) {
-                let session = try await LeaseSession(context.cluster, ttl: ttl)
                 if listens {
-                    try await observe(arguments[0], session, context.output)
+                    try await observe(arguments[0], context)
                 } else {
-                    try await campaign(arguments[0], arguments[1], session, context.output)
+                    try await campaign(arguments[0], arguments[1], context)
                 }
             } catch {
-                throw ToolError(error.code == .aborted ? error.message : error.toolText)
+                throw ToolError((error.code == .aborted ? "elect: " : "") + error.toolText)
             }
             return 0
         })
 
+    /// Leads the election, once it is won, until the process is interrupted.
     private static func campaign(
-        _ name: Bytes, _ proposal: Bytes, _ session: LeaseSession, _ output: Output
+        _ name: Bytes, _ proposal: Bytes, _ context: CommandContext
     ) async throws(GRPCStatus) {
-        let (place, state) = try await session.run { () throws(GRPCStatus) in
-            let place = try await QueuePlace(session, name: name, value: proposal)
-            return (place, try await place.wait())
+        try await Session.run(context.cluster, seconds: ttl) { (session) throws(GRPCStatus) in
+            let interruption = await Interruption()
+            let (leadership, state) = try await LockCommand.acquire(
+                name, value: proposal, in: session, until: interruption)
+            try? context.output.show(state)
+            try await leadership.hold { await interruption.wait() }
         }
-        if let state { try? output.show(state) }
-        guard await session.end() == .interrupted else {
-            throw GRPCStatus(.aborted, "elect: session expired")
-        }
-        try await place.leave()
     }
 
-    // MARK: Observing
-
-    /// Shows each leader, and each of its proposals.
-    private static func observe(
-        _ name: Bytes, _ session: LeaseSession, _ output: Output
-    ) async throws(GRPCStatus) {
-        let prefix = Bytes(name.array + [UInt8(ascii: "/")])
+    /// Shows each leader, and each of its proposals, until the process is interrupted.
+    private static func observe(_ name: Bytes, _ context: CommandContext) async throws(GRPCStatus) {
         do throws(GRPCStatus) {
-            try await session.run { () throws(GRPCStatus) in
-                while true {
-                    let leader = try await leader(below: prefix, session.cluster)
-                    try? output.show(leader)
-                    try await follow(leader, session.cluster, output)
-                }
+            try await Interruption().cancelling { () throws(GRPCStatus) -> Void in
+                try await context.cluster.observe(election: name) { try? context.output.show($0) }
             }
         } catch {
-            if error.code != .canceled { throw GRPCStatus(.aborted, "elect: observer lost") }
-        }
-    }
-
-    /// Returns the oldest key below the prefix. Waits for one if there is none.
-    private static func leader(
-        below prefix: Bytes, _ cluster: ClusterClient
-    ) async throws(GRPCStatus) -> RangeResponse {
-        let end = KeyRange.end(ofPrefix: prefix)
-        var response: RangeResponse = try await cluster.call(
-            "KV/Range",
-            RangeRequest(
-                key: prefix, rangeEnd: end, limit: 1, sortOrder: .ascend, sortTarget: .create),
-            until: nil, isRepeatable: true)
-        if !response.kvs.isEmpty {
-            (response.more, response.count) = (false, 0)
-            return response
-        }
-        let watcher = Watcher(
-            cluster,
-            WatchCreateRequest(
-                key: prefix, rangeEnd: end, startRevision: response.header?.revision ?? 0))
-        while let change = try await watcher.next(), !change.canceled {
-            if let pair = change.events.first(where: { $0.type == .put })?.kv {
-                var header = change.header
-                header?.revision = pair.modRevision
-                return RangeResponse(header: header, kvs: [pair])
-            }
-        }
-        throw GRPCStatus(.aborted, "")
-    }
-
-    /// Shows further proposals of a leader until its key is deleted.
-    private static func follow(
-        _ leader: RangeResponse, _ cluster: ClusterClient, _ output: Output
-    ) async throws(GRPCStatus) {
-        guard let key = Array(leader.kvs).first?.key else { return }
-        let watcher = Watcher(
-            cluster,
-            WatchCreateRequest(key: key, startRevision: (leader.header?.revision ?? 0) + 1))
-        while let change = try await watcher.next() {
-            if change.canceled { throw GRPCStatus(.aborted, "") }
-            for event in change.events {
-                guard event.type == .put, let pair = event.kv else { return }
-                try? output.show(RangeResponse(header: change.header, kvs: [pair]))
+            if error != .canceled {
+                throw GRPCStatus(.aborted, "observer lost: \(error.toolText)")
             }
         }
     }

@@ -22,10 +22,10 @@ enum EndpointCommands {
         guard settings.invocation.isOn("cluster") else { return settings.client.endpoints }
         let cluster = try await settings.connect()
         do throws(GRPCStatus) {
-            let response: MemberListResponse = try await cluster.call(
-                "Cluster/MemberList", MemberListRequest(linearizable: true),
-                until: settings.newDeadline, isRepeatable: true)
-            await cluster.close()
+            let response = try await cluster.call(
+                MemberListRequest(linearizable: true),
+                until: settings.newDeadline)
+            cluster.close()
             return response.members.flatMap(\.clientURLs)
         } catch {
             throw ToolError(
@@ -60,7 +60,7 @@ enum EndpointCommands {
     private static func check(
         _ endpoint: String, _ settings: CommandSettings
     ) async -> EndpointHealth {
-        let cluster: ClusterClient
+        let cluster: Client
         do throws(ToolError) {
             cluster = try await settings.connect(to: [endpoint])
         } catch {
@@ -70,29 +70,26 @@ enum EndpointCommands {
         let deadline = settings.newDeadline
         var error = ""
         do throws(GRPCStatus) {
-            _ =
-                try await cluster.call(
-                    "KV/Range", RangeRequest(key: Bytes("health")), until: deadline,
-                    isRepeatable: true) as RangeResponse
+            try await cluster.call(
+                RangeRequest(key: Bytes("health")), until: deadline)
         } catch let status {
             // The request passed through consensus before its permission was checked.
             if status.message != "etcdserver: permission denied" { error = status.toolText }
         }
         let took = DurationText.text(nanoseconds: UInt64((.now() - start).nanoseconds))
         if error.isEmpty { error = await alarms(cluster, until: deadline) }
-        await cluster.close()
+        cluster.close()
         return EndpointHealth(endpoint: endpoint, took: took, error: error)
     }
 
     /// Returns an error text if there are alarms.
     private static func alarms(
-        _ cluster: ClusterClient, until deadline: NIODeadline
+        _ cluster: Client, until deadline: NIODeadline
     ) async -> String {
         let response: AlarmResponse
         do throws(GRPCStatus) {
             response = try await cluster.call(
-                "Maintenance/Alarm", AlarmRequest(action: .get), until: deadline,
-                isRepeatable: true)
+                AlarmRequest(action: .get), until: deadline)
         } catch {
             return "Unable to fetch the alarm list"
         }
@@ -115,7 +112,7 @@ enum EndpointCommands {
         body: { invocation in
             let settings = try await CommandSettings(invocation)
             let (found, error) = try await query(
-                "Maintenance/Status", StatusRequest(), as: StatusResponse.self, "status", settings)
+                StatusRequest(), "status", settings)
             try settings.output.show(found)
             return error == nil ? 0 : ToolExit.failure
         })
@@ -128,8 +125,7 @@ enum EndpointCommands {
         body: { invocation in
             let settings = try await CommandSettings(invocation)
             let (found, error) = try await query(
-                "Maintenance/HashKV", HashKVRequest(revision: invocation.signed("rev")),
-                as: HashKVResponse.self, "hash", settings)
+                HashKVRequest(revision: invocation.signed("rev")), "hash", settings)
             try settings.output.show(found)
             if let error { throw error }
             return 0
@@ -138,11 +134,10 @@ enum EndpointCommands {
     /// Sends a request to each endpoint in turn, and reports failures.
     ///
     /// - Returns: the responses, and the last error.
-    private static func query<Response: ProtobufMessage>(
-        _ method: String, _ request: some ProtobufMessage, as: Response.Type, _ subject: String,
-        _ settings: CommandSettings
-    ) async throws(ToolError) -> ([(endpoint: String, response: Response)], ToolError?) {
-        var found: [(String, Response)] = []
+    private static func query<Request: ClientRequest>(
+        _ request: Request, _ subject: String, _ settings: CommandSettings
+    ) async throws(ToolError) -> ([(endpoint: String, response: Request.Response)], ToolError?) {
+        var found: [(String, Request.Response)] = []
         var last: ToolError?
         for endpoint in try await endpoints(settings) {
             let cluster = try await settings.connect(to: [endpoint])
@@ -150,8 +145,7 @@ enum EndpointCommands {
                 let response = try await ProgressLine.duringRequest("waiting for \(endpoint)") {
                     () async throws(GRPCStatus) in
                     try await cluster.call(
-                        method, request, as: Response.self, until: settings.newDeadline,
-                        isRepeatable: true)
+                        request, until: settings.newDeadline)
                 }
                 found.append((endpoint, response))
             } catch {
@@ -159,7 +153,7 @@ enum EndpointCommands {
                     "Failed to get the \(subject) of endpoint \(endpoint) (\(error.toolText))\n")
                 last = ToolError(error)
             }
-            await cluster.close()
+            cluster.close()
         }
         return (found, last)
     }

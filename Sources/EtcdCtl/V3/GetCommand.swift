@@ -50,7 +50,7 @@ enum GetCommand {
         let response =
             invocation.isOn("stream")
             ? try await stream(request, context)
-            : try await context.call("KV/Range", request, isRepeatable: true)
+            : try await context.call(request)
         var output = context.output
         if invocation.isOn("count-only"), output.format != .fields {
             throw .arguments("--count-only is only for `--write-out=fields`")
@@ -73,8 +73,7 @@ enum GetCommand {
         let progress = ProgressLine("receiving", unit: "keys")
         defer { progress.finish() }
         do throws(GRPCStatus) {
-            let stream: ClientStream<RangeStreamResponse> = try await context.cluster.open(
-                "KV/RangeStream", request, until: context.settings.deadline)
+            let stream = context.cluster.rangeStream(request, until: context.settings.deadline)
             while let part = try await stream.next()?.rangeResponse {
                 for pair in part.kvs { whole.kvs.append(pair) }
                 whole.header = part.header ?? whole.header

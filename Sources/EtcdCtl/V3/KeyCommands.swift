@@ -39,7 +39,7 @@ enum PutCommand {
         body: { invocation in
             let request = try request(invocation)
             let context = try await CommandContext(invocation)
-            let response: PutResponse = try await context.call("KV/Put", request)
+            let response = try await context.call(request)
             try context.output.show(response)
             return 0
         })
@@ -93,7 +93,7 @@ enum DeleteCommand {
         body: { invocation in
             let request = try await request(invocation)
             let context = try await CommandContext(invocation)
-            let response: DeleteRangeResponse = try await context.call("KV/DeleteRange", request)
+            let response = try await context.call(request)
             try context.output.show(response)
             return 0
         })
@@ -172,11 +172,8 @@ enum CompactionCommand {
                 throw ToolError(error.description)
             }
             let context = try await CommandContext(invocation)
-            _ =
-                try await context.call(
-                    "KV/Compact",
-                    CompactionRequest(revision: revision, physical: invocation.isOn("physical")))
-                as CompactionResponse
+            try await context.call(
+                CompactionRequest(revision: revision, physical: invocation.isOn("physical")))
             ToolOutput.write("compacted revision \(revision)\n")
             return 0
         })

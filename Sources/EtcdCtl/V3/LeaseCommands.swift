@@ -1,5 +1,6 @@
 //  `lease`: grants, renews, lists and revokes leases.
 
+import EtcdClient
 import EtcdCommandLine
 import EtcdNet
 import EtcdProto
@@ -25,8 +26,8 @@ enum LeaseCommands {
                 throw ToolError.arguments("bad TTL (\(error))")
             }
             let context = try await CommandContext(invocation)
-            let response: LeaseGrantResponse = try await context.call(
-                "Lease/LeaseGrant", LeaseGrantRequest(ttl: ttl), failure: "failed to grant lease")
+            let response = try await context.call(
+                LeaseGrantRequest(ttl: ttl), failure: "failed to grant lease")
             try context.output.show(response)
             return 0
         })
@@ -36,8 +37,8 @@ enum LeaseCommands {
         body: { invocation in
             let id = try id(invocation, "lease revoke command needs 1 argument")
             let context = try await CommandContext(invocation)
-            let response: LeaseRevokeResponse = try await context.call(
-                "Lease/LeaseRevoke", LeaseRevokeRequest(id: id),
+            let response = try await context.call(
+                LeaseRevokeRequest(id: id),
                 failure: "failed to revoke lease")
             try context.output.show(response, simple: "lease \(hex: id, width: 16) revoked")
             return 0
@@ -50,10 +51,9 @@ enum LeaseCommands {
             let id = try id(
                 invocation, "lease timetolive command needs lease ID as argument")
             let context = try await CommandContext(invocation)
-            let response: LeaseTimeToLiveResponse = try await context.call(
-                "Lease/LeaseTimeToLive",
+            let response = try await context.call(
                 LeaseTimeToLiveRequest(id: id, keys: invocation.isOn("keys")), isTimed: false,
-                isRepeatable: true, exitCode: ToolExit.badConnection)
+                exitCode: ToolExit.badConnection)
             try context.output.show(response, hasKeys: invocation.isOn("keys"))
             return 0
         })
@@ -62,8 +62,8 @@ enum LeaseCommands {
         use: "list", short: "List all active leases",
         body: { invocation in
             let context = try await CommandContext(invocation)
-            let response: LeaseLeasesResponse = try await context.call(
-                "Lease/LeaseLeases", LeaseLeasesRequest(), isTimed: false, isRepeatable: true,
+            let response = try await context.call(
+                LeaseLeasesRequest(), isTimed: false,
                 exitCode: ToolExit.badConnection)
             try context.output.show(response)
             return 0
@@ -80,24 +80,36 @@ enum LeaseCommands {
             let id = try id(
                 invocation, "lease keep-alive command needs lease ID as argument")
             let context = try await CommandContext(invocation)
-            let renewal = LeaseRenewal(context.cluster, id: id)
             if invocation.isOn("once") {
-                do throws(GRPCStatus) {
-                    guard let response = try await renewal.renew() else {
-                        throw GRPCStatus(.notFound, "etcdserver: requested lease not found")
-                    }
-                    try? context.output.show(response)
-                } catch {
-                    throw ToolError(error.toolText, exitCode: ToolExit.badConnection)
+                let response = try await context.call(
+                    LeaseKeepAliveRequest(id: id), exitCode: ToolExit.badConnection)
+                guard response.ttl > 0 else {
+                    throw ToolError(
+                        "etcdserver: requested lease not found", exitCode: ToolExit.badConnection)
                 }
+                try? context.output.show(response)
                 return 0
             }
-            while let response = await renewal.next() { try context.output.show(response) }
+            var renewals = LeaseRenewals(
+                of: id, client: context.cluster, until: context.settings.newDeadline)
+            while let response = try await next(&renewals) { try context.output.show(response) }
             if context.output.format == .simple {
                 OutputText.line("lease \(hex: id, width: 16) expired or revoked.").print()
             }
             return 0
         })
+
+    /// Returns `nil` if the lease is gone, or has not been renewed within its time to live.
+    private static func next(
+        _ renewals: inout LeaseRenewals
+    ) async throws(ToolError) -> LeaseKeepAliveResponse? {
+        do throws(GRPCStatus) {
+            return try await renewals.next()
+        } catch {
+            if error == .deadlineExceeded { return nil }
+            throw ToolError(error)
+        }
+    }
 
     private static func id(
         _ invocation: ToolInvocation, _ usage: String

@@ -1,8 +1,10 @@
 //  `lock`: holds a lock until it is interrupted, or while a command runs.
 
+import EtcdClient
 import EtcdCommandLine
 import EtcdNet
 import EtcdProto
+import NIOCore
 import RuntimeCore
 
 enum LockCommand {
@@ -16,48 +18,59 @@ enum LockCommand {
                     "lock takes a lock name argument and an optional command to execute")
             }
             let context = try await CommandContext(invocation)
+            let command = Array(invocation.arguments.dropFirst())
             do throws(GRPCStatus) {
-                let session = try await LeaseSession(
-                    context.cluster, ttl: invocation.signed("ttl"))
-                let (place, state) = try await session.run { () throws(GRPCStatus) in
-                    let place = try await QueuePlace(
-                        session, name: ArgumentText.bytes(name), value: .empty)
-                    return (place, try await place.wait())
+                return try await Session.run(context.cluster, seconds: invocation.signed("ttl")) {
+                    (session) throws(GRPCStatus) in
+                    let interruption = await Interruption()
+                    let (lock, state) = try await acquire(
+                        ArgumentText.bytes(name), in: session, until: interruption)
+                    return try await lock.hold {
+                        if command.isEmpty {
+                            try? context.output.show(state)
+                            await interruption.wait()
+                            return 0
+                        }
+                        return await run(command, lock, state, margin: session.margin)
+                    }
                 }
-                guard let state else { throw GRPCStatus(.aborted, "mutex: session is expired") }
-                let command = Array(invocation.arguments.dropFirst())
-                if !command.isEmpty {
-                    return try await run(command, place, revision: state.header?.revision ?? 0)
-                }
-                try? context.output.show(state)
-                guard await session.end() == .interrupted else {
-                    throw GRPCStatus(.aborted, "session expired")
-                }
-                try await place.leave()
-                return 0
             } catch {
-                throw ToolError(error.code == .aborted ? error.message : error.toolText)
+                throw ToolError(error)
             }
         })
 
-    /// Returns the exit code of the command.
+    /// Waits for a lock or for the leadership of an election, and returns it with its key.
+    static func acquire(
+        _ name: Bytes, value: Bytes = .empty, in session: Session, until interruption: Interruption
+    ) async throws(GRPCStatus) -> (Lock, RangeResponse) {
+        try await interruption.cancelling { () throws(GRPCStatus) in
+            let lock = try await Lock(name, value: value, in: session)
+            var progress: ProgressLine?
+            defer { progress?.finish() }
+            let state = try await lock.acquire { ahead in
+                progress?.finish()
+                progress = ProgressLine("waiting for the owner of \(ahead.text)")
+            }
+            return (lock, state)
+        }
+    }
+
+    /// Returns the exit code of the command. If the task is cancelled because the lock is lost, the
+    /// command and its descendants are ended within `margin`.
     private static func run(
-        _ command: [String], _ place: QueuePlace, revision: Int64
-    ) async throws(GRPCStatus) -> Int32 {
-        var exitCode: Int32 = 0
+        _ command: [String], _ lock: Lock, _ state: RangeResponse, margin: TimeAmount
+    ) async -> Int32 {
         do throws(ChildProcess.Failure) {
             try await ChildProcess.run(
                 command,
-                environment: ["ETCD_LOCK_KEY=\(place.key)", "ETCD_LOCK_REV=\(revision)"])
+                environment: [
+                    "ETCD_LOCK_KEY=\(lock.key)", "ETCD_LOCK_REV=\(state.header?.revision ?? 0)",
+                ])
+            return 0
         } catch {
-            ToolOutput.writeError("Error: \(error)\n")
-            exitCode = error.exitCode
+            let context = Task.isCancelled ? "the lock is lost, so the command was ended: " : ""
+            ToolOutput.writeError("Error: \(context)\(error)\n")
+            return error.exitCode
         }
-        do throws(GRPCStatus) {
-            try await place.leave()
-        } catch {
-            if exitCode == 0 { throw error }
-        }
-        return exitCode
     }
 }

@@ -24,8 +24,7 @@ enum MaintenanceCommands {
                     let context = try await CommandContext(invocation)
                     var ended = AlarmResponse()
                     for alarm in try await alarms(context).alarms {
-                        let response: AlarmResponse = try await context.call(
-                            "Maintenance/Alarm",
+                        let response = try await context.call(
                             AlarmRequest(
                                 action: .deactivate, memberID: alarm.memberID, alarm: alarm.alarm))
                         ended.alarms += response.alarms
@@ -45,7 +44,7 @@ enum MaintenanceCommands {
 
     private static func alarms(_ context: CommandContext) async throws(ToolError) -> AlarmResponse {
         try await context.call(
-            "Maintenance/Alarm", AlarmRequest(action: .get), isRepeatable: true)
+            AlarmRequest(action: .get))
     }
 
     static func requireNoArguments(
@@ -73,8 +72,7 @@ enum MaintenanceCommands {
                     _ = try await ProgressLine.duringRequest("defragmenting \(endpoint)") {
                         () async throws(GRPCStatus) in
                         try await cluster.call(
-                            "Maintenance/Defragment", DefragmentRequest(),
-                            as: DefragmentResponse.self, until: settings.newDeadline)
+                            DefragmentRequest(), until: settings.newDeadline)
                     }
                     ToolOutput.write(
                         "Finished defragmenting etcd member[\(endpoint)]. took \(took())\n")
@@ -84,7 +82,7 @@ enum MaintenanceCommands {
                             + "(\(error.toolText))\n")
                     exitCode = ToolExit.failure
                 }
-                await cluster.close()
+                cluster.close()
             }
             return exitCode
         })
@@ -121,8 +119,8 @@ enum MaintenanceCommands {
                     version = given
                 }
                 let context = try await CommandContext(invocation)
-                let response: DowngradeResponse = try await context.call(
-                    "Maintenance/Downgrade", DowngradeRequest(action: action, version: version))
+                let response = try await context.call(
+                    DowngradeRequest(action: action, version: version))
                 try context.output.show(
                     response, header: response.header,
                     simple: {
@@ -152,15 +150,13 @@ enum MaintenanceCommands {
             for endpoint in settings.client.endpoints {
                 let cluster = try await settings.connect(to: [endpoint])
                 do throws(GRPCStatus) {
-                    let status: StatusResponse = try await cluster.call(
-                        "Maintenance/Status", StatusRequest(), until: settings.deadline,
-                        isRepeatable: true)
+                    let status = try await cluster.call(
+                        StatusRequest(), until: settings.deadline)
                     guard status.header?.memberID == status.leader else { continue }
                     let response = try await ProgressLine.duringRequest("transferring leadership") {
                         () async throws(GRPCStatus) in
                         try await cluster.call(
-                            "Maintenance/MoveLeader", MoveLeaderRequest(targetID: target),
-                            as: MoveLeaderResponse.self, until: settings.deadline)
+                            MoveLeaderRequest(targetID: target), until: settings.deadline)
                     }
                     try? settings.output.show(
                         response,

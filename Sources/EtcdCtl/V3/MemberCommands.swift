@@ -1,5 +1,6 @@
 //  `member`: shows and changes the members of the cluster.
 
+import EtcdClient
 import EtcdCommandLine
 import EtcdMembership
 import EtcdProto
@@ -31,8 +32,7 @@ enum MemberCommands {
             let urls = try peerURLs(invocation)
             let context = try await CommandContext(invocation)
             try check(urls)
-            let response: MemberAddResponse = try await context.call(
-                "Cluster/MemberAdd",
+            let response = try await context.call(
                 MemberAddRequest(peerURLs: urls, isLearner: invocation.isOn("learner")))
             try context.output.show(response)
             if context.output.format == .simple {
@@ -65,8 +65,8 @@ enum MemberCommands {
         body: { invocation in
             let id = try id(invocation)
             let context = try await CommandContext(invocation)
-            let response: MemberRemoveResponse = try await context.call(
-                "Cluster/MemberRemove", MemberRemoveRequest(id: id))
+            let response = try await context.call(
+                MemberRemoveRequest(id: id))
             try context.output.show(
                 response, "removed from", id, header: response.header, response.members)
             return 0
@@ -80,8 +80,8 @@ enum MemberCommands {
             let urls = try peerURLs(invocation)
             let context = try await CommandContext(invocation)
             try check(urls)
-            let response: MemberUpdateResponse = try await context.call(
-                "Cluster/MemberUpdate", MemberUpdateRequest(id: id, peerURLs: urls))
+            let response = try await context.call(
+                MemberUpdateRequest(id: id, peerURLs: urls))
             try context.output.show(
                 response, "updated in", id, header: response.header, response.members)
             return 0
@@ -93,8 +93,8 @@ enum MemberCommands {
         body: { invocation in
             let id = try id(invocation)
             let context = try await CommandContext(invocation)
-            let response: MemberPromoteResponse = try await context.call(
-                "Cluster/MemberPromote", MemberPromoteRequest(id: id))
+            let response = try await context.call(
+                MemberPromoteRequest(id: id))
             try context.output.show(
                 response, "promoted in", id, header: response.header, response.members)
             return 0
@@ -111,9 +111,8 @@ enum MemberCommands {
         body: { invocation in
             let isSerializable = try GetCommand.isSerializable(invocation)
             let context = try await CommandContext(invocation)
-            let response: MemberListResponse = try await context.call(
-                "Cluster/MemberList", MemberListRequest(linearizable: !isSerializable),
-                isRepeatable: true)
+            let response = try await context.call(
+                MemberListRequest(linearizable: !isSerializable))
             try context.output.show(response)
             return 0
         })

@@ -51,9 +51,7 @@ enum MirrorCommand {
                 throw ToolError.arguments("make-mirror takes one destination argument")
             }
             let settings = try await CommandSettings(invocation)
-            let destination = try await ClusterClient(
-                try destination(settings),
-                requestBytesMax: Int(invocation.signed("max-request-bytes")))
+            let destination = try await settings.connect(try destination(settings))
             let mirror = Mirror(
                 source: try await settings.connect(), destination: destination,
                 names: try Names(invocation), operationsMax: Int(invocation.unsigned("max-txn-ops"))
@@ -116,8 +114,8 @@ enum MirrorCommand {
     }
 
     struct Mirror: Sendable {
-        let source: ClusterClient
-        let destination: ClusterClient
+        let source: Client
+        let destination: Client
         let names: Names
         let operationsMax: Int
         let copied = Counter()
@@ -126,14 +124,10 @@ enum MirrorCommand {
         func run(from revision: Int64) async throws(GRPCStatus) {
             let start = revision > 1 ? revision : try await copyAll() + 1
             let range = names.range
-            let watcher = Watcher(
-                source,
-                WatchCreateRequest(key: range.key, rangeEnd: range.end, startRevision: start))
-            while let response = try await watcher.next() {
-                if response.canceled {
-                    throw GRPCStatus(
-                        .outOfRange, "etcdserver: mvcc: required revision has been compacted")
-                }
+            let request = WatchCreateRequest(
+                key: range.key, rangeEnd: range.end, startRevision: start)
+            for try await response in source.watch(request) {
+                if let cancellation = response.cancellation { throw cancellation }
                 try await apply(response.events)
             }
         }
@@ -146,16 +140,14 @@ enum MirrorCommand {
             defer { progress.finish() }
             var done = 0
             while true {
-                let page: RangeResponse = try await source.call(
-                    "KV/Range", request, until: nil, isRepeatable: true)
+                let page = try await source.call(
+                    request, until: nil)
                 let total = done + Int(page.count)
                 if request.revision == 0 { request.revision = page.header?.revision ?? 0 }
                 for pair in page.kvs {
-                    _ =
-                        try await destination.call(
-                            "KV/Put",
-                            PutRequest(key: names.converted(pair.key), value: pair.value),
-                            until: nil) as PutResponse
+                    try await destination.call(
+                        PutRequest(key: names.converted(pair.key), value: pair.value),
+                        until: nil)
                     copied.add()
                     done += 1
                     progress.advance(to: done, of: total)
@@ -188,9 +180,8 @@ enum MirrorCommand {
 
         private func commit(_ operations: inout [RequestOp]) async throws(GRPCStatus) {
             if operations.isEmpty { return }
-            _ =
-                try await destination.call(
-                    "KV/Txn", TxnRequest(success: operations), until: nil) as TxnResponse
+            try await destination.call(
+                TxnRequest(success: operations), until: nil)
             operations = []
         }
     }

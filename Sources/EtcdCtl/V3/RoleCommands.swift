@@ -18,8 +18,8 @@ enum RoleCommands {
             let name = try UserCommands.argument(
                 invocation, "role add command requires role name as its argument")
             let context = try await CommandContext(invocation)
-            let response: AuthRoleAddResponse = try await context.call(
-                "Auth/RoleAdd", AuthRoleAddRequest(name: name), isTimed: false)
+            let response = try await context.call(
+                AuthRoleAddRequest(name: name), isTimed: false)
             try context.output.show(response, simple: "Role \(name) created")
             return 0
         })
@@ -30,8 +30,8 @@ enum RoleCommands {
             let name = try UserCommands.argument(
                 invocation, "role delete command requires role name as its argument")
             let context = try await CommandContext(invocation)
-            let response: AuthRoleDeleteResponse = try await context.call(
-                "Auth/RoleDelete", AuthRoleDeleteRequest(role: name), isTimed: false)
+            let response = try await context.call(
+                AuthRoleDeleteRequest(role: name), isTimed: false)
             try context.output.show(response, simple: "Role \(name) deleted")
             return 0
         })
@@ -51,8 +51,8 @@ enum RoleCommands {
             try MaintenanceCommands.requireNoArguments(
                 invocation, "role list command requires no arguments")
             let context = try await CommandContext(invocation)
-            let response: AuthRoleListResponse = try await context.call(
-                "Auth/RoleList", AuthRoleListRequest(), isTimed: false, isRepeatable: true)
+            let response = try await context.call(
+                AuthRoleListRequest(), isTimed: false)
             try context.output.show(
                 response, header: response.header,
                 simple: { "\(response.roles.map { "\($0)\n" }.joined())" },
@@ -89,8 +89,7 @@ enum RoleCommands {
             }
             let range = try range(Array(arguments[2...]), invocation)
             let context = try await CommandContext(invocation)
-            let response: AuthRoleGrantPermissionResponse = try await context.call(
-                "Auth/RoleGrantPermission",
+            let response = try await context.call(
                 AuthRoleGrantPermissionRequest(
                     name: arguments[0],
                     perm: Permission(
@@ -118,8 +117,7 @@ enum RoleCommands {
             }
             let range = try range(Array(arguments[1...]), invocation)
             let context = try await CommandContext(invocation)
-            let response: AuthRoleRevokePermissionResponse = try await context.call(
-                "Auth/RoleRevokePermission",
+            let response = try await context.call(
                 AuthRoleRevokePermissionRequest(
                     role: arguments[0], key: range.key, rangeEnd: range.end), isTimed: false)
             let key = ArgumentText.bytes(arguments[1])
@@ -157,8 +155,8 @@ enum RoleCommands {
 
     /// Shows the permissions of a role.
     static func show(_ name: String, _ context: CommandContext) async throws(ToolError) {
-        let response: AuthRoleGetResponse = try await context.call(
-            "Auth/RoleGet", AuthRoleGetRequest(role: name), isTimed: false, isRepeatable: true)
+        let response = try await context.call(
+            AuthRoleGetRequest(role: name), isTimed: false)
         try context.output.show(response, role: name)
     }
 }

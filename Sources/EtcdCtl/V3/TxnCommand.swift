@@ -1,5 +1,6 @@
 //  `txn`: reads conditions and operations from standard input, and carries them out together.
 
+import EtcdClient
 import EtcdCommandLine
 import EtcdNet
 import EtcdProto
@@ -52,8 +53,8 @@ enum TxnCommand {
             let success = try await operations()
             prompt("failure requests (get, put, del):")
             let failure = try await operations()
-            let response: TxnResponse = try await context.call(
-                "KV/Txn", TxnRequest(compare: compares, success: success, failure: failure),
+            let response = try await context.call(
+                TxnRequest(compare: compares, success: success, failure: failure),
                 isTimed: false)
             try context.output.show(response)
             return 0

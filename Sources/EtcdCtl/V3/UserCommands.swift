@@ -1,5 +1,6 @@
 //  `user`: users, their passwords and roles.
 
+import EtcdClient
 import EtcdCommandLine
 import EtcdProto
 
@@ -39,8 +40,7 @@ enum UserCommands {
                 }
             }
             let context = try await CommandContext(invocation)
-            let response: AuthUserAddResponse = try await context.call(
-                "Auth/UserAdd",
+            let response = try await context.call(
                 AuthUserAddRequest(
                     name: name, password: password,
                     options: UserAddOptions(noPassword: !hasPassword)), isTimed: false)
@@ -54,8 +54,8 @@ enum UserCommands {
             let name = try argument(
                 invocation, "user delete command requires user name as its argument")
             let context = try await CommandContext(invocation)
-            let response: AuthUserDeleteResponse = try await context.call(
-                "Auth/UserDelete", AuthUserDeleteRequest(name: name), isTimed: false)
+            let response = try await context.call(
+                AuthUserDeleteRequest(name: name), isTimed: false)
             try context.output.show(response, simple: "User \(name) deleted")
             return 0
         })
@@ -67,9 +67,8 @@ enum UserCommands {
             let name = try argument(
                 invocation, "user get command requires user name as its argument")
             let context = try await CommandContext(invocation)
-            let response: AuthUserGetResponse = try await context.call(
-                "Auth/UserGet", AuthUserGetRequest(name: name), isTimed: false,
-                isRepeatable: true)
+            let response = try await context.call(
+                AuthUserGetRequest(name: name), isTimed: false)
             if invocation.isOn("detail") {
                 ToolOutput.write("User: \(name)\n")
                 for role in response.roles {
@@ -92,8 +91,8 @@ enum UserCommands {
             try MaintenanceCommands.requireNoArguments(
                 invocation, "user list command requires no arguments")
             let context = try await CommandContext(invocation)
-            let response: AuthUserListResponse = try await context.call(
-                "Auth/UserList", AuthUserListRequest(), isTimed: false, isRepeatable: true)
+            let response = try await context.call(
+                AuthUserListRequest(), isTimed: false)
             try context.output.show(
                 response, header: response.header,
                 simple: { "\(response.users.map { "\($0)\n" }.joined())" }, fields: nil)
@@ -113,8 +112,7 @@ enum UserCommands {
                 invocation, "user passwd command requires user name as its argument")
             let password = try newPassword(of: name, invocation)
             let context = try await CommandContext(invocation)
-            let response: AuthUserChangePasswordResponse = try await context.call(
-                "Auth/UserChangePassword",
+            let response = try await context.call(
                 AuthUserChangePasswordRequest(name: name, password: password), isTimed: false)
             try context.output.show(response, simple: "Password updated")
             return 0
@@ -129,8 +127,8 @@ enum UserCommands {
             }
             let (user, role) = (invocation.arguments[0], invocation.arguments[1])
             let context = try await CommandContext(invocation)
-            let response: AuthUserGrantRoleResponse = try await context.call(
-                "Auth/UserGrantRole", AuthUserGrantRoleRequest(user: user, role: role),
+            let response = try await context.call(
+                AuthUserGrantRoleRequest(user: user, role: role),
                 isTimed: false)
             try context.output.show(response, simple: "Role \(role) is granted to user \(user)")
             return 0
@@ -145,8 +143,8 @@ enum UserCommands {
             }
             let (user, role) = (invocation.arguments[0], invocation.arguments[1])
             let context = try await CommandContext(invocation)
-            let response: AuthUserRevokeRoleResponse = try await context.call(
-                "Auth/UserRevokeRole", AuthUserRevokeRoleRequest(name: user, role: role),
+            let response = try await context.call(
+                AuthUserRevokeRoleRequest(name: user, role: role),
                 isTimed: false)
             try context.output.show(response, simple: "Role \(role) is revoked from user \(user)")
             return 0

@@ -28,8 +28,8 @@ enum WatchCommand {
             }
             let arguments = try WatchArguments(invocation, environment)
             let context = try await CommandContext(invocation)
-            let watcher = Watcher(context.cluster, try arguments.request())
-            await show(watcher, context.output, command: arguments.command)
+            let watch = context.cluster.watch(try arguments.request(), requiresLeader: true)
+            await show(watch, context.output, command: arguments.command)
             throw ToolError(
                 "watch is canceled by the server", exitCode: ToolExit.interrupted)
         })
@@ -40,7 +40,6 @@ enum WatchCommand {
     private static func interact(
         _ context: CommandContext, _ environment: WatchArguments.Environment
     ) async throws(ToolError) -> Int32 {
-        var watchers: [Watcher] = []
         while let line = await nextLine() {
             let shown = String(decoding: line, as: UTF8.self)
             let words = try TxnSyntax.words(line)
@@ -56,14 +55,13 @@ enum WatchCommand {
                 }
                 let arguments = try WatchArguments(words, environment)
                 do throws(ToolError) {
-                    let watcher = Watcher(context.cluster, try arguments.request())
-                    watchers.append(watcher)
-                    Task { await show(watcher, context.output, command: arguments.command) }
+                    let watch = context.cluster.watch(try arguments.request(), requiresLeader: true)
+                    Task { await show(watch, context.output, command: arguments.command) }
                 } catch {
                     ToolOutput.writeError("Invalid command \(shown) (\(error.message))\n")
                 }
             case "progress":
-                for watcher in watchers { await watcher.requestProgress() }
+                context.cluster.requestProgress()
             default:
                 ToolOutput.writeError("Invalid command \(shown) (only support watch)\n")
             }
@@ -83,12 +81,12 @@ enum WatchCommand {
     ///
     /// - Parameter command: run for each event; may be empty.
     private static func show(
-        _ watcher: Watcher, _ output: Output, command: [String]
+        _ watch: ClientStream<WatchResponse>, _ output: Output, command: [String]
     ) async {
         do throws(GRPCStatus) {
-            while let response = try await watcher.next() {
-                if response.canceled {
-                    ToolOutput.writeError("watch was canceled (\(response.reason))\n")
+            for try await response in watch where response.canceled || !response.created {
+                if let cancellation = response.cancellation {
+                    ToolOutput.writeError("watch was canceled (\(cancellation.toolText))\n")
                 }
                 let revision = response.header?.revision ?? 0
                 if response.events.isEmpty, !response.canceled, revision != 0 {
@@ -98,7 +96,6 @@ enum WatchCommand {
                 if !command.isEmpty {
                     for event in response.events { await run(command, event, revision) }
                 }
-                if response.canceled { return }
             }
         } catch {
             ToolOutput.writeError("watch was canceled (\(error.toolText))\n")
@@ -136,17 +133,5 @@ enum WatchCommand {
                 "command [\(String(decoding: shown.bytes, as: UTF8.self))] error (\(error))\n")
             exit(ToolExit.failure)
         }
-    }
-}
-
-extension WatchResponse {
-    /// Why the watch was cancelled, with the text of Go's client library.
-    fileprivate var reason: String {
-        if compactRevision != 0 {
-            return "etcdserver: mvcc: required revision has been compacted"
-        }
-        return cancelReason.isEmpty
-            ? "etcdserver: mvcc: required revision is a future revision"
-            : GRPCStatus(.failedPrecondition, cancelReason).toolText
     }
 }

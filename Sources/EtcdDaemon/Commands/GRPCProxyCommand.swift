@@ -100,7 +100,7 @@ package enum GRPCProxyCommand {
         proxy.endCalls()
         await clients.drain(graceMilliseconds: drainMilliseconds)
         await metrics.drain(graceMilliseconds: 0)
-        await proxy.close()
+        proxy.close()
         requests.shutdown()
         try await loops.shutdown()
         logger.info(
@@ -152,6 +152,7 @@ package enum GRPCProxyCommand {
             options.trustsAnyServer
             || ![options.certificateFile, options.keyFile, options.authoritiesFile]
                 .allSatisfy(\.isEmpty)
+        settings.requestBytesMax = options.sendBytesMax > 0 ? options.sendBytesMax : Int(Int32.max)
         settings.connection.dialTimeout = .seconds(5)
         settings.connection.messageBytesMax =
             options.receiveBytesMax > 0 ? options.receiveBytesMax : Int(Int32.max)
@@ -171,7 +172,6 @@ extension GRPCProxy.Settings {
                 address: options.advertisedAddress, prefix: options.resolverPrefix,
                 seconds: Int64(options.resolverSeconds)))
         namespace = options.namespace
-        requestBytesMax = options.sendBytesMax > 0 ? options.sendBytesMax : Int(Int32.max)
         isOrdered = options.isOrdered
         leasingPrefix = options.leasingPrefix
         logsMessages = options.logsMessages

@@ -45,10 +45,10 @@ struct JoinClient: Sendable {
         defer { client.metrics.client.shutdown() }
         do {
             let value = try await body(client)
-            await client.client.close()
+            client.client.close()
             return value
         } catch {
-            await client.client.close()
+            client.client.close()
             throw error
         }
     }
@@ -86,8 +86,8 @@ struct JoinClient: Sendable {
     // MARK: Requests
 
     func members(linearizable: Bool) async throws(GRPCStatus) -> RunningCluster {
-        let response: MemberListResponse = try await call(
-            "Cluster/MemberList", MemberListRequest(linearizable: linearizable))
+        let response = try await call(
+            MemberListRequest(linearizable: linearizable))
         return RunningCluster(response.members, response.header)
     }
 
@@ -103,8 +103,8 @@ struct JoinClient: Sendable {
         // still follow a lost leader. Before 3.5, only a read of a key waits for the cluster.
         let release = SemanticVersion(try await status().version) ?? .etcd37
         if release < .etcd35 {
-            let _: RangeResponse = try await call(
-                "KV/Range", RangeRequest(key: Bytes("_"), keysOnly: true))
+            try await call(
+                RangeRequest(key: Bytes("_"), keysOnly: true))
         }
         let cluster = try await members(linearizable: true)
         let leader = MemberID(try await status().leader)
@@ -150,8 +150,8 @@ struct JoinClient: Sendable {
 
     /// Adds a learner.
     func add(_ peerURLs: [String]) async throws(GRPCStatus) -> (Member, RunningCluster) {
-        let response: MemberAddResponse = try await call(
-            "Cluster/MemberAdd", MemberAddRequest(peerURLs: peerURLs, isLearner: true))
+        let response = try await call(
+            MemberAddRequest(peerURLs: peerURLs, isLearner: true))
         guard let member = response.member else {
             throw GRPCStatus(.internal, "the response to MemberAdd has no member")
         }
@@ -159,27 +159,27 @@ struct JoinClient: Sendable {
     }
 
     func remove(_ id: MemberID) async throws(GRPCStatus) {
-        let _: MemberRemoveResponse = try await call(
-            "Cluster/MemberRemove", MemberRemoveRequest(id: id.rawValue))
+        try await call(
+            MemberRemoveRequest(id: id.rawValue))
     }
 
     func promote(_ id: MemberID) async throws(GRPCStatus) {
-        let _: MemberPromoteResponse = try await call(
-            "Cluster/MemberPromote", MemberPromoteRequest(id: id.rawValue))
+        try await call(
+            MemberPromoteRequest(id: id.rawValue))
     }
 
     /// Returns the status of a voter.
     func status() async throws(GRPCStatus) -> StatusResponse {
-        let response: StatusResponse = try await call("Maintenance/Status", StatusRequest())
+        let response = try await call(StatusRequest())
         if response.isLearner { throw GRPCStatus(ServerError.learnerNotSupported) }
         return response
     }
 
-    private func call<Response: ProtobufMessage>(
-        _ method: String, _ request: some ProtobufMessage
-    ) async throws(GRPCStatus) -> Response {
-        try await client.call(
-            "/etcdserverpb.\(method)", request, timeout: JoinClient.timeout, isRepeatable: true)
+    @discardableResult
+    private func call<Request: ClientRequest>(
+        _ request: Request
+    ) async throws(GRPCStatus) -> Request.Response {
+        try await client.call(request, timeout: JoinClient.timeout)
     }
 }
 

@@ -12,7 +12,8 @@ import RuntimeCore
 /// Sends every five seconds, and earlier when there are many spans. Calls never wait for it. If the
 /// collector cannot be reached, the spans are sent again later, as long as their queue has room.
 actor TraceExporter {
-    private static let path = "/opentelemetry.proto.collector.trace.v1.TraceService/Export"
+    private static let export = RemoteMethod(
+        "opentelemetry.proto.collector.trace.v1.TraceService", "Export")
     private static let pause = Duration.seconds(5)
     private static let timeout = TimeAmount.seconds(10)
     /// At the end of the program.
@@ -53,7 +54,7 @@ actor TraceExporter {
     /// Sends the last spans. Call after `run` has returned.
     func finish() async {
         await send(timeout: Self.lastTimeout)
-        await client.close()
+        client.close()
     }
 
     /// Sends all spans, or as many as the collector accepts.
@@ -63,8 +64,8 @@ actor TraceExporter {
             if batch.isEmpty { return }
             do throws(GRPCStatus) {
                 _ = try await client.call(
-                    Self.path, OpaqueMessage(Bytes(service.request(batch))),
-                    as: OpaqueMessage.self, timeout: timeout)
+                    Self.export, OpaqueMessage(Bytes(service.request(batch))),
+                    as: OpaqueMessage.self, options: CallOptions(deadline: .now() + timeout))
                 tracer.remove(batch, isSent: true)
                 if hasFailed { logger.info("sending traces again", metadata: about) }
                 hasFailed = false

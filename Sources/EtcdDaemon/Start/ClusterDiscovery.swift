@@ -115,10 +115,10 @@ struct ClusterDiscovery: Sendable {
         do throws(DiscoveryError) {
             value = try await body(registry(settings, client))
         } catch {
-            await client.close()
+            client.close()
             throw error
         }
-        await client.close()
+        client.close()
         return value
     }
 

@@ -1,42 +1,51 @@
 //  The connections of the proxy to the members of the cluster.
 
-package import EtcdClient
-package import EtcdNet
-package import NIOCore
+import EtcdClient
+import EtcdGRPC
+import EtcdNet
+import NIOCore
 
-/// One connection for each event loop, so that calls stay on the event loop of their client.
+/// One client for each event loop, so that calls stay on the event loop of their own client.
 /// Callable from any thread.
-package final class MemberConnections: Sendable {
-    package let loops: [any EventLoop]
-    private let boxes: [ObjectIdentifier: NIOLoopBoundBox<EndpointConnection>]
+final class MemberConnections: Sendable {
+    let clients: [Client]
+    private let leaderChecks: [NIOLoopBoundBox<LeaderCheck>]
 
     /// - Parameter tls: created from `settings`.
-    package init(_ settings: ClientSettings, tls: TLSContext, loops: [any EventLoop]) {
-        self.loops = loops
-        var boxes: [ObjectIdentifier: NIOLoopBoundBox<EndpointConnection>] = [:]
-        // Different first endpoints, to distribute the load.
-        for (position, loop) in loops.enumerated() {
-            boxes[ObjectIdentifier(loop)] = .makeBoxSendingValue(
-                EndpointConnection(settings, tls: tls, loop: loop, position: position),
-                eventLoop: loop)
+    init(_ settings: ClientSettings, tls: TLSContext, loops: [any EventLoop]) {
+        clients = loops.map { Client(settings, tls: tls, loop: $0) }
+        leaderChecks = clients.map { .makeBoxSendingValue(LeaderCheck($0), eventLoop: $0.loop) }
+    }
+
+    /// Returns the position of an event loop in `clients`.
+    func index(of loop: any EventLoop) -> Int {
+        guard let index = clients.firstIndex(where: { $0.loop === loop }) else {
+            preconditionFailure("event loop without a client")
         }
-        self.boxes = boxes
+        return index
     }
 
-    /// Returns the connection of `loop`, which must be the current event loop.
-    func connection(of loop: any EventLoop) -> EndpointConnection {
-        guard let box = boxes[ObjectIdentifier(loop)] else {
-            preconditionFailure("event loop without a connection")
-        }
-        return box.value
+    /// Returns the channel of `loop`, which must be the current event loop.
+    func channel(of loop: any EventLoop) -> ClusterChannel { clients[index(of: loop)].channel }
+
+    /// Lets a stream end when the cluster has no leader, if its client requires one.
+    func checkLeader<Reply>(for call: ServerCall<Reply>) {
+        guard call.metadata.requiresLeader else { return }
+        leaderChecks[index(of: call.eventLoop)].value.add(call)
+    }
+}
+
+/// What the streams of clients must have in common to share a call to a member.
+struct Caller: Sendable, Hashable {
+    /// Empty for none. A member checks each request of a call with it, and ends the call when it is
+    /// revoked.
+    let token: String
+    let requiresLeader: Bool
+
+    init(_ metadata: CallMetadata) {
+        token = metadata.token ?? ""
+        requiresLeader = metadata.requiresLeader
     }
 
-    /// Replaces the endpoints for new connections.
-    package func use(_ endpoints: [String]) {
-        for box in boxes.values { box.eventLoop.execute { box.value.use(endpoints) } }
-    }
-
-    package func close() {
-        for box in boxes.values { box.eventLoop.execute { box.value.close() } }
-    }
+    var options: CallOptions { CallOptions(requiresLeader: requiresLeader, token: token) }
 }

@@ -7,15 +7,14 @@ import Logging
 import NIOCore
 
 extension MemberConnections {
-    /// Replaces the endpoints, also those of `client`, by the client URLs of the members, again
+    /// Replaces the endpoints by the client URLs of the members, again
     /// after each interval, until the task is cancelled.
     func followMembers(with client: Client, every interval: Duration, logger: Logger) async {
         var endpoints: [String] = []
         while !Task.isCancelled {
             do throws(GRPCStatus) {
-                let response: MemberListResponse = try await client.call(
-                    "/etcdserverpb.Cluster/MemberList", MemberListRequest(linearizable: true),
-                    timeout: .seconds(5), isRepeatable: true)
+                let response = try await client.call(
+                    MemberListRequest(linearizable: true), timeout: .seconds(5))
                 // A member without a name has not started yet.
                 let urls = response.members.filter { !$0.name.isEmpty && !$0.isLearner }
                     .flatMap(\.clientURLs)
@@ -23,8 +22,7 @@ extension MemberConnections {
                     logger.info(
                         "set etcd endpoints by autoSync",
                         metadata: ["endpoints": .array(urls.map { .string($0) })])
-                    use(urls)
-                    client.use(urls)
+                    for client in clients { client.use(urls) }
                     endpoints = urls
                 }
             } catch {

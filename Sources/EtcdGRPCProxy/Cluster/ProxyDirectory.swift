@@ -46,14 +46,12 @@ package final class ProxyDirectory: Sendable {
     }
 
     func method(_ forwarder: Forwarder) -> MethodDescriptor {
-        .unary("etcdserverpb.Cluster", "MemberList") {
+        .serving(MemberListRequest.method) {
             (request: MemberListRequest, call: ServerCall<MemberListResponse>) in
             if !self.settings.address.isEmpty {
                 return call.respond(MemberListResponse(members: self.members))
             }
-            forwarder.request(
-                "/etcdserverpb.Cluster/MemberList", request, for: call, isRepeatable: true
-            ) { call.respond($0) }
+            forwarder.request(request, for: call) { call.respond($0) }
         }
     }
 
@@ -100,31 +98,25 @@ package final class ProxyDirectory: Sendable {
     }
 
     private func register() async throws(GRPCStatus) {
-        try await HeldLease.hold(
-            client, seconds: settings.seconds,
-            use: { lease throws(GRPCStatus) in
-                let request = PutRequest(
-                    key: self.namespace.key(
-                        Bytes("\(self.settings.prefix)/\(self.settings.address)")),
-                    value: ProxyDirectory.record(
-                        address: self.settings.address, name: ProxyDirectory.hostName),
-                    lease: lease)
-                let _: PutResponse = try await self.client.call(
-                    "/etcdserverpb.KV/Put", request, timeout: ProxyDirectory.requestTimeout)
-                self.logger.info(
-                    "registered session with lease",
-                    metadata: [
-                        "addr": "\(self.settings.address)", "lease-ttl": "\(self.settings.seconds)",
-                    ])
-            })
+        try await Session.run(client, seconds: settings.seconds) {
+            [self] session throws(GRPCStatus) in
+            let request = PutRequest(
+                key: namespace.key(Bytes("\(settings.prefix)/\(settings.address)")),
+                value: Self.record(address: settings.address, name: Self.hostName),
+                lease: session.lease)
+            try await client.call(request, timeout: Self.requestTimeout, isIdempotent: true)
+            logger.info(
+                "registered session with lease",
+                metadata: ["addr": "\(settings.address)", "lease-ttl": "\(settings.seconds)"])
+            while !Task.isCancelled { try? await Task.sleep(for: .seconds(3_600)) }
+        }
     }
 
     private func follow() async throws(GRPCStatus) {
         let key = namespace.key(Bytes(settings.prefix + "/"))
         let end = KeyRange.end(ofPrefix: key)
-        let found: RangeResponse = try await client.call(
-            "/etcdserverpb.KV/Range", RangeRequest(key: key, rangeEnd: end),
-            timeout: ProxyDirectory.requestTimeout, isRepeatable: true)
+        let found = try await client.call(
+            RangeRequest(key: key, rangeEnd: end), timeout: Self.requestTimeout)
         registered.withLock { registered in
             registered = [:]
             for record in found.kvs {
@@ -133,8 +125,7 @@ package final class ProxyDirectory: Sendable {
         }
         let request = WatchCreateRequest(
             key: key, rangeEnd: end, startRevision: (found.header?.revision ?? 0) + 1)
-        let stream: ClientStream<WatchResponse> = try await client.open(
-            "/etcdserverpb.Watch/Watch", WatchRequest(request: .create(request)), keepsOpen: true)
+        let stream = client.watch(request)
         while let response = try await stream.next(), !response.canceled {
             registered.withLock { registered in
                 for event in response.events {

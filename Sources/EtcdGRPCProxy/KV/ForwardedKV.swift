@@ -1,5 +1,6 @@
 //  The KV service of the proxy.
 
+import EtcdClient
 import EtcdGRPC
 import EtcdNet
 import EtcdProto
@@ -33,16 +34,14 @@ final class ForwardedKV: Sendable {
         self.metrics = metrics
     }
 
-    private static let name = "etcdserverpb.KV"
-
     var methods: [MethodDescriptor] {
         [
-            .unary(Self.name, "Range", body: range),
-            .serverStreaming(Self.name, "RangeStream", body: rangeStream),
-            .unary(Self.name, "Put", body: put),
-            .unary(Self.name, "DeleteRange", body: deleteRange),
-            .unary(Self.name, "Txn", body: txn),
-            .unary(Self.name, "Compact", body: compact),
+            .serving(RangeRequest.method, body: range),
+            .serving(RangeRequest.streamingMethod, body: rangeStream),
+            .serving(PutRequest.method, body: put),
+            .serving(DeleteRangeRequest.method, body: deleteRange),
+            .serving(TxnRequest.method, body: txn),
+            .serving(CompactionRequest.method, body: compact),
         ]
     }
 
@@ -70,7 +69,7 @@ final class ForwardedKV: Sendable {
         _ request: RangeRequest, _ call: ServerCall<RangeStreamResponse>
     ) {
         guard case .range(let request) = namespace.toCluster(.range(request)) else { return }
-        forwarder.stream("/etcdserverpb.KV/RangeStream", request, for: call) { response in
+        forwarder.relay(request.streamingMethod, request, for: call) { response in
             guard let kvs = response.rangeResponse?.kvs else { return }
             response.rangeResponse?.kvs = self.namespace.fromCluster(kvs)
         }
@@ -99,7 +98,7 @@ final class ForwardedKV: Sendable {
     @Sendable private func compact(
         _ request: CompactionRequest, _ call: ServerCall<CompactionResponse>
     ) {
-        forwarder.request("/etcdserverpb.KV/Compact", request, for: call) { response in
+        forwarder.request(request, for: call) { response in
             self.cache.removeAll()
             call.respond(response)
         }
@@ -139,21 +138,16 @@ final class ForwardedKV: Sendable {
         then body: @escaping (ResponseOp.Response) -> Void
     ) {
         if let leasing { return leasing.perform(request, for: call, then: body) }
-        func forward<Response: ProtobufMessage>(
-            _ name: String, _ request: some ProtobufMessage, isRepeatable: Bool = false,
-            _ kind: @escaping (Response) -> ResponseOp.Response
+        func forward<Request: ClientRequest>(
+            _ request: Request, _ kind: @escaping (Request.Response) -> ResponseOp.Response
         ) {
-            forwarder.request(
-                "/etcdserverpb.KV/\(name)", request, for: call, isRepeatable: isRepeatable
-            ) { body(self.namespace.fromCluster(kind($0))) }
+            forwarder.request(request, for: call) { body(self.namespace.fromCluster(kind($0))) }
         }
         switch namespace.toCluster(request) {
-        case .range(let range):
-            forward("Range", range, isRepeatable: true, ResponseOp.Response.range)
-        case .put(let put): forward("Put", put, ResponseOp.Response.put)
-        case .deleteRange(let delete):
-            forward("DeleteRange", delete, ResponseOp.Response.deleteRange)
-        case .txn(let txn): forward("Txn", txn, ResponseOp.Response.txn)
+        case .range(let range): forward(range, ResponseOp.Response.range)
+        case .put(let put): forward(put, ResponseOp.Response.put)
+        case .deleteRange(let delete): forward(delete, ResponseOp.Response.deleteRange)
+        case .txn(let txn): forward(txn, ResponseOp.Response.txn)
         }
     }
 

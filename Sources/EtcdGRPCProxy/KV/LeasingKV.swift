@@ -10,7 +10,6 @@ import EtcdGRPC
 import EtcdNet
 import EtcdProto
 import NIOCore
-import NIOHTTP1
 import RuntimeCore
 import Synchronization
 
@@ -45,9 +44,8 @@ actor LeasingKV {
     private let namespace: KeyNamespace
     /// Converts keys to leasing keys.
     private let leasing: KeyNamespace
-    /// 0 while the proxy can own no keys.
-    private var lease: Int64 = 0
-    private var leaseEnd = ContinuousClock.now
+    /// `nil` while the proxy can own no keys.
+    private var session: Session?
     private var owned: [Bytes: Owned] = [:]
     private var reads: [ObjectIdentifier: PendingRead] = [:]
     /// The keys of unfinished writes.
@@ -74,10 +72,10 @@ actor LeasingKV {
         then body: @escaping (ResponseOp.Response) -> Void
     ) {
         let bound = NIOLoopBound((call: call, body: body), eventLoop: call.eventLoop)
-        let metadata = call.metadata.forwarded
+        let options = call.metadata.forwarded
         let task = Task {
             do throws(GRPCStatus) {
-                let response = try await self.perform(request, metadata)
+                let response = try await self.perform(request, options)
                 bound.eventLoop.execute { bound.value.body(response) }
             } catch {
                 bound.eventLoop.execute { bound.value.call.fail(error) }
@@ -87,24 +85,25 @@ actor LeasingKV {
     }
 
     func perform(
-        _ request: RequestOp.Request, _ metadata: HTTPHeaders
+        _ request: RequestOp.Request, _ options: CallOptions
     ) async throws(GRPCStatus) -> ResponseOp.Response {
         if case .range(let range) = request, range == RangeRequest(key: range.key) {
-            return .range(try await read(range.key, metadata))
+            return .range(try await read(range.key, options))
         }
         let keys = KeySpan.written(by: request)
-        if !keys.isEmpty { return try await write(request, keys, metadata) }
+        if !keys.isEmpty { return try await write(request, keys, options) }
         // The result of a transaction is also the response to a single request.
-        let response = try await send(TxnRequest(success: [RequestOp(request: request)]), metadata)
+        let response = try await send(TxnRequest(success: [RequestOp(request: request)]), options)
         return try LeasingKV.only(response)
     }
 
     private func send(
-        _ txn: TxnRequest, _ metadata: HTTPHeaders = [:]
+        _ txn: TxnRequest, _ options: CallOptions = CallOptions()
     ) async throws(GRPCStatus) -> TxnResponse {
         guard case .txn(let request) = namespace.toCluster(.txn(txn)) else { return TxnResponse() }
-        let response: TxnResponse = try await client.call(
-            "/etcdserverpb.KV/Txn", request, metadata: metadata, timeout: Self.requestTimeout)
+        var options = options
+        options.deadline = options.deadline ?? .now() + Self.requestTimeout
+        let response: TxnResponse = try await client.call(request.method, request, options: options)
         guard case .txn(let result) = namespace.fromCluster(.txn(response)) else { return response }
         return result
     }
@@ -133,13 +132,14 @@ actor LeasingKV {
     /// Keeps the responses to all earlier reads from being repeated.
     nonisolated func discardResponses() { discarded.withLock { $0 = .now } }
 
-    private var isLeased: Bool { lease != 0 && .now < leaseEnd }
+    private var lease: Int64 { session?.lease ?? 0 }
+    private var isLeased: Bool { NIODeadline.now() < session?.validUntil ?? .distantPast }
 
     private func read(
-        _ key: Bytes, _ metadata: HTTPHeaders
+        _ key: Bytes, _ options: CallOptions
     ) async throws(GRPCStatus) -> RangeResponse {
         // A repeated response would bypass the check of the user's permissions.
-        let mayRepeat = isLeased && !metadata.contains(name: "token")
+        let mayRepeat = isLeased && (options.token ?? "").isEmpty
         let now = ContinuousClock.now
         if mayRepeat, let own = owned[key], let response = own.response,
             now - own.requested < ageMax, own.requested > discarded.withLock({ $0 })
@@ -149,7 +149,7 @@ actor LeasingKV {
         let get = RequestOp(request: .range(RangeRequest(key: key)))
         let isRecent = revocations[key].map { .now - $0 < Self.revokeDelay } ?? false
         guard mayRepeat, !isRecent else {
-            return try Self.range(try await send(TxnRequest(success: [get]), metadata))
+            return try Self.range(try await send(TxnRequest(success: [get]), options))
         }
         let read = PendingRead(key)
         read.isOutdated = writes.values.contains { $0.contains { $0.contains(key) } }
@@ -165,7 +165,7 @@ actor LeasingKV {
                     Compare(target: .lease, key: key, targetUnion: .lease(0)),
                 ],
                 success: [get, RequestOp(request: .put(PutRequest(key: own, lease: lease)))],
-                failure: [get, RequestOp(request: .range(RangeRequest(key: own)))]), metadata)
+                failure: [get, RequestOp(request: .range(RangeRequest(key: own)))]), options)
         let range = try Self.range(response)
         if read.isOutdated || lease != self.lease { return range }
         if response.succeeded {
@@ -189,7 +189,7 @@ actor LeasingKV {
     // MARK: Writes
 
     private func write(
-        _ request: RequestOp.Request, _ keys: [KeySpan], _ metadata: HTTPHeaders
+        _ request: RequestOp.Request, _ keys: [KeySpan], _ options: CallOptions
     ) async throws(GRPCStatus) -> ResponseOp.Response {
         lastWrite += 1
         let number = lastWrite
@@ -218,7 +218,7 @@ actor LeasingKV {
                             request: .range(
                                 RangeRequest(
                                     key: leasing.key(keys.key), rangeEnd: leasing.end(keys.end))))
-                    }), metadata)
+                    }), options)
             if response.succeeded { return try Self.only(response) }
             let found = response.responses.map { $0.response?.range?.kvs ?? [] }
             let others = found.joined().filter { $0.lease != lease || lease == 0 }
@@ -227,7 +227,7 @@ actor LeasingKV {
                 continue
             }
             for record in others where record.value != Self.revoked {
-                try await revoke(record, metadata)
+                try await revoke(record, options)
             }
             try? await Task.sleep(for: Self.retryDelay)
             if Task.isCancelled { throw .canceled }
@@ -235,12 +235,12 @@ actor LeasingKV {
     }
 
     /// Requests the owner of a leasing key to delete it.
-    private func revoke(_ record: KeyValue, _ metadata: HTTPHeaders) async throws(GRPCStatus) {
+    private func revoke(_ record: KeyValue, _ options: CallOptions) async throws(GRPCStatus) {
         let put = PutRequest(key: record.key, value: Self.revoked, ignoreLease: true)
         _ = try await send(
             TxnRequest(
                 compare: [LeasingKV.isUnchanged(record)],
-                success: [RequestOp(request: .put(put))]), metadata)
+                success: [RequestOp(request: .put(put))]), options)
     }
 
     private static func isUnchanged(_ record: KeyValue) -> Compare {
@@ -254,8 +254,6 @@ actor LeasingKV {
     func run() async {
         while !Task.isCancelled {
             try? await own()
-            lease = 0
-            owned = [:]
             try? await Task.sleep(for: .seconds(1))
         }
     }
@@ -264,29 +262,26 @@ actor LeasingKV {
     private func own() async throws(GRPCStatus) {
         let first = namespace.key(leasing.key(.empty))
         let request = WatchCreateRequest(key: first, rangeEnd: KeyRange.end(ofPrefix: first))
-        let stream: ClientStream<WatchResponse> = try await client.open(
-            "/etcdserverpb.Watch/Watch", WatchRequest(request: .create(request)), keepsOpen: true)
+        let stream = client.watch(request)
         guard let created = try await stream.next(), !created.canceled else { return }
-        await withTaskGroup { group in
-            group.addTask {
-                try? await HeldLease.hold(
-                    self.client, seconds: Self.leaseSeconds,
-                    use: { lease throws(GRPCStatus) in await self.begin(lease) },
-                    renewed: { end in Task { await self.extend(to: end) } })
-            }
-            group.addTask {
-                while let response = try? await stream.next(), !response.canceled {
-                    for event in response.events { await self.receive(event) }
-                }
-            }
-            await group.next()
-            group.cancelAll()
+        try await Session.run(client, seconds: Self.leaseSeconds) { session throws(GRPCStatus) in
+            try await self.follow(stream, during: session)
         }
     }
 
-    private func begin(_ lease: Int64) { self.lease = lease }
-
-    private func extend(to end: ContinuousClock.Instant) { leaseEnd = max(leaseEnd, end) }
+    private func follow(
+        _ stream: ClientStream<WatchResponse>, during session: Session
+    ) async throws(GRPCStatus) {
+        self.session = session
+        // Before the lease is revoked, which lets other proxies write the keys.
+        defer {
+            self.session = nil
+            owned = [:]
+        }
+        while let response = try await stream.next(), !response.canceled {
+            for event in response.events { await receive(event) }
+        }
+    }
 
     private func receive(_ event: Event) async {
         guard let record = event.kv.map(namespace.fromCluster), record.value == Self.revoked,

@@ -8,39 +8,28 @@ import NIOCore
 import RuntimeCore
 
 struct ForwardedLease: Sendable {
-    /// What renewals must have in common to share a call.
-    private struct Caller: Hashable {
-        let token: String?
-        let requiresLeader: Bool
-
-        init(_ metadata: CallMetadata) {
-            token = metadata.token
-            requiresLeader = metadata.requiresLeader
-        }
-    }
-
     /// The renewals of one event loop, with the number of client calls that use them.
-    private typealias Renewals = [Caller: (shared: LeaseRenewals, users: Int)]
+    private typealias Renewals = [Caller: (shared: SharedRenewals, users: Int)]
 
     private let forwarder: Forwarder
     private let namespace: KeyNamespace
-    private let renewals: [ObjectIdentifier: NIOLoopBoundBox<Renewals>]
+    /// In the order of `MemberConnections.clients`.
+    private let renewals: [NIOLoopBoundBox<Renewals>]
 
     init(_ forwarder: Forwarder, namespace: KeyNamespace) {
         self.forwarder = forwarder
         self.namespace = namespace
-        renewals = Dictionary(
-            uniqueKeysWithValues: forwarder.connections.loops.map { loop in
-                (ObjectIdentifier(loop), .makeBoxSendingValue([:], eventLoop: loop))
-            })
+        renewals = forwarder.connections.clients.map {
+            .makeBoxSendingValue([:], eventLoop: $0.loop)
+        }
     }
-
-    private static let name = "etcdserverpb.Lease"
 
     var methods: [MethodDescriptor] {
         [
-            .stream(Self.name, "LeaseKeepAlive") { call in KeepAliveStream(call, service: self) },
-            .unary(Self.name, "LeaseTimeToLive", body: timeToLive),
+            .stream(RemoteMethod.keepAlive.service, RemoteMethod.keepAlive.name) { call in
+                KeepAliveStream(call, service: self)
+            },
+            .serving(LeaseTimeToLiveRequest.method, body: timeToLive),
         ]
     }
 
@@ -48,9 +37,7 @@ struct ForwardedLease: Sendable {
     @Sendable private func timeToLive(
         _ request: LeaseTimeToLiveRequest, _ call: ServerCall<LeaseTimeToLiveResponse>
     ) {
-        forwarder.request(
-            "/\(Self.name)/LeaseTimeToLive", request, for: call, isRepeatable: true
-        ) { (response: LeaseTimeToLiveResponse) in
+        forwarder.request(request, for: call) { response in
             var response = response
             response.keys = response.keys.compactMap(self.namespace.fromCluster)
             call.respond(response)
@@ -60,22 +47,21 @@ struct ForwardedLease: Sendable {
     // MARK: Renewals
 
     /// Returns the renewals for a client's call. `leave` must follow.
-    fileprivate func join(_ call: ServerCall<LeaseKeepAliveResponse>) -> LeaseRenewals {
-        let caller = Caller(call.metadata)
-        let box = renewals[ObjectIdentifier(call.eventLoop)]
+    fileprivate func join(_ call: ServerCall<LeaseKeepAliveResponse>) -> SharedRenewals {
+        let (caller, connections) = (Caller(call.metadata), forwarder.connections)
+        connections.checkLeader(for: call)
+        let box = renewals[connections.index(of: call.eventLoop)]
         let shared =
-            box?.value[caller]?.shared
-            ?? LeaseRenewals(
-                forwarder.connections.connection(of: call.eventLoop),
-                metadata: .forMember(token: caller.token, requiresLeader: caller.requiresLeader))
-        box?.value[caller, default: (shared, 0)].users += 1
+            box.value[caller]?.shared
+            ?? SharedRenewals(connections.channel(of: call.eventLoop), options: caller.options)
+        box.value[caller, default: (shared, 0)].users += 1
         return shared
     }
 
     fileprivate func leave(_ call: ServerCall<LeaseKeepAliveResponse>) {
         let caller = Caller(call.metadata)
-        guard let box = renewals[ObjectIdentifier(call.eventLoop)], let entry = box.value[caller]
-        else { return }
+        let box = renewals[forwarder.connections.index(of: call.eventLoop)]
+        guard let entry = box.value[caller] else { return }
         if entry.users > 1 {
             box.value[caller]?.users -= 1
         } else {
@@ -92,9 +78,10 @@ private final class KeepAliveStream: RequestStreamHandler, LeaseRenewalWaiter {
 
     private let call: ServerCall<LeaseKeepAliveResponse>
     private let service: ForwardedLease
-    private let renewals: LeaseRenewals
+    private let renewals: SharedRenewals
     private var waiting = 0
     private var hasEnded = false
+    private var isClosed = false
 
     init(_ call: ServerCall<LeaseKeepAliveResponse>, service: ForwardedLease) {
         self.call = call
@@ -117,6 +104,8 @@ private final class KeepAliveStream: RequestStreamHandler, LeaseRenewalWaiter {
     }
 
     func closed() {
+        if isClosed { return }
+        isClosed = true
         renewals.remove(self)
         service.leave(call)
     }
@@ -137,7 +126,6 @@ private final class KeepAliveStream: RequestStreamHandler, LeaseRenewalWaiter {
     }
 
     private func end(_ body: (ServerCall<LeaseKeepAliveResponse>) -> Void) {
-        guard call.isOpen else { return }
         closed()
         body(call)
     }

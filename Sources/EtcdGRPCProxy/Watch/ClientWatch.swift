@@ -1,6 +1,8 @@
 //  One watch of a client.
 
+import EtcdClient
 import EtcdGRPC
+import EtcdNet
 import EtcdProto
 import NIOCore
 import RuntimeCore
@@ -8,8 +10,11 @@ import RuntimeCore
 /// Receives the events of a shared watch, and selects those that the client has requested. Confined
 /// to the event loop of its stream.
 final class ClientWatch {
-    let id: Int64
-    private let request: WatchCreateRequest
+    /// Assigned by the stream when the member has created the watch.
+    var id: Int64 = -1
+    let request: WatchCreateRequest
+    /// The filters of the request, without unknown and repeated ones.
+    private let filters: [WatchCreateRequest.FilterType]
     /// `nil` once the watch has ended.
     private weak var stream: ClientWatchStream?
     /// `nil` while no shared watch supplies events.
@@ -20,33 +25,34 @@ final class ClientWatch {
     /// No progress notification may lower it, or the client would receive events twice, or from
     /// before its start revision.
     private(set) var resumeRevision: Int64
-    private(set) var header: ResponseHeader?
+    /// Like `next`, without progress notifications: old releases of etcd send them too early.
+    private var firstUnseen: Int64
+    /// Whether the client has been notified of the creation.
+    private var isCreated = false
     /// The client waits until all events have been delivered.
-    private(set) var awaitsProgress = false
+    private var awaitsProgress = false
 
-    init(_ request: WatchCreateRequest, id: Int64, stream: ClientWatchStream) {
-        self.id = id
+    init(_ request: WatchCreateRequest, stream: ClientWatchStream) {
         self.request = request
         self.stream = stream
+        filters = [.noput, .nodelete].filter { request.filters.contains($0) }
         next = request.startRevision
+        firstUnseen = next
         resumeRevision = request.startRevision
     }
-
-    /// Whether the client has been notified of the creation.
-    var isCreated: Bool { header != nil }
 
     // MARK: Subscription
 
     func subscribe() {
         guard let stream, subscription == nil else { return }
         let namespace = stream.service.namespace
-        let made = WatchSubscription(
-            self,
-            keys: WatchedKeys(
-                key: namespace.key(request.key), end: namespace.end(request.rangeEnd),
-                requiresLeader: stream.call.metadata.requiresLeader,
-                token: stream.call.metadata.token),
-            from: next, loop: stream.call.eventLoop)
+        // No key means the least one. A member notifies only those watches of progress to which it
+        // sends no events, so it must know the filters for that.
+        let keys = WatchedKeys(
+            key: namespace.key(request.key.isEmpty ? [0] : request.key),
+            end: namespace.end(request.rangeEnd), filters: request.progressNotify ? filters : [],
+            caller: Caller(stream.call.metadata))
+        let made = WatchSubscription(self, keys: keys, from: next, loop: stream.call.eventLoop)
         subscription = made
         stream.service.onHub { $0.add(made) }
     }
@@ -59,8 +65,8 @@ final class ClientWatch {
 
     func requestProgress() {
         awaitsProgress = true
-        // Otherwise the request follows the creation.
-        guard isCreated, let subscription else { return }
+        // Otherwise the request follows the next subscription.
+        guard let subscription else { return }
         stream?.service.onHub { $0.requestProgress(of: subscription) }
     }
 
@@ -73,17 +79,22 @@ final class ClientWatch {
         guard source === subscription, let stream else { return }
         switch delivery {
         case .created(let header):
-            if next == 0 { (next, resumeRevision) = (header.revision + 1, header.revision + 1) }
-            let isFirst = !isCreated
-            self.header = header
-            if isFirst { stream.created(self, header) }
+            if next == 0 {
+                next = header.revision + 1
+                (resumeRevision, firstUnseen) = (next, next)
+            }
+            stream.note(header)
             if awaitsProgress { requestProgress() }
+            if isCreated { return }
+            isCreated = true
+            stream.created(self, header)
         case .events(let events):
             let encoded = events.encoded(
-                from: next, without: request.filters.map(\.hiddenType),
+                from: firstUnseen, without: filters.map(\.hiddenType),
                 hasPrevious: request.prevKV)
             next = max(next, events.next)
-            header = events.header
+            firstUnseen = max(firstUnseen, events.next)
+            stream.note(events.header)
             if let encoded {
                 resumeRevision = next
                 stream.post(
@@ -94,31 +105,32 @@ final class ClientWatch {
             // The shared watch may be behind this one, which starts in the future.
             guard header.revision + 1 >= next else { return }
             next = header.revision + 1
-            self.header = header
+            stream.note(header)
             if isRequested {
                 awaitsProgress = false
-                stream.reportProgress()
+                stream.reportProgress(of: self)
             } else if request.progressNotify {
                 resumeRevision = next
                 stream.post(WatchResponse(header: header, watchID: id))
             }
         case .canceled(let response)
-        where response.compactRevision > 0 && response.compactRevision <= next:
+        where isCreated && response.compactRevision > 0 && response.compactRevision <= next:
             // Only the shared watch needed the compacted revisions.
             subscription = nil
             subscribe()
+        case .canceled(let response) where isCreated && !response.cancelReason.isEmpty:
+            // The watch cannot continue with this token. The client resumes it after a login.
+            let isDenied = response.cancelReason.hasSuffix(GRPCStatus.permissionRevoked.message)
+            stream.fail(isDenied ? .permissionRevoked : .loginRevoked)
         case .canceled(var response):
-            subscription = nil
-            // A watch that continues has already been created for the client.
-            if isCreated { response.created = false }
-            // Members use -1 for a watch that they have not created.
-            if !response.created { response.watchID = id }
+            response.watchID = id
+            response.created = !isCreated
             stream.ended(self, response)
-        case .lost:
+        case .failed(.permissionRevoked):
+            // It may concern only another client with this token: the member decides again.
             subscription = nil
             subscribe()
         case .failed(let status):
-            subscription = nil
             stream.fail(status)
         }
     }

@@ -1,6 +1,7 @@
 //  The Watch service of the proxy.
 
 import DequeModule
+import EtcdClient
 import EtcdGRPC
 import EtcdMVCC
 import EtcdNet
@@ -10,20 +11,23 @@ import RuntimeCore
 
 struct ForwardedWatch: Sendable {
     let namespace: KeyNamespace
+    private let connections: MemberConnections
     private let hub: NIOLoopBoundBox<WatchHub>
 
     init(_ connections: MemberConnections, namespace: KeyNamespace, metrics: ProxyCounters) {
         self.namespace = namespace
-        let loop = connections.loops[0]
+        self.connections = connections
+        let client = connections.clients[0]
         hub = .makeBoxSendingValue(
-            WatchHub(connections, loop: loop, namespace: namespace, metrics: metrics),
-            eventLoop: loop)
+            WatchHub(client, namespace: namespace, metrics: metrics), eventLoop: client.loop)
     }
 
     var methods: [MethodDescriptor] {
         [
-            .stream("etcdserverpb.Watch", "Watch") { call in
-                ClientWatchStream(call: call, service: self)
+            .stream(RemoteMethod.watch.service, RemoteMethod.watch.name) {
+                (call: ServerCall<WatchResponse>) in
+                connections.checkLeader(for: call)
+                return ClientWatchStream(call: call, service: self)
             }
         ]
     }
@@ -54,12 +58,19 @@ final class ClientWatchStream: RequestStreamHandler {
     let call: ServerCall<WatchResponse>
     let service: ForwardedWatch
     private var watches: [Int64: ClientWatch] = [:]
+    /// The watch that waits for the member. Further requests wait for it, because clients expect
+    /// the responses in the order of their requests.
+    private var creating: ClientWatch?
     private var nextID: Int64 = 0
+    /// The header with the highest revision so far.
+    private var header = ResponseHeader()
     private var pending: Deque<Response> = []
     private var pendingBytes = 0
     private var isPaused = false
     /// Whether the client's request for progress is still without a response.
     private var owesProgress = false
+    /// The watches that still wait for the response of a member to it.
+    private var awaitingProgress: Set<Int64> = []
 
     init(call: ServerCall<WatchResponse>, service: ForwardedWatch) {
         self.call = call
@@ -75,10 +86,10 @@ final class ClientWatchStream: RequestStreamHandler {
         case .cancel(let cancel)?:
             guard let watch = watches[cancel.watchID] else { return }
             ended(
-                watch, WatchResponse(header: watch.header, watchID: watch.id, canceled: true))
+                watch, WatchResponse(header: header, watchID: watch.id, canceled: true))
         case .progress?:
             owesProgress = !watches.isEmpty
-            for watch in watches.values { watch.requestProgress() }
+            for watch in watches.values { requestProgress(of: watch) }
         case nil: break
         }
     }
@@ -87,61 +98,83 @@ final class ClientWatchStream: RequestStreamHandler {
     func requestsEnded() {}
 
     func closed() {
-        for watch in watches.values { watch.unsubscribe() }
-        watches = [:]
+        for watch in allWatches { watch.unsubscribe() }
+        (watches, creating) = ([:], nil)
         pending = []
     }
 
     // MARK: Watches
 
+    private var allWatches: [ClientWatch] { Array(watches.values) + [creating].compactMap { $0 } }
+
     private func create(_ request: WatchCreateRequest) {
-        while watches[nextID] != nil { nextID += 1 }
-        let id = request.watchID == 0 ? nextID : request.watchID
-        if let present = watches[id] {
-            return post(
-                WatchResponse(
-                    header: present.header, watchID: -1, created: true, canceled: true,
-                    cancelReason: WatchCancelReason.duplicateID))
-        }
-        let watch = ClientWatch(request, id: id, stream: self)
-        watches[id] = watch
-        if owesProgress { watch.requestProgress() }
-        // Clients expect the responses in the order of their requests.
+        creating = ClientWatch(request, stream: self)
         call.holdRequests()
-        watch.subscribe()
+        creating?.subscribe()
     }
 
+    /// Assigns the id as a member does: after all other checks, and never the same automatic one
+    /// twice.
     func created(_ watch: ClientWatch, _ header: ResponseHeader) {
-        post(WatchResponse(header: header, watchID: watch.id, created: true))
+        var id = watch.request.watchID
+        if id == 0 {
+            while watches[nextID] != nil { nextID += 1 }
+            id = nextID
+            nextID += 1
+        }
+        guard watches[id] == nil else {
+            return ended(
+                watch,
+                WatchResponse(
+                    header: header, watchID: -1, created: true, canceled: true,
+                    cancelReason: WatchCancelReason.duplicateID))
+        }
+        watch.id = id
+        (watches[id], creating) = (watch, nil)
+        if owesProgress { requestProgress(of: watch) }
+        post(WatchResponse(header: header, watchID: id, created: true))
         resumeRequests()
     }
 
     /// Ends one watch, with its final response.
     func ended(_ watch: ClientWatch, _ response: WatchResponse) {
         watch.unsubscribe()
+        if watch === creating {
+            creating = nil
+            post(response)
+            return resumeRequests()
+        }
         watches[watch.id] = nil
         post(response)
-        if !watch.isCreated { resumeRequests() }
-        reportProgress()
+        reportProgress(of: watch)
+    }
+
+    func note(_ header: ResponseHeader) {
+        if header.revision >= self.header.revision { self.header = header }
+    }
+
+    private func requestProgress(of watch: ClientWatch) {
+        awaitingProgress.insert(watch.id)
+        watch.requestProgress()
     }
 
     /// Responds to a request for progress once the members have responded for all watches.
     ///
     /// The client resumes all its watches after the revision of the response. So each must have
     /// delivered its events up to that revision, and none beyond it.
-    func reportProgress() {
-        guard owesProgress, !watches.values.contains(where: \.awaitsProgress) else { return }
+    func reportProgress(of watch: ClientWatch) {
+        awaitingProgress.remove(watch.id)
+        guard owesProgress, awaitingProgress.isEmpty else { return }
         let resume = watches.values.map(\.resumeRevision).max() ?? 0
         let behind = watches.values.filter { $0.next < resume }
         guard behind.isEmpty else {
-            for watch in behind { watch.requestProgress() }
+            for watch in behind { requestProgress(of: watch) }
             return
         }
         owesProgress = false
-        guard let slowest = watches.values.min(by: { $0.next < $1.next }),
-            var header = slowest.header
-        else { return }
-        header.revision = slowest.next - 1
+        guard let next = watches.values.map(\.next).min() else { return }
+        var header = header
+        header.revision = next - 1
         for watch in watches.values { watch.progressReported(revision: header.revision) }
         post(WatchResponse(header: header, watchID: -1))
     }
@@ -163,7 +196,7 @@ final class ClientWatchStream: RequestStreamHandler {
         guard pendingBytes > ClientWatchStream.pendingBytesMax, !isPaused else { return }
         isPaused = true
         call.holdRequests()
-        for watch in watches.values { watch.unsubscribe() }
+        for watch in allWatches { watch.unsubscribe() }
     }
 
     private func drain() {
@@ -173,12 +206,12 @@ final class ClientWatchStream: RequestStreamHandler {
         }
         guard isPaused, pending.isEmpty else { return }
         isPaused = false
-        for watch in watches.values { watch.subscribe() }
+        for watch in allWatches { watch.subscribe() }
         resumeRequests()
     }
 
     private func resumeRequests() {
-        if !isPaused, watches.values.allSatisfy(\.isCreated) { call.resumeRequests() }
+        if !isPaused, creating == nil { call.resumeRequests() }
     }
 
     private func send(_ response: Response) {

@@ -3,109 +3,122 @@
 import EtcdClient
 import EtcdNet
 import EtcdProto
-import NIOCore
-import NIOHTTP1
 import RuntimeCore
 
-/// Confined to the event loop of its hub. Retained by the connection to the member until its call
-/// has ended.
-final class SharedWatch: GRPCClientCallDelegate {
+/// Confined to the event loop of its hub, which retains it until `end` is called.
+final class SharedWatch: WatchReceiver {
+    /// A member sends so many revisions in one step, so that such a history delays no other watch.
+    private static let shortHistory: Int64 = 1_000
+    /// Every member accepts requests of twice this length.
+    private static let sharedKeyBytesMax = 256 << 10
+
     let keys: WatchedKeys
     private let hub: WatchHub
     var subscriptions = WatchSubscriptions()
     /// The revision of the first event that has not been delivered. 0 until the member has created
     /// a watch for the next change.
     private(set) var next: Int64
+    /// The revision of the latest response to a request for progress, after which the stream
+    /// resumes the watch.
+    private var reported: Int64 = 0
     /// The member's revision when it created the watch.
     private var createdAt = Int64.max
-    private var call: GRPCClientCall?
-    private var line: GRPCClientConnection?
-    private var isOver = false
+    /// `nil` after the end.
+    private var place: (stream: SharedStream, watch: StreamedWatch)?
 
-    /// Whether the watch has delivered all earlier events, so that others may join it without a
-    /// delay.
-    var isCurrent: Bool { !isOver && next > createdAt }
-    private(set) var awaitsProgress = false
-
+    /// The member checks the permissions of each client, since each begins with its own watch.
     init(_ first: WatchSubscription, hub: WatchHub) {
         keys = first.keys
         next = first.revision
         self.hub = hub
         subscriptions.insert(first)
+        let isLong = keys.key.count + keys.end.count > Self.sharedKeyBytesMax
+        begin(on: isLong ? .exclusive(ObjectIdentifier(self)) : .current)
+    }
+
+    /// Whether the watch has delivered all earlier events, so that others may join it without a
+    /// delay.
+    var isCurrent: Bool { next > createdAt }
+    /// A watch joins only one whose rank is at least its own.
+    var rank: (Int, Int) { (place?.stream.kind == .current ? 1 : 0, subscriptions.count) }
+
+    func requestProgress(for subscription: WatchSubscription) {
+        place?.stream.requestProgress(of: self, for: subscription)
+    }
+
+    /// Ends the watch on the member, and returns the clients that wait for progress.
+    func end() -> [WatchSubscription] {
+        guard let (stream, watch) = place else { return [] }
+        place = nil
+        stream.watches.remove(watch)
+        hub.release(stream, of: keys.caller)
+        return stream.takeWaiters(of: self, includesDeferred: true)
+    }
+
+    /// Creates the watch on a member, from `next` on, instead of the previous one.
+    private func begin(on kind: SharedStream.Kind) {
         let request = WatchCreateRequest(
             key: keys.key, rangeEnd: keys.end, startRevision: next, progressNotify: true,
-            prevKV: true)
-        // The member checks the permissions of each client, since each begins with its own watch.
-        hub.connection.begin(
-            "/etcdserverpb.Watch/Watch",
-            metadata: .forMember(token: keys.token, requiresLeader: keys.requiresLeader),
-            timeout: nil, receiver: self
-        ) { call in
-            guard !self.isOver else { return call.abort() }
-            self.call = call
-            self.line = hub.connection.line
-            call.send { WatchRequest(request: .create(request)).encode(into: &$0) }
-        }
+            filters: keys.filters, prevKV: true)
+        let watch = StreamedWatch(request, receiver: self)
+        let stream = hub.stream(kind, of: keys.caller)
+        stream.watches.add(watch)
+        let waiters = end()
+        (place, createdAt) = ((stream, watch), .max)
+        for waiter in waiters { requestProgress(for: waiter) }
     }
 
-    func requestProgress() {
-        awaitsProgress = true
-        call?.send { WatchRequest(request: .progress(WatchProgressRequest())).encode(into: &$0) }
-    }
+    // MARK: WatchReceiver
 
-    func end() {
-        isOver = true
-        call?.abort()
-    }
-
-    // MARK: GRPCClientCallDelegate
-
-    func received(_ message: Bytes) {
-        if isOver { return }
-        do throws(GRPCStatus) {
-            receive(try WatchResponse(received: message))
-        } catch {
-            finish(.failed(error))
-        }
-    }
-
-    private func receive(_ response: WatchResponse) {
+    func received(_ response: WatchResponse) {
         let header = response.header ?? ResponseHeader()
         if response.canceled { return finish(.canceled(response)) }
-        if response.created {
-            createdAt = header.revision
-            if next == 0 { next = header.revision + 1 }
-            subscriptions.deliver(.created(header))
-        } else if response.events.isEmpty {
-            next = max(next, header.revision + 1)
-            let isRequested = response.watchID < 0
-            if isRequested { awaitsProgress = false }
-            subscriptions.deliver(.progress(header, isRequested: isRequested))
-        } else {
+        if response.created { return created(header) }
+        if !response.events.isEmpty {
             let events = SharedEvents(
                 response.events.map(hub.namespace.fromCluster), header: header)
             next = events.next
             hub.noteDelivery(response.events.count, to: subscriptions.count)
             subscriptions.deliver(.events(events))
+        } else if response.watchID >= 0 {
+            next = max(next, header.revision + 1)
+            subscriptions.deliver(.progress(header, isRequested: false))
+        } else {
+            // Old releases of etcd send this one too early, so it must not affect other clients.
+            reported = header.revision
+            var waiters = WatchSubscriptions()
+            for waiter in place?.stream.takeWaiters(of: self, includesDeferred: false) ?? [] {
+                waiters.insert(waiter)
+            }
+            return waiters.deliver(.progress(header, isRequested: true))
         }
         hub.join(self)
     }
 
-    func ended(_ status: GRPCStatus) {
-        let hasBegun = call != nil
-        call = nil
-        if isOver { return }
-        let lacksLeader = keys.requiresLeader && status.message == GRPCStatus.noLeader.message
-        guard status.isLoss, !lacksLeader, !status.isRevocation else {
-            return finish(.failed(status))
+    private func created(_ header: ResponseHeader) {
+        createdAt = header.revision
+        if next == 0 { next = header.revision + 1 }
+        subscriptions.deliver(.created(header))
+        hub.join(self)
+        if place?.stream.kind == .current, next < header.revision - Self.shortHistory {
+            begin(on: .history)
+        } else {
+            resumed(at: header.revision)
         }
-        if hasBegun { hub.connection.leave(line) }
-        isOver = true
-        hub.recover(self)
     }
 
+    /// A watch that starts in the future would block all requests for progress on its stream. So it
+    /// starts now instead, and its clients ignore the earlier events.
+    func resumed(at revision: Int64) {
+        guard let kind = place?.stream.kind, max(next, reported + 1) > revision + 1 else { return }
+        (next, reported) = (revision + 1, 0)
+        begin(on: kind)
+    }
+
+    func failed(_ status: GRPCStatus) { finish(.failed(status)) }
+
     /// Passes a final delivery to all clients.
-    func finish(_ delivery: WatchDelivery) {
+    private func finish(_ delivery: WatchDelivery) {
         subscriptions.deliver(delivery)
         hub.remove(self)
     }

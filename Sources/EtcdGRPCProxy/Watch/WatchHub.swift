@@ -1,7 +1,6 @@
 //  Shares watches on members among clients.
 
 import EtcdClient
-import NIOCore
 import RuntimeCore
 import Synchronization
 
@@ -9,29 +8,20 @@ import Synchronization
 /// one of the same keys has not passed its position. Confined to one event loop, so that clients of
 /// all event loops share their watches.
 final class WatchHub {
-    /// Delay before the first attempt to continue lost watches, and between further ones.
-    private static let retryDelay = TimeAmount.milliseconds(100)
-
     let namespace: KeyNamespace
-    private let connections: MemberConnections
-    private let loop: any EventLoop
+    private let client: Client
     private let metrics: ProxyCounters
     private var watches: [WatchedKeys: [SharedWatch]] = [:]
+    private var streams: [Caller: [SharedStream]] = [:]
     private var watchCount = 0
     /// The shared watch of each subscription.
     private var homes: [ObjectIdentifier: SharedWatch] = [:]
 
-    init(
-        _ connections: MemberConnections, loop: any EventLoop, namespace: KeyNamespace,
-        metrics: ProxyCounters
-    ) {
-        self.connections = connections
-        self.loop = loop
+    init(_ client: Client, namespace: KeyNamespace, metrics: ProxyCounters) {
+        self.client = client
         self.namespace = namespace
         self.metrics = metrics
     }
-
-    var connection: EndpointConnection { connections.connection(of: loop) }
 
     // MARK: Subscriptions
 
@@ -51,7 +41,7 @@ final class WatchHub {
     }
 
     func requestProgress(of subscription: WatchSubscription) {
-        homes[ObjectIdentifier(subscription)]?.requestProgress()
+        homes[ObjectIdentifier(subscription)]?.requestProgress(for: subscription)
     }
 
     // MARK: Shared watches
@@ -61,14 +51,13 @@ final class WatchHub {
     func join(_ watch: SharedWatch) {
         let target = watches[watch.keys]?.first { other in
             other !== watch && other.isCurrent && other.next <= watch.next
-                && other.subscriptions.count >= watch.subscriptions.count
+                && other.rank >= watch.rank
         }
         guard let target else { return }
         for subscription in watch.subscriptions.all {
             target.subscriptions.insert(subscription)
             homes[ObjectIdentifier(subscription)] = target
         }
-        if watch.awaitsProgress { target.requestProgress() }
         drop(watch)
         noteCount()
     }
@@ -83,26 +72,29 @@ final class WatchHub {
     }
 
     private func drop(_ watch: SharedWatch) {
-        watch.end()
+        for waiter in watch.end() { requestProgress(of: waiter) }
         guard var others = watches[watch.keys] else { return }
         others.removeAll { $0 === watch }
         watches[watch.keys] = others.isEmpty ? nil : others
         watchCount -= 1
     }
 
-    /// Lets the clients of a lost watch subscribe again as soon as a member can be reached.
-    func recover(_ watch: SharedWatch) {
-        loop.assumeIsolated().scheduleTask(in: WatchHub.retryDelay) {
-            // All clients may have left.
-            if watch.subscriptions.count == 0 { return }
-            self.connection.connect().assumeIsolated().whenComplete { result in
-                if case .success = result {
-                    watch.finish(.lost)
-                } else {
-                    self.recover(watch)
-                }
-            }
+    // MARK: Streams
+
+    /// Returns the stream for a new watch. `release` must follow the removal of that watch.
+    func stream(_ kind: SharedStream.Kind, of caller: Caller) -> SharedStream {
+        if let open = streams[caller]?.first(where: { $0.kind == kind && $0.takesWatches }) {
+            return open
         }
+        let stream = SharedStream(kind, of: caller, client: client)
+        streams[caller, default: []].append(stream)
+        return stream
+    }
+
+    func release(_ stream: SharedStream, of caller: Caller) {
+        guard stream.watches.isEmpty else { return }
+        streams[caller]?.removeAll { $0 === stream }
+        if streams[caller]?.isEmpty == true { streams[caller] = nil }
     }
 
     // MARK: Metrics

@@ -10,11 +10,9 @@ struct WatchedKeys: Sendable, Hashable {
     /// As in the cluster, with the prefix of the namespace.
     let key: Bytes
     let end: Bytes
-    /// Whether the watch ends if its member has no leader.
-    let requiresLeader: Bool
-    /// The member ends a watch when its credentials are revoked. A client that had joined the watch
-    /// of another token would not notice.
-    let token: String?
+    /// The events that the member leaves out.
+    let filters: [WatchCreateRequest.FilterType]
+    let caller: Caller
 }
 
 /// Identified by reference. A watch that subscribes again has another one, so that it can ignore
@@ -44,8 +42,6 @@ enum WatchDelivery: Sendable {
     case progress(ResponseHeader, isRequested: Bool)
     /// A member has ended the watch, or rejected it.
     case canceled(WatchResponse)
-    /// The connection to the member is lost: subscribe again.
-    case lost
     /// The call to the member has failed, and the client's call must fail as well.
     case failed(GRPCStatus)
 }
@@ -57,19 +53,18 @@ struct WatchSubscriptions {
         [ObjectIdentifier: (
             loop: any EventLoop, members: [ObjectIdentifier: WatchSubscription]
         )] = [:]
-    private(set) var count = 0
+
+    var count: Int { groups.values.reduce(0) { $0 + $1.members.count } }
 
     mutating func insert(_ subscription: WatchSubscription) {
         let loop = subscription.watch.eventLoop
         groups[ObjectIdentifier(loop), default: (loop, [:])]
             .members[ObjectIdentifier(subscription)] = subscription
-        count += 1
     }
 
     mutating func remove(_ subscription: WatchSubscription) {
         groups[ObjectIdentifier(subscription.watch.eventLoop)]?
             .members[ObjectIdentifier(subscription)] = nil
-        count -= 1
     }
 
     var all: [WatchSubscription] { groups.values.flatMap { $0.members.values } }

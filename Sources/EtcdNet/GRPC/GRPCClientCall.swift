@@ -13,6 +13,9 @@ package protocol GRPCClientCallDelegate: AnyObject {
 /// Use on the event loop of its connection, which retains it until it ends. All methods are ignored
 /// after that.
 package final class GRPCClientCall {
+    /// HTTP/2's REFUSED_STREAM. libnghttp2 also reports it for streams beyond a GOAWAY.
+    private static let refusedStream: UInt32 = 7
+
     private weak var connection: GRPCClientConnection?
     private let id: Int32
     private var receiver: (any GRPCClientCallDelegate)?
@@ -46,6 +49,10 @@ package final class GRPCClientCall {
     }
 
     package var isOpen: Bool { receiver != nil }
+
+    /// False if the server cannot have acted on the call: no request has left this process, or the
+    /// server has refused the stream (RFC 9113, 8.7).
+    package private(set) var mayHaveEffect = false
 
     // MARK: Sending
 
@@ -83,6 +90,7 @@ package final class GRPCClientCall {
                 from: UnsafeRawBufferPointer(rebasing: bytes[sentBytes..<(sentBytes + count)]))
         }
         sentBytes += count
+        if count > 0 { mayHaveEffect = true }
         let isAllSent = sentBytes == output.count
         if isAllSent {
             output.removeAll(keepingCapacity: true)
@@ -162,6 +170,7 @@ package final class GRPCClientCall {
 
     /// The stream has closed. `reset` is the HTTP/2 error code, 0 for a regular end.
     func closed(reset: UInt32, connectionStatus: GRPCStatus?) {
+        if reset == GRPCClientCall.refusedStream, httpStatus == 0 { mayHaveEffect = false }
         let status: GRPCStatus
         if let grpcStatus {
             status = GRPCStatus(GRPCStatus.Code(rawValue: grpcStatus) ?? .unknown, grpcMessage)
@@ -186,7 +195,7 @@ package final class GRPCClientCall {
         switch code {
         case 0:
             return GRPCStatus(.internal, "server closed the stream without sending trailers")
-        case 7: return GRPCStatus(.unavailable, text)
+        case refusedStream: return GRPCStatus(.unavailable, text)
         case 8: return GRPCStatus(.canceled, text)
         case 11: return GRPCStatus(.resourceExhausted, text)
         default: return GRPCStatus(.internal, text)

@@ -35,7 +35,8 @@ package final class GRPCClientConnection: ChannelInboundHandler {
     /// Completed by the server's SETTINGS frame.
     private var greeting: EventLoopPromise<NIOLoopBound<GRPCClientConnection>>?
     private var timer: Scheduled<Void>?
-    private var lastReceived = NIODeadline.now()
+    /// When the server has last sent anything.
+    package private(set) var lastReceived = NIODeadline.now()
     private var hasBegun = false
     private var isReading = false
     private var isFlushing = false
@@ -61,6 +62,16 @@ package final class GRPCClientConnection: ChannelInboundHandler {
 
     /// Whether new calls are possible.
     package var isUsable: Bool { context != nil && status == nil && !isDraining }
+
+    /// Whether a new call would begin at once, without waiting for the server's limit of streams.
+    package var hasRoom: Bool {
+        isUsable
+            && calls.count
+                < nghttp2_session_get_remote_settings(
+                    session, NGHTTP2_SETTINGS_MAX_CONCURRENT_STREAMS)
+    }
+
+    package var hasCalls: Bool { !calls.isEmpty }
 
     // MARK: Calls
 
@@ -126,8 +137,9 @@ package final class GRPCClientConnection: ChannelInboundHandler {
         flushSoon()
     }
 
+    /// Extends the flow-control window of one call.
     func consume(_ count: Int, _ id: Int32) {
-        nghttp2_session_consume(session, id, count)
+        nghttp2_session_consume_stream(session, id, count)
         flushSoon()
     }
 

@@ -36,11 +36,10 @@ enum HTTP2ClientLibrary {
         }
         nghttp2_session_callbacks_set_on_data_chunk_recv_callback(callbacks) {
             session, _, id, bytes, count, owner in
-            guard let owner = GRPCClientConnection.from(owner), let call = owner.call(id) else {
-                nghttp2_session_consume(session, id, count)
-                return 0
-            }
-            call.received(UnsafeRawBufferPointer(start: bytes, count: count))
+            // A paused call must not take the window of the whole connection from the others.
+            nghttp2_session_consume_connection(session, count)
+            GRPCClientConnection.from(owner)?.call(id)?
+                .received(UnsafeRawBufferPointer(start: bytes, count: count))
             return 0
         }
         nghttp2_session_callbacks_set_on_stream_close_callback(callbacks) { _, id, code, owner in

@@ -5,6 +5,7 @@ import EtcdCommandLine
 import EtcdNet
 import EtcdProto
 import NIOCore
+import NIOPosix
 
 /// The settings that flags and variables result in.
 struct CommandSettings: Sendable {
@@ -29,17 +30,44 @@ struct CommandSettings: Sendable {
     var newDeadline: NIODeadline { .now() + .nanoseconds(invocation.signed("command-timeout")) }
 
     /// Returns a client of these endpoints only, or of all.
-    func connect(to endpoints: [String]? = nil) async throws(ToolError) -> ClusterClient {
+    func connect(to endpoints: [String]? = nil) async throws(ToolError) -> Client {
         var settings = client
         if let endpoints { settings.endpoints = endpoints }
-        return try await ClusterClient(
-            settings, requestBytesMax: Int(invocation.signed("max-request-bytes")))
+        return try await connect(settings)
+    }
+
+    /// Returns a client that waits for its cluster as etcd's does. Reads the TLS files, and logs in
+    /// if the settings have a user.
+    func connect(_ given: ClientSettings) async throws(ToolError) -> Client {
+        var settings = given
+        let limit = Int(invocation.signed("max-request-bytes"))
+        settings.requestBytesMax = limit > 0 ? limit : 2 << 20
+        settings.outageTimeout = nil
+        settings.onTimeout = { method, reason in
+            ToolOutput.log(
+                "warn", "retrying of unary invoker failed",
+                ["method": method.path, "error": reason.goText])
+        }
+        let client: Client
+        do throws(TLSError) {
+            client = try Client(settings, loop: MultiThreadedEventLoopGroup.singleton.next())
+        } catch {
+            throw ToolError(error.description, exitCode: ToolExit.badArguments)
+        }
+        do throws(GRPCStatus) {
+            try await client.logIn(
+                until: max(newDeadline, .now() + settings.connection.dialTimeout))
+        } catch {
+            client.close()
+            throw ToolError(error.toolText, exitCode: ToolExit.badConnection)
+        }
+        return client
     }
 }
 
 struct CommandContext: Sendable {
     let settings: CommandSettings
-    let cluster: ClusterClient
+    let cluster: Client
 
     var invocation: ToolInvocation { settings.invocation }
     var output: Output { settings.output }
@@ -53,19 +81,16 @@ struct CommandContext: Sendable {
     ///
     /// - Parameters:
     ///   - isTimed: whether the timeout applies.
-    ///   - isRepeatable: whether the call has no effect on the cluster.
     ///   - exitCode: for errors.
-    func call<Response: ProtobufMessage>(
-        _ method: String, _ request: some ProtobufMessage, as: Response.Type = Response.self,
-        isTimed: Bool = true, isRepeatable: Bool = false, exitCode: Int32 = ToolExit.failure,
+    @discardableResult
+    func call<Request: ClientRequest>(
+        _ request: Request, isTimed: Bool = true, exitCode: Int32 = ToolExit.failure,
         failure prefix: String = ""
-    ) async throws(ToolError) -> Response {
+    ) async throws(ToolError) -> Request.Response {
         do throws(GRPCStatus) {
             return try await ProgressLine.duringRequest(settings.client.waiting) {
                 () async throws(GRPCStatus) in
-                try await cluster.call(
-                    method, request, until: isTimed ? settings.deadline : nil,
-                    isRepeatable: isRepeatable)
+                try await cluster.call(request, until: isTimed ? settings.deadline : nil)
             }
         } catch {
             let text = error.toolText
@@ -86,4 +111,12 @@ extension ToolError {
     }
 
     init(_ status: GRPCStatus) { self.init(status.toolText) }
+}
+
+extension GRPCStatus {
+    /// The text of the Go client: its own errors and etcd's without their codes.
+    var toolText: String {
+        message.hasPrefix("etcdserver: ") || code == .aborted
+            || [.deadlineExceeded, .canceled].contains(self) ? message : goText
+    }
 }

@@ -1,5 +1,6 @@
 //  Writes random keys through many connections, and reports how long the writes took.
 
+import EtcdClient
 import EtcdCommandLine
 import EtcdNet
 import EtcdProto
@@ -35,7 +36,7 @@ struct LoadGenerator: Sendable {
     let valueBytes: Int
 
     func run(_ amount: Amount) async throws(ToolError) -> LoadReport {
-        var connections: [ClusterClient] = []
+        var connections: [Client] = []
         for _ in 0..<clients { connections.append(try await settings.connect()) }
         let turns = Turns()
         let start = NIODeadline.now()
@@ -74,7 +75,7 @@ struct LoadGenerator: Sendable {
         }
     }
 
-    private func write(_ connection: ClusterClient) async -> LoadReport.Write {
+    private func write(_ connection: Client) async -> LoadReport.Write {
         var random = UInt64.random(in: .min ... .max)
         var key = prefix.array + [UInt8](repeating: 0, count: keyBytes)
         for position in 0..<8 {
@@ -86,7 +87,7 @@ struct LoadGenerator: Sendable {
         let start = NIODeadline.now()
         var error = ""
         do throws(GRPCStatus) {
-            _ = try await connection.call("KV/Put", request, until: nil) as PutResponse
+            try await connection.call(request, until: nil)
         } catch let status {
             error = status.toolText
         }

@@ -1,0 +1,90 @@
+//  A lease that lasts as long as some work, and ends that work if it is lost.
+
+package import EtcdNet
+import EtcdProto
+package import NIOCore
+import Synchronization
+
+/// A lease that renews itself. Callable from any thread.
+package final class Session: Sendable {
+    /// The lease has expired or was revoked, or a key that depended on it is gone.
+    package static let expired = GRPCStatus(.aborted, "session expired")
+    /// More often than etcd's client, because the time since the last renewal counts as lost in an
+    /// outage.
+    private static let renewalsPerTTL: Int64 = 6
+    /// For the revocation at the end. If it fails, the lease expires.
+    private static let revokeTimeout = TimeAmount.seconds(1)
+
+    package let client: Client
+    package let lease: Int64
+    /// The time that work has to end itself, between its cancellation and the earliest expiry.
+    package let margin: TimeAmount
+    private let end = Mutex(NIODeadline.distantPast)
+
+    private init(client: Client, lease: Int64, ttl: TimeAmount) {
+        self.client = client
+        self.lease = lease
+        margin = min(.nanoseconds(ttl.nanoseconds / 8), .seconds(2))
+    }
+
+    /// The cluster does not let the lease expire before this time.
+    package var validUntil: NIODeadline { end.withLock { $0 } }
+
+    /// Grants a lease, renews it while `work` runs, and revokes it.
+    ///
+    /// If the lease is gone, or no renewal has succeeded `margin` before it can expire, `work` is
+    /// cancelled. This function then throws an error with the code `aborted`, after `work` has
+    /// returned.
+    ///
+    /// - Parameter seconds: the time to live; the cluster may grant more.
+    package static func run<Value: Sendable>(
+        _ client: Client, seconds: Int64,
+        _ work: @escaping @Sendable (Session) async throws(GRPCStatus) -> Value
+    ) async throws(GRPCStatus) -> Value {
+        // A lease that is granted twice stays without keys, and expires.
+        let grant = try await client.call(
+            LeaseGrantRequest(ttl: seconds), until: nil, isIdempotent: true)
+        let ttl = TimeAmount.seconds(min(grant.ttl, 1 << 30))
+        let session = Session(client: client, lease: grant.id, ttl: ttl)
+        let result: Result<Value, GRPCStatus>
+        do throws(GRPCStatus) {
+            // The grant may have waited for a member, so only a renewal shows how long it lasts.
+            let first = try await session.renew(
+                LeaseRenewals(
+                    of: grant.id, client: client, until: .now() + ttl,
+                    renewalsPerTTL: renewalsPerTTL))
+            result = .success(
+                try await firstToFinish { () throws(GRPCStatus) in
+                    try await work(session)
+                } or: { () throws(GRPCStatus) in
+                    var renewals = first
+                    while true { renewals = try await session.renew(renewals) }
+                })
+        } catch {
+            result = .failure(error)
+        }
+        // In a task of its own, because the calls of a cancelled task fail.
+        _ = await Task {
+            try await client.call(
+                LeaseRevokeRequest(id: grant.id), timeout: revokeTimeout, isIdempotent: true)
+        }.result
+        return try result.get()
+    }
+
+    /// Waits for the next renewal, and returns the state after it.
+    private func renew(_ previous: LeaseRenewals) async throws(GRPCStatus) -> LeaseRenewals {
+        var renewals = previous
+        let response: LeaseKeepAliveResponse?
+        do throws(GRPCStatus) {
+            response = try await renewals.next(margin: margin)
+        } catch {
+            if Task.isCancelled { throw .canceled }
+            throw GRPCStatus(
+                .aborted, "\(Self.expired.message): its lease was not renewed: \(error.message)")
+        }
+        let validUntil = response == nil ? .distantPast : renewals.validUntil
+        end.withLock { $0 = validUntil }
+        guard response != nil else { throw Self.expired }
+        return renewals
+    }
+}

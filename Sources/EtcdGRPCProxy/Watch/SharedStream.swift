@@ -1,0 +1,72 @@
+//  A call to a member that carries many shared watches, and their requests for progress.
+
+import EtcdClient
+import NIOCore
+
+/// A member drops a request for progress while any watch of the call is behind, or starts in the
+/// future. So this stream repeats the request, and meanwhile takes no further watches, which could
+/// keep it behind. Confined to the event loop of its hub.
+final class SharedStream {
+    /// Which watches may share a stream.
+    enum Kind: Hashable {
+        case current
+        /// Watches that began with a long history, and would delay the progress of current ones.
+        case history
+        /// A single watch whose request is so long that a member might end the call.
+        case exclusive(ObjectIdentifier)
+    }
+
+    private static let retryDelay = TimeAmount.milliseconds(100)
+    /// Members before 3.4 never respond.
+    private static let attemptsMax = 100
+
+    let kind: Kind
+    let watches: WatchStream
+    private let loop: any EventLoop
+    /// The clients that wait for the response to the present request, by their shared watch.
+    private var requested: [ObjectIdentifier: [WatchSubscription]] = [:]
+    /// Those that wait for the next request: the present one may predate their own writes.
+    private var deferred: [ObjectIdentifier: WatchSubscriptions] = [:]
+    private var attempts = 0
+    private var timer: Scheduled<Void>?
+
+    init(_ kind: Kind, of caller: Caller, client: Client) {
+        self.kind = kind
+        watches = WatchStream(client.channel, options: caller.options)
+        loop = client.loop
+    }
+
+    var takesWatches: Bool { attempts <= 1 }
+
+    func requestProgress(of watch: SharedWatch, for subscription: WatchSubscription) {
+        if requested.isEmpty, deferred.isEmpty { sendRequest(in: .zero) }
+        deferred[ObjectIdentifier(watch), default: WatchSubscriptions()].insert(subscription)
+    }
+
+    /// Removes and returns the clients of a watch that wait for progress.
+    ///
+    /// - Parameter includesDeferred: false for a response, true if the watch leaves this stream.
+    func takeWaiters(of watch: SharedWatch, includesDeferred: Bool) -> [WatchSubscription] {
+        let id = ObjectIdentifier(watch)
+        let later = includesDeferred ? deferred.removeValue(forKey: id)?.all ?? [] : []
+        guard let waiters = requested.removeValue(forKey: id) else { return later }
+        if requested.isEmpty { sendRequest(in: .zero) }
+        return waiters + later
+    }
+
+    private func sendRequest(in delay: TimeAmount) {
+        timer?.cancel()
+        timer = loop.assumeIsolated().scheduleTask(in: delay) { self.sendRequest() }
+    }
+
+    private func sendRequest() {
+        timer = nil
+        if requested.isEmpty || attempts == Self.attemptsMax {
+            (requested, deferred, attempts) = (deferred.mapValues(\.all), [:], 0)
+            if requested.isEmpty { return }
+        }
+        attempts += 1
+        watches.requestProgress()
+        sendRequest(in: Self.retryDelay)
+    }
+}
