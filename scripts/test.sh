@@ -13,8 +13,8 @@ if wants lint; then scripts/lint.sh; fi
 
 prepare_integration() {
     scripts/install.sh chromium etcd-server etcd-client curl nghttp2-client dnsmasq-base \
-        busybox-static debhelper debootstrap fakeroot fish iproute2 lintian man-db nftables prometheus rpm rpmlint \
-        strace systemd-container zsh
+        busybox-static debhelper debootstrap fakeroot fish iproute2 lintian man-db nftables nginx prometheus rpm \
+        rpmlint strace systemd-container zsh
     PYTHONPATH=Tests/IntegrationTests/support "$(scripts/venv.sh)/bin/python" \
         Tests/IntegrationTests/packages/debian_root.py
 }
