@@ -1,0 +1,142 @@
+"""Faults of etcdctl's and the gRPC proxy's connections that need more than a cell of the table."""
+
+import concurrent.futures
+import itertools
+import threading
+
+import pytest
+
+from fault_tools import (CHEAP_PASSWORDS, PATIENCE, Command, Cut, Nginx, Observer, Proxy, cluster_of,
+                         needs_firewall, needs_nginx, partition, port)
+from harness import OURS, eventually
+from tls_certs import Authority
+from tls_member import SecureMember, authority_flags
+from v3_client import Answer, Client, done
+
+
+def healthy(proxy):
+    response = proxy.request("GET", "/health", timeout=PATIENCE)
+    assert (response.status == 200) == (response.json()["health"] == "true"), response
+    return response.status == 200
+
+
+@pytest.mark.parametrize("fault", ["SIGSTOP", pytest.param("partition", marks=needs_firewall)])
+def test_health_of_the_proxy(closing, fault):
+    """/health is 200 while the proxy serves all its clients, and an error while it can serve none."""
+    cluster = closing(cluster_of(3)).start()
+    members = [*cluster.followers(), cluster.leader()]
+    proxy = closing(Proxy(OURS, [member.client for member in members])).start()
+    # Enough connections for every event loop.
+    clients = [closing(Client(proxy.client)) for _ in range(8)]
+
+    def all_served():
+        return all(client.call("Put", key="k", timeout=3).ok for client in clients)
+
+    def hit(member):
+        """Returns the function that ends the fault."""
+        if fault == "partition":
+            return closing(partition(member, cluster)).close
+        member.pause()
+        return member.resume
+
+    eventually(all_served, PATIENCE, "puts of all clients")
+    heal = hit(members[0])
+    eventually(lambda: all_served() and healthy(proxy), PATIENCE, "service by two members")
+    hit(members[1])
+    eventually(lambda: not healthy(proxy), PATIENCE, "a failed check without a quorum")
+    heal()
+    eventually(lambda: all_served() and healthy(proxy), PATIENCE, "service by two other members")
+
+
+@pytest.mark.parametrize("stop", ["terminate", "kill"])
+def test_put_waits_for_the_only_member(start, closing, stop):
+    member = start()
+    proxy = closing(Proxy(OURS, [member.client])).start()
+    client = closing(Client(proxy.client))
+    client.put("before")
+    getattr(member, stop)()
+    # Afterwards the proxy knows that its connections are closed, and has not sent the put.
+    assert not client.call("Range", key="before", timeout=1).ok
+    with concurrent.futures.ThreadPoolExecutor() as threads:
+        put = threads.submit(client.call, "Put", key="during", timeout=PATIENCE)
+        assert not concurrent.futures.wait([put], timeout=1).done, put.result()
+        member.start()
+        done(put.result())
+    assert client.get("during").kvs[0].version == 1
+
+
+@pytest.mark.parametrize("limit", ["member", pytest.param("nginx", marks=needs_nginx),
+                                   pytest.param("strict nginx", marks=needs_nginx)])
+def test_more_streams_than_the_limit(start, closing, limit):
+    """150 watches of distinct keys and 150 renewals, each on a stream of its own, delay no put."""
+    member = start(flags=["--max-concurrent-streams=100"] if limit == "member" else [])
+    behind = member if limit == "member" else closing(Nginx(member, limit != "nginx")).start()
+    proxy = closing(Proxy(OURS, [behind.client])).start()
+    client = closing(Client(proxy.client))
+    keys = [f"key{number}" for number in range(150)]
+    watches = [closing(client.watch(key)) for key in keys]
+    for lease in range(1, len(keys) + 1):
+        client.grant(600, lease)
+        renewal = closing(client.stream("LeaseKeepAlive", {"ID": lease})).next()
+        assert not isinstance(renewal, Answer) and (renewal.ID, renewal.TTL) == (lease, 600), renewal
+    # All at once, so that the puts alone exceed the limit, on each connection to the proxy.
+    for writer in (client, closing(Client(proxy.client))):
+        with concurrent.futures.ThreadPoolExecutor(len(keys)) as threads:
+            list(threads.map(writer.put, keys))
+    for key, watch in zip(keys, watches):
+        events = []
+        while len(events) < 2:
+            events += watch.next().events
+        assert [(event.kv.key.decode(), event.kv.version) for event in events] == [(key, 1), (key, 2)]
+
+
+@needs_firewall
+@pytest.mark.parametrize("route", ["direct", "proxy"])
+def test_write_with_a_lost_response_is_not_repeated(start, closing, route):
+    """The member applies a put and a txn, but the connection breaks before their responses arrive."""
+    member = start()
+    observer = closing(Observer(member))
+    for key in ("put", "txn"):
+        observer.call("Put", key=key, value="x" * 8000)
+    endpoints = [closing(Proxy(OURS, [member.client])).start().client if route == "proxy"
+                 else member.client]
+    # Only the responses with the old values are that large.
+    closing(Cut(receiving=f"ip saddr 127.0.0.1 tcp sport {port(member.client)} meta length > 4000 "
+                          "reject with tcp reset;"))
+    for key, words, data in (("put", ["put", "put", "y" * 8000, "--prev-kv"], ""),
+                             ("txn", ["txn"], f"\nget txn\nput txn {'y' * 8000}\n\n\n")):
+        command = closing(Command(OURS, endpoints, *words, data=data))
+        assert command.wait() > 0 and "Error" in command.errors(), command
+        assert observer.call("Range", key=key, keys_only=True).kvs[0].version == 2
+
+
+def test_certificate_while_users_are_added(tmp_path, closing):
+    """Each new user raises the auth revision, and the member rejects the writes that are in flight
+    with "revision of auth store is old". They have not been applied, so etcdctl repeats them."""
+    authority = Authority(tmp_path, "ca")
+    server = authority.leaf("server", san="IP:127.0.0.1", usage="serverAuth,clientAuth")
+    user = authority.leaf("app")
+    member = closing(SecureMember("infra0", client_flags=authority_flags(authority, server),
+                                  flags=CHEAP_PASSWORDS))
+    observer = closing(Observer(member.start().wait_ready()))
+    observer.enable_users("app")
+    stopping, numbers = threading.Event(), itertools.count()
+
+    def add_users():
+        while not stopping.wait(0.005):
+            observer.attempt("UserAdd", name=f"user{next(numbers)}", options={"no_password": True})
+
+    with concurrent.futures.ThreadPoolExecutor() as threads:
+        adding = [threads.submit(add_users) for _ in range(2)]
+        try:
+            for number in range(40):
+                put = closing(Command(OURS, [member.secure], f"--cacert={authority.cert}",
+                                      f"--cert={user.cert}", f"--key={user.key}",
+                                      "put", f"key/{number}", "v"))
+                assert put.wait() == 0, put
+        finally:
+            stopping.set()
+    for thread in adding:
+        thread.result()
+    assert len(observer.call("UserList").users) > 10
+    assert [kv.version for kv in observer.keys("key/")] == [1] * 40
