@@ -5,15 +5,15 @@ import EtcdNet
 import EtcdProto
 import HTTPTestSupport
 import NIOCore
-import NIOHTTP1
 import RuntimeCore
+import TestSupport
 import Testing
 
 @testable import EtcdGRPCProxy
 
-private let statusPath = "/etcdserverpb.Maintenance/Status"
-private let snapshotPath = "/etcdserverpb.Maintenance/Snapshot"
-private let memberListPath = "/etcdserverpb.Cluster/MemberList"
+private let statusPath = StatusRequest.method.path
+private let snapshotPath = SnapshotRequest.method.path
+private let memberListPath = MemberListRequest.method.path
 
 @Suite("Forwarded calls", .timeLimit(.minutes(2)))
 struct ForwardingTests {
@@ -30,11 +30,11 @@ struct ForwardingTests {
     }
 
     private func read(
-        _ fixture: ProxyFixture, isSerializable: Bool = true, metadata: HTTPHeaders = [:]
+        _ fixture: ProxyFixture, isSerializable: Bool = true, token: String? = nil
     ) async throws -> String? {
         let response: RangeResponse = try await fixture.client.call(
-            rangePath, RangeRequest(key: Bytes("k"), serializable: isSerializable),
-            metadata: metadata, timeout: .seconds(30))
+            RangeRequest.method, RangeRequest(key: Bytes("k"), serializable: isSerializable),
+            options: CallOptions(token: token))
         #expect(response.kvs.first?.key == Bytes("k"))
         return response.kvs.first?.value.text
     }
@@ -52,9 +52,9 @@ struct ForwardingTests {
             #expect(try await read(fixture) == "1")
             #expect(try await read(fixture) == "1")
             #expect(try await read(fixture, isSerializable: false) == "2")
-            #expect(try await read(fixture, metadata: ["token": "t"]) == "3")
+            #expect(try await read(fixture, token: "t") == "3")
             let _: PutResponse = try await fixture.client.call(
-                putPath, PutRequest(key: Bytes("k")), timeout: .seconds(30))
+                PutRequest(key: Bytes("k")), timeout: .seconds(30))
             #expect(try await read(fixture) == "4")
         }
     }
@@ -74,7 +74,7 @@ struct ForwardingTests {
         ) { fixture in
             for isSerializable in [false, true] {
                 let response: RangeResponse = try await fixture.client.call(
-                    rangePath, RangeRequest(key: Bytes("k"), serializable: isSerializable),
+                    RangeRequest(key: Bytes("k"), serializable: isSerializable),
                     timeout: .seconds(30))
                 #expect(response.header?.revision == 7)
             }
@@ -99,14 +99,13 @@ struct ForwardingTests {
             },
         ]) { fixture in
             let status: OpaqueMessage = try await fixture.client.call(
-                statusPath, later, metadata: ["token": "t"], timeout: .seconds(30))
+                StatusRequest.method, later, options: CallOptions(token: "t"))
             #expect(status == later)
             await #expect(throws: GRPCStatus(.unauthenticated, "etcdserver: invalid auth token")) {
                 let _: OpaqueMessage = try await fixture.client.call(
-                    statusPath, later, timeout: .seconds(30))
+                    StatusRequest.method, later, options: CallOptions())
             }
-            let snapshot = try await fixture.client.open(
-                snapshotPath, SnapshotRequest(), as: SnapshotResponse.self)
+            let snapshot = fixture.client.snapshot(until: nil)
             var parts: [UInt64] = []
             while let part = try await snapshot.next() { parts.append(part.remainingBytes) }
             #expect(parts == [1, 2, 3])
@@ -125,7 +124,7 @@ struct ForwardingTests {
                 scripts, change: { $0.directory.address = address }
             ) { fixture in
                 let response: MemberListResponse = try await fixture.client.call(
-                    memberListPath, MemberListRequest(), timeout: .seconds(30))
+                    MemberListRequest(), timeout: .seconds(30))
                 #expect(response.members.map(\.clientURLs) == [urls])
             }
         }
@@ -139,6 +138,54 @@ struct ForwardingTests {
             ProxyDirectory.member(of: record)
                 == ClusterMember(name: "host", clientURLs: ["a:1"]))
         #expect(ProxyDirectory.member(of: Bytes("x")) == nil)
+    }
+
+    private func renew(_ id: Int64, _ fixture: ProxyFixture) -> ClientStream<LeaseKeepAliveResponse>
+    {
+        fixture.client.open(.keepAlive, LeaseKeepAliveRequest(id: id))
+    }
+
+    @Test("a request does not receive the response to an earlier renewal of its lease")
+    func freshRenewals() async throws {
+        let count = Counter()
+        try await ProxyFixture.run([
+            keepAlivePath: { call, _ in
+                count.add()
+                guard count.total == 2 else { return }
+                for ttl: Int64 in [1, 2] { call.send(LeaseKeepAliveResponse(id: 1, ttl: ttl)) }
+            }
+        ]) { fixture in
+            let first = renew(1, fixture)
+            try await waitUntil { count.total == 1 }
+            #expect(try await renew(1, fixture).next()?.ttl == 2)
+            #expect(try await first.next()?.ttl == 1)
+        }
+    }
+
+    @Test("renewals continue after a loss, without those of clients that have disconnected")
+    func lostRenewals() async throws {
+        let count = Counter()
+        try await ProxyFixture.run([
+            keepAlivePath: { call, message in
+                count.add()
+                let id = (try? LeaseKeepAliveRequest(decoding: message))?.id ?? 0
+                if count.total == 2 { return call.stream.finish(status: 14, message: "stopped") }
+                if id != 9 { call.send(LeaseKeepAliveResponse(id: id, ttl: 10)) }
+            }
+        ]) { fixture in
+            let stream = renew(1, fixture)
+            #expect(try await stream.next()?.id == 1)
+            stream.send(LeaseKeepAliveRequest(id: 2))
+            #expect(try await stream.next()?.id == 2)
+            let closed = fixture.member.log.count { $0 == "closed" }
+            let abandoned = renew(9, fixture)
+            try await waitUntil { count.total == 4 }
+            abandoned.cancel()
+            try await fixture.member.wait(for: "closed", count: closed + 1)
+            stream.send(LeaseKeepAliveRequest(id: 3))
+            #expect(try await stream.next()?.id == 3)
+            #expect(count.total == 5)
+        }
     }
 
     @Test("all clients renew their leases over one call")

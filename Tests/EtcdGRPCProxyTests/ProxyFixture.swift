@@ -6,15 +6,14 @@ import EtcdNet
 import EtcdProto
 import HTTPTestSupport
 import NIOCore
-import NIOHTTP1
 import RuntimeCore
 import Synchronization
 import TestSupport
 
-let watchPath = "/etcdserverpb.Watch/Watch"
-let rangePath = "/etcdserverpb.KV/Range"
-let putPath = "/etcdserverpb.KV/Put"
-let keepAlivePath = "/etcdserverpb.Lease/LeaseKeepAlive"
+let watchPath = RemoteMethod.watch.path
+let rangePath = RangeRequest.method.path
+let putPath = PutRequest.method.path
+let keepAlivePath = RemoteMethod.keepAlive.path
 
 struct ProxyFixture {
     let member: CallServer
@@ -61,11 +60,10 @@ struct ProxyFixture {
 
     /// Watches through the proxy, and waits for the creation.
     func watch(
-        _ request: WatchCreateRequest, token: String? = nil
+        _ request: WatchCreateRequest, options: CallOptions = CallOptions()
     ) async throws -> ClientStream<WatchResponse> {
-        let stream: ClientStream<WatchResponse> = try await client.open(
-            watchPath, WatchRequest(request: .create(request)),
-            metadata: token.map { ["token": $0] } ?? [:], keepsOpen: true)
+        let stream: ClientStream<WatchResponse> = client.open(
+            .watch, WatchRequest(request: .create(request)), options: options)
         guard try await stream.next()?.created == true else { throw WatchRejected() }
         return stream
     }
@@ -73,9 +71,9 @@ struct ProxyFixture {
     struct WatchRejected: Error {}
 
     private func stop() async throws {
-        await client.close()
+        client.close()
         await listener.drain(graceMilliseconds: 0)
-        await proxy.close()
+        proxy.close()
         try await member.stop()
     }
 }
@@ -91,7 +89,9 @@ final class ScriptedWatches: Sendable {
         var revision: Int64
         var events: [Event] = []
         var created: [Created] = []
-        var open: [NIOLoopBound<ServedCall>] = []
+        /// By id, which is the position in `created`.
+        var open: [Int64: NIOLoopBound<ServedCall>] = [:]
+        var droppedProgressRequests = 0
     }
 
     private let state: Mutex<State>
@@ -100,24 +100,41 @@ final class ScriptedWatches: Sendable {
 
     var created: [Created] { state.withLock { $0.created } }
 
+    /// Lets the member ignore the next requests for progress.
+    func dropProgressRequests(_ count: Int) {
+        state.withLock { $0.droppedProgressRequests = count }
+    }
+
+    /// Waits until the member has `count` watches.
+    func wait(forOpen count: Int) async throws {
+        try await waitUntil { state.withLock { $0.open.count } == count }
+    }
+
     var script: CallScript {
         { call, message in
             guard let request = try? WatchRequest(decoding: message) else { return }
             self.state.withLock { state in
                 let header = ResponseHeader(revision: state.revision)
-                guard case .create(let create)? = request.request else {
-                    return call.send(WatchResponse(header: header, watchID: -1))
-                }
-                state.created.append(Created(request: create, token: call.token))
-                state.open.append(NIOLoopBound(call, eventLoop: call.stream.eventLoop))
-                call.send(WatchResponse(header: header, created: true))
-                let start = create.startRevision == 0 ? .max : create.startRevision
-                for event in state.events where event.revision >= start {
-                    call.send(WatchResponse(header: header, events: [event]))
+                switch request.request {
+                case .create(let create)?:
+                    let id = Int64(state.created.count)
+                    state.created.append(Created(request: create, token: call.token))
+                    state.open[id] = NIOLoopBound(call, eventLoop: call.stream.eventLoop)
+                    call.send(WatchResponse(header: header, watchID: id, created: true))
+                    let start = create.startRevision == 0 ? .max : create.startRevision
+                    for event in state.events where event.revision >= start {
+                        call.send(WatchResponse(header: header, watchID: id, events: [event]))
+                    }
+                case .cancel(let cancel)?: state.open[cancel.watchID] = nil
+                case _ where state.droppedProgressRequests > 0: state.droppedProgressRequests -= 1
+                default: call.send(WatchResponse(header: header, watchID: -1))
                 }
             }
         }
     }
+
+    /// Changes the revision that the member reports, without an event.
+    func set(revision: Int64) { state.withLock { $0.revision = revision } }
 
     /// Sends an event to all watches.
     func publish(_ event: Event) {
@@ -130,18 +147,22 @@ final class ScriptedWatches: Sendable {
 
     /// Sends a response to all watches.
     func send(_ response: WatchResponse) {
-        for call in state.withLock({ $0.open }) {
-            call.eventLoop.execute { call.value.send(response) }
+        for (id, call) in state.withLock({ $0.open }) {
+            call.eventLoop.execute {
+                var response = response
+                response.watchID = id
+                call.value.send(response)
+            }
         }
     }
 
     /// Ends all calls with a status.
     func fail(_ status: GRPCStatus) {
         let open = state.withLock { state in
-            defer { state.open = [] }
+            defer { state.open = [:] }
             return state.open
         }
-        for call in open {
+        for call in open.values {
             call.eventLoop.execute {
                 call.value.stream.finish(status: status.code.rawValue, message: status.message)
             }

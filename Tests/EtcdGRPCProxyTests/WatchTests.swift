@@ -4,7 +4,6 @@ import EtcdClient
 import EtcdNet
 import EtcdProto
 import HTTPTestSupport
-import NIOHTTP1
 import RuntimeCore
 import TestSupport
 import Testing
@@ -32,7 +31,7 @@ struct WatchTests {
             let plain = try await fixture.watch(WatchCreateRequest(key: key))
             let detailed = try await fixture.watch(WatchCreateRequest(key: key, prevKV: true))
             let deletions = try await fixture.watch(WatchCreateRequest(key: key, filters: [.noput]))
-            try await fixture.member.wait(for: "closed", count: 2)
+            try await watches.wait(forOpen: 1)
             watches.publish(put("k", revision: 11, previous: "old"))
             watches.publish(
                 Event(type: .delete, kv: KeyValue(key: key, modRevision: 12)))
@@ -49,8 +48,10 @@ struct WatchTests {
     @Test("every client creates its watch with its own token and revision")
     func permissions() async throws {
         try await run { fixture in
-            _ = try await fixture.watch(WatchCreateRequest(key: key), token: "a")
-            _ = try await fixture.watch(WatchCreateRequest(key: key, startRevision: 11), token: "b")
+            _ = try await fixture.watch(
+                WatchCreateRequest(key: key), options: CallOptions(token: "a"))
+            _ = try await fixture.watch(
+                WatchCreateRequest(key: key, startRevision: 11), options: CallOptions(token: "b"))
             #expect(watches.created.map(\.token) == ["a", "b"])
             #expect(watches.created.map(\.request.startRevision) == [0, 11])
         }
@@ -65,7 +66,7 @@ struct WatchTests {
                 #expect(try await current.next()?.events.count == 1)
             }
             let late = try await fixture.watch(WatchCreateRequest(key: key, startRevision: 11))
-            try await fixture.member.wait(for: "closed")
+            try await watches.wait(forOpen: 1)
             watches.publish(put("k", revision: 13))
             for revision in 11...13 as ClosedRange<Int64> {
                 #expect(try await late.next()?.events == [put("k", revision: revision)])
@@ -109,10 +110,8 @@ struct WatchTests {
     @Test("a client learns that its member has no leader only if it requires one")
     func leader() async throws {
         try await run { fixture in
-            let stream: ClientStream<WatchResponse> = try await fixture.client.open(
-                watchPath, WatchRequest(request: .create(WatchCreateRequest(key: key))),
-                metadata: ["hasleader": "true"], keepsOpen: true)
-            #expect(try await stream.next()?.created == true)
+            let stream = try await fixture.watch(
+                WatchCreateRequest(key: key), options: CallOptions(requiresLeader: true))
             watches.fail(.noLeader)
             await #expect(throws: GRPCStatus.noLeader) { try await stream.next() }
         }
@@ -126,7 +125,7 @@ struct WatchTests {
                 WatchCreateRequest(key: key, progressNotify: true))
             let future = try await fixture.watch(
                 WatchCreateRequest(key: key, startRevision: 100, progressNotify: true))
-            try await fixture.member.wait(for: "closed")
+            try await watches.wait(forOpen: 1)
             future.send(WatchRequest(request: .progress(WatchProgressRequest())))
             for revision: Int64 in [20, 99] {
                 watches.send(WatchResponse(header: ResponseHeader(revision: revision)))
@@ -141,12 +140,64 @@ struct WatchTests {
         try await run { fixture in
             let current = try await fixture.watch(WatchCreateRequest(key: key))
             let future = try await fixture.watch(WatchCreateRequest(key: key, startRevision: 100))
-            try await fixture.member.wait(for: "closed")
+            try await watches.wait(forOpen: 1)
+            watches.set(revision: 99)
             watches.send(WatchResponse(canceled: true, compactRevision: 50))
             #expect(try await current.next()?.compactRevision == 50)
             try await waitUntil { watches.created.count == 3 }
             watches.publish(put("k", revision: 100))
             #expect(try await future.next()?.events == [put("k", revision: 100)])
+        }
+    }
+
+    @Test("a request for progress that the member drops is repeated")
+    func droppedProgress() async throws {
+        try await run { fixture in
+            let stream = try await fixture.watch(WatchCreateRequest(key: key))
+            watches.dropProgressRequests(3)
+            stream.send(WatchRequest(request: .progress(WatchProgressRequest())))
+            #expect(try await stream.next()?.watchID == -1)
+        }
+    }
+
+    @Test("no client misses an event that an old member sends after the progress beyond it")
+    func earlyProgress() async throws {
+        try await run { fixture in
+            let requesting = try await fixture.watch(WatchCreateRequest(key: key))
+            let other = try await fixture.watch(WatchCreateRequest(key: Bytes("other")))
+            watches.set(revision: 20)
+            requesting.send(WatchRequest(request: .progress(WatchProgressRequest())))
+            #expect(try await requesting.next()?.header?.revision == 20)
+            watches.publish(put("k", revision: 11))
+            for stream in [requesting, other] {
+                #expect(try await stream.next()?.events == [put("k", revision: 11)])
+            }
+        }
+    }
+
+    @Test("a watch that resumes on a member that lags behind is not in its future")
+    func laggingMember() async throws {
+        try await run { fixture in
+            let stream = try await fixture.watch(WatchCreateRequest(key: key))
+            watches.set(revision: 8)
+            watches.fail(.memberStops)
+            try await waitUntil { watches.created.last?.request.startRevision == 9 }
+            for revision in 9...11 as ClosedRange<Int64> {
+                watches.publish(put("k", revision: revision))
+            }
+            #expect(try await stream.next()?.events == [put("k", revision: 11)])
+        }
+    }
+
+    @Test("a watch with a long history leaves the stream of the current ones")
+    func longHistory() async throws {
+        try await run { fixture in
+            watches.set(revision: 5_000)
+            let current = try await fixture.watch(WatchCreateRequest(key: key))
+            let late = try await fixture.watch(WatchCreateRequest(key: key, startRevision: 1))
+            try await waitUntil { watches.created.count == 3 }
+            #expect(fixture.member.log == [watchPath, watchPath])
+            withExtendedLifetime((current, late)) {}
         }
     }
 

@@ -66,8 +66,8 @@ struct Forwarder: Sendable {
     ]
 
     /// Returns the methods whose messages pass the proxy unchanged, with fields that it does not
-    /// know. Locks and elections have no namespace, as in etcd: clients of several proxies must find
-    /// the same ones.
+    /// know. Locks and elections have no namespace, as in etcd: clients of several proxies must
+    /// find the same ones.
     ///
     /// - Parameter permissionsChanged: called before the client receives the response of a method
     ///   that may have taken a permission away.

@@ -18,38 +18,14 @@ from harness import OURS, Cluster, Member, eventually, is_go, run
 from notify_socket import NotifySocket
 from tls_certs import Authority
 from v3_client import Answer, Client, done
+from v3_proxy import Proxy
 from v3_reference import ETCD35, ETCDCTL35
 from v3_twins import Transcript, Twins, verdict
+from watching import in_background
 
 pytestmark = [pytest.mark.release("3.5"),
               pytest.mark.skipif(not v3_reference.HAVE35, reason=v3_reference.WHY35)]
 ours_only = pytest.mark.skipif(is_go(OURS), reason="the reference does otherwise")
-
-
-class Proxy(Member):
-    """`grpc-proxy start` as a process in front of members."""
-
-    def __init__(self, binary, endpoints, flags=(), **rest):
-        super().__init__("proxy", binary, **rest)
-        self.place = self.client.removeprefix("http://")
-        self.command = ["grpc-proxy", "start", f"--listen-addr={self.place}",
-                        f"--advertise-client-url={self.place}",
-                        f"--endpoints={','.join(endpoints)}", *flags]
-
-    def start(self):
-        super().start(command=self.command)
-
-        def started():
-            assert self.alive(), self.log_tail()
-            return "started gRPC proxy" in self.log()
-        eventually(started, harness.READY_SECONDS, "the proxy")
-        return self
-
-    def ctl(self, *words, check=True):
-        ended = run([ETCDCTL35, "--endpoints", self.place, *words],
-                    environment={"ETCDCTL_API": "3"})
-        assert not check or ended.returncode == 0, ended.stderr
-        return ended.stdout + (ended.stderr if not check else "")
 
 
 class ProxyTwins(Twins):
@@ -112,25 +88,23 @@ def test_same_as_reference(table):
             assert not (lines := v3_compare.difference(case, theirs, ours)), (case, lines)
 
 
-SCRIPTS = ["one key", "prefix", "from a key on", "empty key", "empty range", "transaction",
-           "history", "future", "previous values in history", "filters", "own watch ids",
-           "id used again", "ids after a cancel", "cancel", "progress on demand",
-           "compaction under a watch", "half closed at once", "requires a leader", "lease revoked",
-           "keep alive", "observe", "health", "garbage on a watch"]
-
-
 def test_same_streams():
+    """Scripts that depend on their revisions have members of their own."""
     found = []
-    with ProxyTwins() as pair:
-        for name in SCRIPTS:
-            script = v3_table_streams.SCRIPTS[name]
+
+    def play(pair, name):
+        lines = v3_compare.diff(*(Transcript(pair, member).play(v3_table_streams.SCRIPTS[name])
+                                  for member in pair.members))
+        found.extend([f"{name}:\n    " + "\n    ".join(lines)] if lines else [])
+    with ProxyTwins() as shared:
+        for name, script in v3_table_streams.SCRIPTS.items():
             if v3_table_streams.FILLED[0] in script:
-                continue
-            pair.empty()
-            lines = v3_compare.diff(*(Transcript(pair, member).play(script)
-                                      for member in pair.members))
-            found += [f"{name}:\n    " + "\n    ".join(lines)] if lines else []
-    if text := verdict(found, len(SCRIPTS)):
+                with ProxyTwins() as own:
+                    play(own, name)
+            else:
+                shared.empty()
+                play(shared, name)
+    if text := verdict(found, len(v3_table_streams.SCRIPTS)):
         pytest.fail(text, pytrace=False)
 
 
@@ -165,6 +139,61 @@ def test_shared_watches(start, closing):
         watch.close()
     eventually(lambda: metric(page(member, "/metrics"), "etcd_debugging_mvcc_watcher_total") <= 1,
                20, "no watch")
+
+
+@ours_only
+def test_watches_share_streams(start, closing):
+    """More watches than the member allows streams; a stream ends with its last watch."""
+    member = start(flags=["--max-concurrent-streams=10"])
+    client = closing(Client(closing(Proxy(OURS, [member.client])).start().client))
+
+    def streams():
+        return metric(page(member, "/metrics"), "etcd_debugging_mvcc_watch_stream_total")
+    watches = [client.watch(f"k{number}") for number in range(30)]
+    eventually(lambda: streams() == 1, 20, "one stream")
+    for number, watch in enumerate(watches):
+        client.put(f"k{number}")
+        assert watch.next().events[0].kv.key == f"k{number}".encode()
+        watch.close()
+    eventually(lambda: streams() == 0, 20, "no stream")
+
+
+@ours_only
+def test_calls_wait_for_a_restart(start, closing):
+    """Only a client that requires a leader learns of the outage, even if it is idle."""
+    member = start()
+    client = closing(Client(closing(Proxy(OURS, [member.client])).start().client))
+    lease = client.grant(600).ID
+    watch, renewals = closing(client.watch("k")), closing(client.stream("LeaseKeepAlive"))
+    demanding = [closing(client.stream(method, metadata=[("hasleader", "true")]))
+                 for method in ("Watch", "LeaseKeepAlive")]
+    member.kill()
+    assert client.call("Range", key="k", timeout=0.5).code == "DEADLINE_EXCEEDED"
+    put = in_background(lambda: client.put("k", "1"))
+    renewals.send({"ID": lease})
+    assert [stream.end().message for stream in demanding] == ["etcdserver: no leader"] * 2
+    member.start()
+    assert watch.next().events[0].kv.mod_revision == put().header.revision
+    assert renewals.next().TTL == 600
+
+
+@ours_only
+def test_stopped_member(closing):
+    """The clients of all event loops avoid it, and /health agrees with them."""
+    cluster = closing(Cluster(3))
+    cluster.start()
+    proxy = closing(Proxy(OURS, [member.client for member in cluster.members])).start()
+    clients = [closing(Client(proxy.client)) for _ in range(6)]
+    watches = [closing(client.watch(f"k{number}")) for number, client in enumerate(clients)]
+    first, second = cluster.followers()
+    first.pause()
+    for number, (client, watch) in enumerate(zip(clients, watches)):
+        assert client.value("k") is None
+        eventually(lambda: client.call("Put", key=f"k{number}", timeout=3).ok, 30, "a write")
+        assert watch.next().events
+    eventually(lambda: proxy.request("GET", "/health").status == 200, 20, "health")
+    second.pause()
+    assert proxy.request("GET", "/health").status == 503
 
 
 @ours_only
@@ -298,6 +327,7 @@ def test_users(start, closing):
                   ["user", "grant-role", "root", "root"], ["user", "grant-role", "a", "reader"],
                   ["put", "k", "v"], ["get", "k", "--consistency=s"], ["auth", "enable"]):
         proxy.ctl(*words)
+    assert is_go(OURS) or proxy.request("GET", "/health").status == 200
     read = ["get", "k", "--consistency=s", "--print-value-only"]
     assert proxy.ctl("--user=a:a", *read) == "v\n"
     assert "permission denied" in proxy.ctl("--user=b:b", *read, check=False)

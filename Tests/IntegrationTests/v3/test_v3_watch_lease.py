@@ -1,6 +1,8 @@
 """Watches and leases where it is hard: restarts, changes of leader, compaction, slow readers, large
-answers, ten thousand watches on one stream; and transactions of the largest sizes."""
+answers, ten thousand watches on one stream; and transactions of the largest sizes. The gRPC proxy must
+pass the same checks as a member."""
 
+import contextlib
 import time
 
 import pytest
@@ -10,17 +12,35 @@ import v3_content
 from v3_cases import op_get, op_put, op_txn
 from v3_client import Client, done
 from v3_messages import MESSAGE, build
+from v3_proxy import Proxy
 from v3_wire import PREFACE, Connection, grpc_headers, message, settings, window
 
 WATCHES = 10_000
 LIMIT_BYTES = 1_572_864 + 524_288
 
 
+@pytest.fixture(scope="module", params=["member", "proxy"])
+def is_proxied(request):
+    return request.param == "proxy"
+
+
+@pytest.fixture
+def front(is_proxied, closing):
+    """front(member) is the server to which the clients of that member connect."""
+    return lambda member: (closing(Proxy(harness.OURS, [member.client])).start() if is_proxied
+                           else member)
+
+
 @pytest.fixture(scope="module")
-def member():
-    server = harness.single(flags=["--experimental-watch-progress-notify-interval", "300ms"])
-    yield server
-    server.close()
+def member(is_proxied):
+    with contextlib.ExitStack() as stack:
+        server = harness.single(flags=["--experimental-watch-progress-notify-interval", "300ms"])
+        stack.callback(server.close)
+        if is_proxied:
+            server = Proxy(harness.OURS, [server.client])
+            stack.callback(server.close)
+            server.start()
+        yield server
 
 
 @pytest.fixture
@@ -83,6 +103,86 @@ def test_progress_means_delivered(client):
                 watch.send({"progress_request": {}})
             seen += len(message.events)
         assert seen == 500
+
+
+def test_progress_beside_other_clients(client):
+    """Their watches in the future and in the past do not keep a request from its response."""
+    first = client.put("beside/0").header.revision
+    v3_content.bulk(client, 1500, "beside/", 10)
+    with client.watch("quiet") as watch, client.watch("later", start_revision=10**9) as future, \
+            client.watch("beside/", range_end="beside0", start_revision=first) as past:
+        future.send({"progress_request": {}})
+        for _ in range(20):
+            revision = client.put("later").header.revision
+            watch.send({"progress_request": {}})
+            progress = watch.next()
+            assert (progress.watch_id, progress.header.revision) == (-1, revision)
+        assert [event.kv.mod_revision for event in events_of(past, 1501)] == list(
+            range(first, first + 1501))
+        assert future.silent(0.1)
+
+
+def test_progress_despite_filtered_events(client):
+    with client.watch("hidden", filters=["NOPUT"], progress_notify=True) as watch:
+        harness.eventually(lambda: client.put("hidden") and not watch.silent(0.01), 20, "progress",
+                           pause=0)
+        assert not watch.next().events
+
+
+def test_ids_and_rejections(client):
+    """Responses have the order of the requests. A rejection uses up no id, and a cancel frees none."""
+    requests = [
+        ({"create_request": {"key": "a"}}, 0, ""),
+        ({"cancel_request": {"watch_id": 0}}, 0, ""),
+        ({"create_request": {"key": "a", "start_revision": -1}}, -1, "has been compacted"),
+        ({"create_request": {"key": "a", "start_revision": -2**63}}, -1, "has been compacted"),
+        ({"create_request": {"key": "a", "start_revision": 2**63 - 1}}, 1, ""),
+        ({"create_request": {"key": "a", "watch_id": 2}}, 2, ""),
+        ({"create_request": {"key": "a", "watch_id": 2}}, -1, "on the WatchStream"),
+        ({"create_request": {"key": "b", "range_end": "a", "watch_id": 2}}, -1, "range is empty"),
+        ({"create_request": {"key": "a", "filters": [9]}}, 3, "")]
+    with client.stream("Watch", *(request for request, _, _ in requests)) as stream:
+        for request, number, reason in requests:
+            response = stream.next()
+            assert response.watch_id == number and response.cancel_reason.endswith(reason), request
+            assert response.created == ("create_request" in request)
+            assert response.canceled == (number == -1 or "cancel_request" in request)
+        client.put("a")
+        client.delete("a")
+        assert sorted((response.watch_id, response.events[0].type) for response in (
+            stream.next() for _ in range(4))) == [(2, 0), (2, 1), (3, 0), (3, 1)]
+
+
+def test_long_request_ends_only_its_stream(client):
+    with client.watch("neighbour") as watch, client.stream(
+            "Watch", {"create_request": {"key": "x" * 3_000_000}}) as long:
+        assert long.end().code == "RESOURCE_EXHAUSTED"
+        client.put("neighbour")
+        assert watch.next().events
+
+
+def test_revocation_ends_only_its_stream(start, front):
+    """Two streams have one token, and only the first one loses its permission."""
+    with Client(front(start()).client) as client:
+        for method, fields in [
+                ("UserAdd", {"name": "root", "password": "r"}),
+                ("UserGrantRole", {"user": "root", "role": "root"}),
+                ("UserAdd", {"name": "u", "password": "u"}), ("RoleAdd", {"name": "r"}),
+                *(("RoleGrantPermission", {"name": "r", "perm": {"key": key}}) for key in "ab"),
+                ("UserGrantRole", {"user": "u", "role": "r"}), ("AuthEnable", {})]:
+            done(client.call(method, fields))
+        root, user = ([("token", done(client.call("Authenticate", name=name,
+                                                  password=name[0])).token)]
+                      for name in ("root", "u"))
+        lost, kept = (client.stream("Watch", {"create_request": {"key": key}}, metadata=user)
+                      for key in "ab")
+        assert not lost.next().canceled and not kept.next().canceled
+        done(client.call("RoleRevokePermission", role="r", key="a", metadata=root))
+        for key in "ab":
+            client.put(key, metadata=root)
+        ended = lost.next()
+        assert (ended.code, ended.message) == ("UNAVAILABLE", "etcdserver: permission denied")
+        assert kept.next().events[0].kv.key == b"b"
 
 
 def test_fragments(client):
@@ -177,16 +277,17 @@ def test_giant_and_nested_transactions(client):
     assert client.value("deep") == b"1"
 
 
-def test_restart_keeps_everything(start):
+def test_restart_keeps_everything(start, front):
     """kill -9: keys, history, leases and what hangs on them; a watch resumes where it was."""
     member = start()
-    with Client(member.client) as client:
+    server = front(member)
+    with Client(server.client) as client:
         v3_content.fill(client)
         revision = client.put("last", "1").header.revision
         before = v3_content.picture(client)
     member.kill()
     member.start().wait_ready()
-    with Client(member.client) as client:
+    with Client(server.client) as client:
         assert v3_content.picture(client) == before
         with client.watch("last", start_revision=revision) as watch:
             assert events_of(watch, 1)[0].kv.mod_revision == revision
@@ -202,6 +303,16 @@ def test_lease_expires_not_early(client):
         assert events_of(watch, 1)[0].type == 1
     assert time.monotonic() - began >= lease.TTL
     assert client.call("LeaseTimeToLive", ID=lease.ID).TTL == -1
+
+
+def test_renewals_in_order(client):
+    """Each request has its response, also for repeated and unknown leases."""
+    first, second = client.grant(60).ID, client.grant(70).ID
+    expected = [(first, 60), (second, 70), (first, 60), (12345, 0)] * 100
+    with client.stream("LeaseKeepAlive", *({"ID": lease} for lease, _ in expected)) as stream:
+        stream.half_close()
+        assert [(each.ID, each.TTL) for each in (stream.next() for _ in expected)] == expected
+        assert stream.next().ok
 
 
 def test_keep_alive_extends(client):
@@ -228,11 +339,11 @@ def cluster(three):
     return three.revived()
 
 
-def test_leader_killed(cluster):
+def test_leader_killed(cluster, front):
     """A watch on a follower goes on without a gap; leases are not cut short by the change."""
     leader = cluster.leader()
     follower, other = (m for m in cluster.members if m is not leader)
-    with Client(follower.client) as near, Client(other.client) as far:
+    with Client(front(follower).client) as near, Client(other.client) as far:
         near.grant(12, 777)
         began = time.monotonic()
         near.put("held", "1", lease=777)
@@ -256,22 +367,24 @@ def test_leader_killed(cluster):
         held.close()
 
 
-def test_no_leader(cluster):
+def test_no_leader(cluster, front):
     """Without a quorum: calls that require a leader are refused, plain local reads go on."""
     leader = cluster.leader()
     with Client(leader.client) as client:
         client.put("local", "1")
     rest = [m for m in cluster.members if m is not leader]
     survivor = rest[0]
-    with Client(survivor.client) as client:
+    with Client(front(survivor).client) as client:
         harness.eventually(lambda: client.value("local", serializable=True) == b"1", 10, "the key")
         watch = client.stream("Watch", {"create_request": {"key": "x"}},
                               metadata=(("hasleader", "true"),))
         assert watch.next().created
+        renewals = client.stream("LeaseKeepAlive", {"ID": 1}, metadata=(("hasleader", "true"),))
+        assert renewals.next().TTL == 0
         leader.kill()
         rest[1].kill()
-        ended = watch.end(40)
-        assert (ended.code, ended.message) == ("UNAVAILABLE", "etcdserver: no leader")
+        for ended in (watch.end(40), renewals.end(40)):
+            assert (ended.code, ended.message) == ("UNAVAILABLE", "etcdserver: no leader")
         assert client.value("local", serializable=True) == b"1"
         refused = client.call("Range", key="local", metadata=(("hasleader", "true"),))
         assert (refused.code, refused.message) == ("UNAVAILABLE", "etcdserver: no leader")
