@@ -158,7 +158,7 @@ package final class Database {
 
     /// Returns the valid meta page with the higher transaction id. The second one is at the offset
     /// of the page size, which must be guessed if the first one is invalid.
-    private static func newestMeta(of file: any File, path: String) throws(BoltError) -> Meta {
+    static func newestMeta(of file: any File, path: String) throws(BoltError) -> Meta {
         func meta(at offset: Int) throws(BoltError) -> Meta? {
             let bytes = try fileStep { () throws(FileError) in
                 try file.read(at: offset, count: Format.pageHeaderBytes + Format.metaBytes)

@@ -1,6 +1,7 @@
 //  The v2 keys in the database. Snapshot files of clusters from version 3.6 on do not contain them,
 //  and backups consist of the database alone (V2Keys.md). etcd ignores the bucket.
 
+import Bolt
 package import EtcdBackend
 import Protobuf
 import Raft
@@ -65,12 +66,12 @@ package struct V2KeysRecords {
         if status.lastChange == 0 { return }
         let received = try current.openReceived(path)
         defer { received.close() }
-        if let (other, _) = try? header(in: received) {
+        if let (other, _) = try? header({ received.get(bucket, key: $0) }) {
             let applied = DatabaseRecords.appliedIndex(in: received)
             let isComplete = other.isCurrent && other.index >= applied
             if isComplete || other.lastChange >= status.lastChange { return }
         }
-        put(status, put(store(), in: received), in: received)
+        put((status: status, store: store()), in: received)
         try received.commit()
     }
 
@@ -81,6 +82,11 @@ package struct V2KeysRecords {
     }
 
     // MARK: format
+
+    /// Adds the result of `load` to the next commit of another database.
+    static func put(_ record: (status: V2KeysStatus, store: Bytes), in backend: Backend) {
+        put(record.status, put(record.store, in: backend), in: backend)
+    }
 
     private static func put(_ store: Bytes, in backend: Backend) -> Extent {
         var number = 0
@@ -131,11 +137,29 @@ package struct V2KeysRecords {
     static func load(from backend: Backend) throws(V2KeysDamage) -> (
         status: V2KeysStatus, store: Bytes
     )? {
-        guard let (status, extent) = try header(in: backend) else { return nil }
+        try load(bytesMax: backend.views.sizeBytes) { backend.get(bucket, key: $0) }
+    }
+
+    /// Like `load(from:)`, for a database that a member may be using. Fails if the member saves its
+    /// keys during the call.
+    static func load(unlocked path: String, in fileSystem: any FileSystem) throws -> (
+        status: V2KeysStatus, store: Bytes
+    )? {
+        let values = try UnlockedReader.contents(ofBucket: bucket.name, path: path, in: fileSystem)
+        if values[headerKey] == nil, !values.isEmpty {
+            throw V2KeysDamage(description: "the saved v2 keys have no status")
+        }
+        return try load(bytesMax: values.count * chunkBytes) { values[$0] }
+    }
+
+    private static func load(bytesMax: Int, _ value: (Bytes) -> Bytes?) throws(V2KeysDamage) -> (
+        status: V2KeysStatus, store: Bytes
+    )? {
+        guard let (status, extent) = try header(value) else { return nil }
         var store: [UInt8] = []
-        store.reserveCapacity(min(extent.count, backend.views.sizeBytes))
+        store.reserveCapacity(min(extent.count, bytesMax))
         var number = 0
-        while store.count < extent.count, let chunk = backend.get(bucket, key: key(number)) {
+        while store.count < extent.count, let chunk = value(key(number)) {
             store.append(contentsOf: chunk)
             number += 1
         }
@@ -148,10 +172,10 @@ package struct V2KeysRecords {
         return (status, content)
     }
 
-    private static func header(in backend: Backend) throws(V2KeysDamage) -> (
+    private static func header(_ value: (Bytes) -> Bytes?) throws(V2KeysDamage) -> (
         status: V2KeysStatus, extent: Extent
     )? {
-        guard let header = backend.get(bucket, key: headerKey) else { return nil }
+        guard let header = value(headerKey) else { return nil }
         do throws(ProtobufError) {
             var checksum: UInt64 = 0
             var fields = Bytes.empty

@@ -16,20 +16,20 @@ extension Bootstrap {
     /// - Parameters:
     ///   - copy: must not have a log.
     ///   - localID: the id of the new member.
-    ///   - includesV3: whether to copy the keys of the v3 API. The member must not run then, nor if
-    ///     its cluster has version 3.6 or later, because the v2 keys are in the database, too.
+    ///   - includesV3: whether to copy the keys of the v3 API. The member must not run then.
+    ///     Otherwise it may, and the copy has all writes that it had committed before the call.
     package static func copy(
         _ source: DataDirectory, to copy: DataDirectory, localID: MemberID, clusterID: UInt64,
         includesV3: Bool, in fileSystem: any FileSystem & Sendable
     ) throws(BootstrapError) {
         do {
-            let database = try openUnused(source, in: fileSystem)
+            let database = includesV3 ? try openUnused(source, in: fileSystem) : nil
             defer { database?.close() }
-            if includesV3, database == nil { throw isRunning(source) }
+            let state = try SourceState.read(source, withV2Keys: !includesV3, in: fileSystem)
             let commit = try copyLog(
-                source, to: copy, localID: localID, clusterID: clusterID, includesV3: includesV3,
-                isRunning: database == nil, in: fileSystem)
-            if includesV3, let database {
+                state, to: copy, localID: localID, clusterID: clusterID, includesV3: includesV3,
+                in: fileSystem)
+            if let database {
                 try write(database.committedSnapshot(), to: copy.database, in: fileSystem)
             }
             let copied = try Backend.open(
@@ -39,55 +39,38 @@ extension Bootstrap {
                 DatabaseRecords.replaceMembership(with: Cluster(), in: copied)
             } else {
                 DatabaseRecords.setApplied(commit.index, commit.term, ConfState(), in: copied)
+                if let keys = state.v2Keys { V2KeysRecords.put(keys, in: copied) }
             }
             try copied.commit()
             copied.close()
-            if !includesV3, let database {
-                try V2KeysRecords.keep(of: database, in: copy.database)
-            }
         } catch {
             throw error as? BootstrapError
                 ?? BootstrapError(description: "cannot copy \(source.root): \(error)")
         }
     }
 
-    private static func isRunning(_ source: DataDirectory) -> BootstrapError {
-        BootstrapError(
-            description: "\(source.database) is in use: stop the member first, or save a running "
-                + "one with `etcdctl snapshot save`")
-    }
-
-    /// Returns `nil` if a member uses the database.
     private static func openUnused(
         _ source: DataDirectory, in fileSystem: any FileSystem & Sendable
-    ) throws(BackendError) -> Backend? {
+    ) throws -> Backend {
         do throws(BackendError) {
             return try Backend.openReadOnly(
                 path: source.database, in: fileSystem, buckets: V3State.buckets)
         } catch {
-            if case .file(let file) = error, file.kind == .locked { return nil }
-            throw error
+            guard case .file(let file) = error, file.kind == .locked else { throw error }
+            throw BootstrapError(
+                description:
+                    "\(source.database) is in use: for --with-v3 stop the member first, or "
+                    + "save a running one with `etcdctl snapshot save`")
         }
     }
 
     /// Returns the last committed entry.
     private static func copyLog(
-        _ source: DataDirectory, to copy: DataDirectory, localID: MemberID, clusterID: UInt64,
-        includesV3: Bool, isRunning: Bool, in fileSystem: any FileSystem
+        _ state: SourceState, to copy: DataDirectory, localID: MemberID, clusterID: UInt64,
+        includesV3: Bool, in fileSystem: any FileSystem
     ) throws -> WALSnapshot {
-        let records = try WAL.validSnapshots(fileSystem: fileSystem, directory: source.log)
-        let snapshot = try Snapshotter(fileSystem: fileSystem, directory: source.snapshots)
-            .survey().compactMap { try? $0.content.get() }
-            .first { file in
-                records.contains {
-                    $0.index == file.metadata.index && $0.term == file.metadata.term
-                }
-            }
-        let start = WALSnapshot(
-            index: snapshot?.metadata.index ?? 0, term: snapshot?.metadata.term ?? 0,
-            confState: snapshot?.metadata.confState)
-        var contents = try WAL.read(
-            fileSystem: fileSystem, directory: source.log, at: start)
+        let (snapshot, start) = (state.snapshot, state.start)
+        var contents = state.log
         var version = try snapshot.map { try V2State().restore($0).get().version } ?? nil
         for position in contents.entries.indices {
             let entry = contents.entries[position]
@@ -98,14 +81,8 @@ extension Bootstrap {
                     term: entry.term, index: entry.index, kind: .normal, data: .empty)
             }
         }
-        if isRunning, let line = version.flatMap({ SemanticVersion($0)?.line }),
-            line >= SemanticVersion(major: 3, minor: 6)
-        {
-            throw Bootstrap.isRunning(source)
-        }
         try fileSystem.createDirectory(copy.root, permissions: 0o700)
         try fileSystem.createDirectory(copy.snapshots, permissions: 0o700)
-        // The entry with the cluster version may be among those that are left out.
         if let release = version.flatMap({ SemanticVersion($0)?.settled }) {
             try setLastRelease(release, in: copy, fileSystem)
         }
@@ -146,6 +123,59 @@ extension Bootstrap {
     }
 }
 
+/// The parts of a data directory that a copy needs, read while its member may run.
+private struct SourceState {
+    /// An attempt fails if the member saves a snapshot or removes a file at the wrong moment.
+    private static let attemptsMax = 20
+
+    let snapshot: Snapshot?
+    let start: WALSnapshot
+    /// Snapshots of clusters from version 3.6 on do not contain the keys.
+    private(set) var v2Keys: (status: V2KeysStatus, store: Bytes)?
+    private(set) var log: WALContents
+
+    static func read(
+        _ source: DataDirectory, withV2Keys: Bool, in fileSystem: any FileSystem
+    ) throws -> SourceState {
+        for _ in 1..<attemptsMax {
+            if let state = try? SourceState(source, withV2Keys, fileSystem) { return state }
+        }
+        return try SourceState(source, withV2Keys, fileSystem)
+    }
+
+    /// Reads the snapshot first and the log last. A member saves its keys before a snapshot, so
+    /// they are not older than it, and the log has all entries after them.
+    private init(_ source: DataDirectory, _ withV2Keys: Bool, _ fileSystem: any FileSystem) throws {
+        let files = Snapshotter(fileSystem: fileSystem, directory: source.snapshots)
+        let snapshot = try files.loadNewest(recordedIn: source.log).file
+        let start = WALSnapshot(
+            index: snapshot?.metadata.index ?? 0, term: snapshot?.metadata.term ?? 0,
+            confState: snapshot?.metadata.confState)
+        var keys: (status: V2KeysStatus, store: Bytes)?
+        if withV2Keys {
+            // A follower records a received snapshot before it replaces its database.
+            let received = DatabaseRecords.receivedPath(start.index, in: source.snapshots)
+            for path in [received, source.database] where keys == nil {
+                if path == received, try fileSystem.info(path) == nil { continue }
+                keys = try V2KeysRecords.load(unlocked: path, in: fileSystem)
+            }
+        }
+        var log = try WAL.read(fileSystem: fileSystem, directory: source.log, at: start)
+        // The keys contain only committed entries, which the log may not show as such yet.
+        if let status = keys?.status,
+            log.entries.contains(where: { $0.index == status.index && $0.term == status.term })
+        {
+            log.hardState.commit = max(log.hardState.commit, status.index)
+        }
+        if log.hardState.commit > log.entries.last?.index ?? start.index {
+            throw BootstrapError(
+                description: "\(source.log) lacks committed entries after the snapshot at index "
+                    + "\(start.index)")
+        }
+        (self.snapshot, self.start, v2Keys, self.log) = (snapshot, start, keys, log)
+    }
+}
+
 extension EntryPayload {
     /// Whether a copy contains the request: not those that change the membership.
     fileprivate func isCopied(includesV3: Bool) -> Bool {
@@ -155,7 +185,8 @@ extension EntryPayload {
         case .internalRequest(let request):
             switch request.kind {
             case .v2(let request): return ClusterRecords.member(publishingTo: request.path) == nil
-            case .v2Keys: return true
+            // Without the cluster version before them, these entries would have no effect.
+            case .v2Keys, .clusterVersionSet: return true
             case .clusterMemberAttributesSet: return false
             default: return includesV3
             }
