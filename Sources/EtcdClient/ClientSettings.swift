@@ -48,16 +48,18 @@ package struct ClientSettings: Sendable {
         return try TLSContext(options)
     }
 
-    /// Converts an endpoint to an origin.
+    /// Converts an endpoint, in any form that etcd's client accepts, to an origin.
+    ///
+    /// Without a scheme, and with `unix`, it has TLS if the first of `endpoints` has, as in etcd;
+    /// if that leaves it open as well, `prefersTLS` decides.
     package func origin(_ endpoint: String) -> String {
-        var text = endpoint
-        while text.first?.isWhitespace == true { text.removeFirst() }
-        while text.last?.isWhitespace == true { text.removeLast() }
-        for scheme in ["unix:", "unixs:"]
-        where text.hasPrefix(scheme) && !text.hasPrefix(scheme + "//") {
-            return scheme + "//" + text.dropFirst(scheme.count)
+        let parsed = EndpointSyntax(endpoint)
+        let first = EndpointSyntax(endpoints.first ?? "").scheme
+        let isSecure = first == "https" || first == "unixs" || (prefersTLS && first != "http")
+        switch parsed.scheme {
+        case "": return "\(isSecure ? "https" : "http")://\(parsed.address)"
+        case "unix" where isSecure: return "unixs://\(parsed.address)"
+        default: return "\(parsed.scheme)://\(parsed.address)"
         }
-        if text.contains("://") { return text }
-        return (prefersTLS ? "https://" : "http://") + text
     }
 }

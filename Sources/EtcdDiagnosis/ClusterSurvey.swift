@@ -258,9 +258,11 @@ struct ClusterSurvey: Sendable {
     private func page(
         _ target: String, of member: Measurements.Member
     ) async -> HTTPClientResponse? {
-        try? await http.execute(
-            HTTPClientRequest(origin: settings.origin(member.endpoint), target: target), on: loop,
-            timeout: timeout, maximumBody: Self.pageBytesMax
+        let origin = settings.origin(member.endpoint)
+        var request = HTTPClientRequest(origin: origin, target: target)
+        request.proxy = try? settings.connection.proxies.proxy(for: origin)
+        return try? await http.execute(
+            request, on: loop, timeout: timeout, maximumBody: Self.pageBytesMax
         ).get()
     }
 

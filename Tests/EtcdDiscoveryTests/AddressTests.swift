@@ -67,6 +67,20 @@ struct AddressTests {
             ("http://a.b.c/t", "", ["HTTP_PROXY": "q:2", "no_proxy": "a.b.c:81"], "http://q:2"),
             ("http://a.b.c/t", "", ["HTTP_PROXY": "q:2", "no_proxy": "a.b.c:80"], nil),
             ("http://ab.c/t", "", ["HTTP_PROXY": "q:2", "no_proxy": "b.c"], "http://q:2"),
+            ("http://h/t", "", ["HTTP_PROXY": "", "http_proxy": "q:2"], "http://q:2"),
+            ("http://127.example/t", "", ["HTTP_PROXY": "q:2"], "http://q:2"),
+            ("http://[::1]:5/t", "", ["HTTP_PROXY": "q:2"], nil),
+            ("http://10.1.2.3/t", "", ["HTTP_PROXY": "q:2", "NO_PROXY": "10.0.0.0/15"], nil),
+            (
+                "http://10.2.2.3/t", "", ["HTTP_PROXY": "q:2", "NO_PROXY": "10.0.0.0/15"],
+                "http://q:2"
+            ),
+            ("http://10.1.2.3/t", "", ["HTTP_PROXY": "q:2", "NO_PROXY": "2.3,::/0"], "http://q:2"),
+            ("http://[fd00::1]/t", "", ["HTTP_PROXY": "q:2", "NO_PROXY": "fd00::/8"], nil),
+            ("http://[fd00::1]/t", "", ["HTTP_PROXY": "q:2", "NO_PROXY": "FD00:0::1"], nil),
+            ("http://[fd00::1]/t", "", ["HTTP_PROXY": "q:2", "NO_PROXY": "[fd00::1]:80"], nil),
+            ("http://a.b.c/t", "", ["HTTP_PROXY": "q:2", "NO_PROXY": "*.b.c:80"], nil),
+            ("http://b.c/t", "", ["HTTP_PROXY": "q:2", "NO_PROXY": ".b.c"], "http://q:2"),
         ] as [(String, String, [String: String], String?)])
     func proxies(url: String, setting: String, environment: [String: String], expected: String?)
         throws

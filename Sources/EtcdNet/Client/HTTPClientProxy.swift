@@ -72,6 +72,9 @@ final class ProxyTunnel: ChannelInboundHandler, RemovableChannelHandler {
         context.pipeline.syncOperations.removeHandler(self, promise: nil)
     }
 
+    /// Not passed on: the next handler would write before the tunnel exists.
+    func channelReadComplete(context: ChannelHandlerContext) {}
+
     private func fail(_ context: ChannelHandlerContext, _ reason: String) {
         context.fireErrorCaught(
             TLSError("proxy \(proxy.address.hostAndPort) rejected CONNECT: \(reason)"))

@@ -5,15 +5,18 @@ import NIOPosix
 
 extension GRPCClientConnection {
     /// Dials `origin` (`http://host:port`, `https://…`, `unix://path`, `unixs://path`) and waits
-    /// for the server's SETTINGS frame. Fails with `GRPCStatus` only.
+    /// for the server's SETTINGS frame, through the proxy of `settings` if there is one. Fails with
+    /// `GRPCStatus` only.
     ///
     /// - Parameter tls: for `https` and `unixs`, which are rejected without it.
     package static func dial(
         _ origin: String, settings: GRPCClientSettings, tls: TLSContext?, on loop: any EventLoop
     ) -> EventLoopFuture<NIOLoopBound<GRPCClientConnection>> {
         let address: HTTPClientAddress
+        let proxy: HTTPClientProxy?
         do throws(HTTPClientError) {
             address = try HTTPClientAddress(origin: origin)
+            proxy = try settings.proxies.tunnel(to: address)
         } catch {
             return loop.makeFailedFuture(GRPCStatus(.invalidArgument, error.description))
         }
@@ -28,7 +31,8 @@ extension GRPCClientConnection {
             .channelInitializer { channel in
                 channel.eventLoop.makeCompletedFuture {
                     let pipeline = channel.pipeline.syncOperations
-                    if let host = address.secureHost, let tls {
+                    if let proxy { try pipeline.addHandler(ProxyTunnel(proxy, to: address)) }
+                    if let host = serverName(of: address), let tls {
                         try tls.addClientHandlers(to: pipeline, for: host)
                     }
                     try pipeline.addHandler(
@@ -38,18 +42,38 @@ extension GRPCClientConnection {
                 }
             }
         let connected: EventLoopFuture<any Channel>
-        switch address {
+        switch proxy?.address ?? address {
         case .proxied:
-            preconditionFailure("gRPC connections use no proxy")
+            preconditionFailure("an origin has no proxy")
         case .tcp(let host, let port, _):
             connected = bootstrap.withTCPOptions().connect(host: host, port: port)
         case .unix(let path, _):
             connected = bootstrap.connect(unixDomainSocketPath: path)
         }
-        connected.whenFailure { error in
-            let reason = HTTPClientPool.dialError(error, address).description
-            greeting.fail(GRPCStatus(.unavailable, reason))
+        connected.whenComplete { result in
+            switch result {
+            case .failure(let error):
+                let reason = HTTPClientPool.dialError(error, proxy?.address ?? address).description
+                let subject = proxy == nil ? "" : "\(address.description): HTTPS_PROXY: "
+                greeting.fail(GRPCStatus(.unavailable, subject + reason))
+            case .success(let channel):
+                guard let proxy else { return }
+                // The connection's own timer starts only when the tunnel exists.
+                let timer = loop.scheduleTask(deadline: deadline) {
+                    channel.pipeline.fireErrorCaught(
+                        TLSError("timeout connecting through proxy \(proxy.address.hostAndPort)"))
+                }
+                greeting.futureResult.whenComplete { _ in timer.cancel() }
+            }
         }
         return greeting.futureResult
+    }
+
+    /// Returns the host that the server's certificate must name; `nil` without TLS. For a socket,
+    /// etcd's client uses the file's name without a port, as in `unixs://localhost:2379`.
+    private static func serverName(of address: HTTPClientAddress) -> String? {
+        guard case .unix(let path, isSecure: true) = address else { return address.secureHost }
+        let name = path.split(separator: "/").last ?? ""
+        return String(name[..<(name.lastIndex(of: ":") ?? name.endIndex)])
     }
 }

@@ -15,6 +15,8 @@ package struct GRPCClientSettings: Sendable {
     package var pingsWithoutCalls = false
     /// The longest accepted message.
     package var messageBytesMax = Int(Int32.max)
+    /// Selects the proxy through which connections are tunnelled.
+    package var proxies = HTTPProxyChoice.ofProcess
 
     package init() {}
 }
