@@ -226,8 +226,9 @@ let package = Package(
         module(
             "EtcdCtl",
             [
-                "EtcdClient", "EtcdCommandLine", "EtcdConfig", "EtcdDiscovery", "EtcdMembership",
-                "EtcdNet", "EtcdProto", "EtcdServer", "Protobuf", "Raft", "RuntimeCore",
+                "CProcess", "EtcdClient", "EtcdCommandLine", "EtcdConfig", "EtcdDiscovery",
+                "EtcdMembership", "EtcdNet", "EtcdProto", "EtcdServer", "Protobuf", "Raft",
+                "RuntimeCore",
                 "RuntimePosix", .product(name: "UnixSignals", package: "swift-service-lifecycle"),
             ] + nio, isSmall: true),
         // Level 8: what is wrong with a cluster.
@@ -242,7 +243,7 @@ let package = Package(
         .executableTarget(
             name: "etcd-swift",
             dependencies: [
-                "CAllocator", "EtcdConfig", "EtcdCtl", "EtcdDaemon", "EtcdDiagnosis",
+                "CAllocator", "CProcess", "EtcdConfig", "EtcdCtl", "EtcdDaemon", "EtcdDiagnosis",
                 "EtcdDiscovery", "EtcdTools", "RuntimePosix",
             ],
             swiftSettings: settings, linkerSettings: portable),
@@ -253,6 +254,7 @@ let package = Package(
         // The build id connects the record of a crash with the file of symbols.
         .target(
             name: "CCrashReport", linkerSettings: [.unsafeFlags(["-Xlinker", "--build-id=sha1"])]),
+        .target(name: "CProcess"),
         .systemLibrary(name: "CChecksum"),
         .systemLibrary(name: "CLinux"),
         .systemLibrary(name: "CResolver"),

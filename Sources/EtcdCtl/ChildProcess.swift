@@ -1,91 +1,185 @@
 //  Runs the commands that `watch`, `exec-watch` and `lock` are given.
 
+import CProcess
 import EtcdCommandLine
 import Glibc
-import NIOPosix
 import RuntimeCore
 
+/// As with etcd's programs, a command reads from `/dev/null`, and shares the output, the process
+/// group, the terminal and the descriptors that this process has inherited.
 enum ChildProcess {
     /// Why a process was not successful, with Go's text.
     struct Failure: Error, CustomStringConvertible {
         let description: String
-        /// Of the process, or 1.
-        let exitCode: Int32
+        /// Of the process; 255 if a signal has ended it; otherwise 1.
+        var exitCode = ToolExit.failure
+        /// Whether the process was started.
+        var hasRun = false
     }
 
-    /// Runs a program with this process's files, and waits for its end.
+    /// Call at the start of this process, before it opens a file or a socket.
+    static func prepare() {
+        process_note_inherited_descriptors()
+        // If the signal is ignored, the system discards the exit status of children.
+        signal(SIGCHLD, SIG_DFL)
+    }
+
+    /// Runs a command that must not outlive a lock, and waits for its end.
+    ///
+    /// If the calling task is cancelled, or this process ends, even by SIGKILL, the command and all
+    /// its descendants receive SIGTERM at once and SIGKILL after `grace`. The function then throws
+    /// when all of them have ended. Processes that the command leaves at its own end keep running.
     ///
     /// - Parameters:
-    ///   - words: the program, searched in `PATH`, and its arguments.
-    ///   - environment: further variables as `NAME=value`.
+    ///   - command: the program, searched in `PATH`, and its arguments.
+    ///   - environment: further variables as `NAME=value`. As with etcd's `lock`, they do not
+    ///     replace those of this process.
     static func run(
-        _ words: [String], environment: [OutputText]
+        _ command: [String], environment: [OutputText], grace: Duration = .seconds(1)
     ) async throws(Failure) {
-        let child = try start(words, environment: environment)
-        let status: Int32
-        do {
-            status = try await NIOThreadPool.singleton.runIfActive {
-                var status: Int32 = 0
-                while waitpid(child, &status, 0) < 0, errno == EINTR {}
-                return status
-            }
-        } catch {
-            throw Failure(description: "\(error)", exitCode: ToolExit.failure)
-        }
-        if status == 0 { return }
-        let signal = status & 0x7F
-        if signal != 0 {
-            let name = String(cString: strsignal(signal)).lowercased()
-            throw Failure(description: "signal: \(name)", exitCode: ToolExit.failure)
-        }
-        let code = status >> 8 & 0xFF
-        throw Failure(description: "exit status \(code)", exitCode: code)
+        if Task.isCancelled { throw Failure(description: "context canceled") }
+        try await run(
+            command, variables: environment.map(\.bytes) + ownVariables,
+            graceMilliseconds: Int32(clamping: max(0, Int64(grace / .milliseconds(1)))))
+        if Task.isCancelled { throw Failure(description: "context canceled", hasRun: true) }
     }
 
-    private static func start(
-        _ words: [String], environment: [OutputText]
-    ) throws(Failure) -> pid_t {
-        var attributes = posix_spawnattr_t()
-        posix_spawnattr_init(&attributes)
-        defer { posix_spawnattr_destroy(&attributes) }
-        // This process ignores SIGPIPE; the child must not.
-        var signals = sigset_t()
-        sigemptyset(&signals)
-        posix_spawnattr_setsigmask(&attributes, &signals)
-        sigaddset(&signals, SIGPIPE)
-        posix_spawnattr_setsigdefault(&attributes, &signals)
-        posix_spawnattr_setflags(
-            &attributes, Int16(POSIX_SPAWN_SETSIGMASK | POSIX_SPAWN_SETSIGDEF))
+    /// Runs a command that may outlive this process, and waits for its end. Ignores cancellation.
+    ///
+    /// - Parameter environment: variables as `NAME=value`, which replace those of this process.
+    static func runUnsupervised(
+        _ command: [String], environment: [OutputText]
+    ) async throws(Failure) {
+        try await run(
+            command, variables: ownVariables + environment.map(\.bytes), graceMilliseconds: -1)
+    }
 
-        var arguments = words.map { copy(ArgumentText.bytes($0).array) }
-        var variables = environment.map { copy($0.bytes) }
-        defer { for text in arguments + variables { free(text) } }
-        let own = variables.count
+    /// - Parameter variables: of several with one name, the last one counts.
+    private static func run(
+        _ command: [String], variables: [[UInt8]], graceMilliseconds: Int32
+    ) async throws(Failure) {
+        let path = try find(command.first ?? "")
+        func failure(_ code: Int32) -> Failure {
+            Failure(description: "fork/exec \(path): \(goText(strerror(code)))")
+        }
+        if variables.contains(where: { $0.contains(0) }) { throw failure(EINVAL) }
+        var names: Set<ArraySlice<UInt8>> = []
+        let unique = variables.reversed().filter { variable in
+            names.insert(variable.prefix { $0 != UInt8(ascii: "=") }).inserted
+        }
+        var ends: [Int32] = [-1, -1]
+        let kind = Int32(SOCK_STREAM.rawValue | SOCK_CLOEXEC.rawValue)
+        guard socketpair(AF_UNIX, kind, 0, &ends) == 0 else { throw failure(errno) }
+        let channel = ends[0]
+        defer { close(channel) }
+        let words = ([path] + command).map { copy(ArgumentText.bytes($0).array) }
+        let settings = unique.reversed().map { copy($0) }
+        let child = process_start(
+            words[0], Array(words.dropFirst()) + [nil], settings + [nil], ends[1],
+            graceMilliseconds)
+        for text in words + settings { free(text) }
+        close(ends[1])
+        if child < 0 { throw failure(-child) }
+
+        var status = await withTaskCancellationHandler {
+            await Waiter.status(of: child)
+        } onCancel: {
+            shutdown(channel, Int32(SHUT_WR))
+        }
+        // A report replaces the status of the process that has sent it.
+        _ = recv(channel, &status, MemoryLayout<Int32>.size, Int32(MSG_DONTWAIT))
+        if status < 0 { throw failure(-status) }
+        if status != 0 { throw Failure(waitStatus: status) }
+    }
+
+    /// Returns the path of a program. Like Go, rejects one that a relative entry of `PATH` finds.
+    private static func find(_ name: String) throws(Failure) -> String {
+        if name.isEmpty { throw Failure(description: "exec: no command") }
+        if name.contains("/") { return name }
+        let list = getenv("PATH").map { String(cString: $0) } ?? ""
+        for directory in list.split(separator: ":", omittingEmptySubsequences: list.isEmpty) {
+            let path = "\(directory.isEmpty ? "." : directory)/\(name)"
+            var info = stat()
+            guard stat(path, &info) == 0, info.st_mode & S_IFMT != S_IFDIR, access(path, X_OK) == 0
+            else { continue }
+            if path.hasPrefix("/") { return path }
+            throw Failure(
+                description:
+                    "exec: \"\(name)\": cannot run executable found relative to current directory")
+        }
+        throw Failure(description: "exec: \"\(name)\": executable file not found in $PATH")
+    }
+
+    private static var ownVariables: [[UInt8]] {
+        var variables: [[UInt8]] = []
         var next = environ
         while let variable = next.pointee {
-            variables.append(strdup(variable))
+            variables.append(
+                Array(UnsafeRawBufferPointer(start: variable, count: strlen(variable))))
             next += 1
         }
-        // Later variables of the same name would be ignored.
-        variables = Array(variables[own...]) + variables[..<own]
-        arguments.append(nil)
-        variables.append(nil)
-        var child: pid_t = 0
-        let problem = posix_spawnp(&child, arguments[0]!, nil, &attributes, arguments, variables)
-        guard problem == 0 else {
-            let reason =
-                problem == ENOENT
-                ? "executable file not found in $PATH"
-                : String(cString: strerror(problem)).lowercased()
-            throw Failure(
-                description: "exec: \"\(words[0])\": \(reason)", exitCode: ToolExit.failure)
-        }
-        return child
+        return variables
     }
 
     private static func copy(_ text: [UInt8]) -> UnsafeMutablePointer<CChar>? {
         (text + [0]).withUnsafeBufferPointer { bytes in
             bytes.withMemoryRebound(to: CChar.self) { strdup($0.baseAddress!) }
         }
+    }
+
+    /// Returns a text of the C library with a small first letter, unless it starts with an acronym.
+    fileprivate static func goText(_ original: UnsafeMutablePointer<CChar>) -> String {
+        let text = String(cString: original)
+        guard text.dropFirst().first?.isLowercase == true else { return text }
+        return text.prefix(1).lowercased() + text.dropFirst()
+    }
+}
+
+extension ChildProcess.Failure {
+    fileprivate init(waitStatus status: Int32) {
+        let (signal, code) = (status & 0x7F, status >> 8 & 0xFF)
+        if signal == 0 {
+            self.init(description: "exit status \(code)", exitCode: code, hasRun: true)
+        } else {
+            let name = signal < 32 ? ChildProcess.goText(strsignal(signal)) : "signal \(signal)"
+            let core = status & 0x80 == 0 ? "" : " (core dumped)"
+            self.init(description: "signal: \(name)\(core)", exitCode: 255, hasRun: true)
+        }
+    }
+}
+
+/// Waits for a process on a thread of its own, because long commands would exhaust a thread pool.
+private final class Waiter: Sendable {
+    private let child: pid_t
+    private let continuation: CheckedContinuation<Int32, Never>
+
+    private init(_ child: pid_t, _ continuation: CheckedContinuation<Int32, Never>) {
+        self.child = child
+        self.continuation = continuation
+    }
+
+    /// Returns the wait status, or the negative errno.
+    static func status(of child: pid_t) async -> Int32 {
+        await withCheckedContinuation { continuation in
+            let waiter = Unmanaged.passRetained(Waiter(child, continuation))
+            var thread = pthread_t()
+            let problem = pthread_create(
+                &thread, nil,
+                { argument in
+                    Unmanaged<Waiter>.fromOpaque(argument!).takeRetainedValue().wait()
+                    return nil
+                }, waiter.toOpaque())
+            if problem == 0 { pthread_detach(thread) } else { waiter.takeRetainedValue().wait() }
+        }
+    }
+
+    private func wait() {
+        var status: Int32 = 0
+        while waitpid(child, &status, 0) < 0 {
+            if errno == EINTR { continue }
+            status = -errno
+            break
+        }
+        continuation.resume(returning: status)
     }
 }

@@ -10,6 +10,7 @@ package enum EtcdCtl {
     /// - Parameter arguments: the last arguments of this process.
     /// - Returns: the exit code.
     package static func run(arguments: [String]) async -> Int32 {
+        ChildProcess.prepare()
         let arguments = ArgumentText.ofProcess(last: arguments.count)
         let version = getenv("ETCDCTL_API").map { String(cString: $0) } ?? ""
         unsetenv("ETCDCTL_API")

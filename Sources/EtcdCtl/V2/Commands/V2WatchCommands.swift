@@ -73,7 +73,7 @@ enum V2WatchCommands {
     /// Ends this process if the command cannot be started.
     private static func run(_ command: [String], _ response: V2Response) async {
         do throws(ChildProcess.Failure) {
-            try await ChildProcess.run(
+            try await ChildProcess.runUnsupervised(
                 command,
                 environment: [
                     "ETCD_WATCH_ACTION=\(response.action)",
@@ -82,7 +82,7 @@ enum V2WatchCommands {
                     "ETCD_WATCH_VALUE=\(response.node.value)",
                 ])
         } catch {
-            guard error.description.hasPrefix("exec: ") else { return }
+            if error.hasRun { return }
             ToolOutput.writeError(error.description)
             exit(1)
         }
