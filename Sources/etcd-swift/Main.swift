@@ -10,6 +10,10 @@ struct Main {
     /// Not async: the runtime would then end the main thread, and `/proc` would show a defunct
     /// process.
     static func main() {
+        // A file or socket with the number of a closed standard stream would receive its output.
+        for descriptor in STDIN_FILENO...STDERR_FILENO where fcntl(descriptor, F_GETFD) < 0 {
+            _ = open("/dev/null", O_RDWR)
+        }
         CrashReport.install(version: ProgramVersion.own)
         // Dispatch requests a high priority for the thread that waits for signals. Services may not
         // have it, which it would log to the journal at every start.

@@ -39,8 +39,11 @@ enum Subcommand {
     /// - Returns: the exit code, or `nil` to start a member.
     static func run(program: String, arguments: [String]) async -> Int32? {
         let name = program.split(separator: "/").last.map { String($0) } ?? "etcd-swift"
-        if name == "etcdctl" { return await EtcdCtl.run(arguments: arguments) }
-        if name == "etcdutl" { return await RecoveryTools.run(program: name, arguments: arguments) }
+        switch ProgramRole.ofProcess(program: program) {
+        case .client: return await EtcdCtl.run(arguments: arguments)
+        case .utility: return await RecoveryTools.run(program: "etcdutl", arguments: arguments)
+        case .server: break
+        }
         guard let first = arguments.first, let body = bodies[first] else { return nil }
         return await body(name, Array(arguments.dropFirst()))
     }
