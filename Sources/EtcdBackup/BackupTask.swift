@@ -13,6 +13,8 @@ package struct BackupTask {
     package struct Member: Sendable {
         /// The member's position and the number of voters; `nil` if it has no turn.
         package let turn: @Sendable () -> (position: Int, voters: Int)?
+        /// The members that the alarm CORRUPT names; 0 stands for all of them.
+        package let suspects: @Sendable () -> [UInt64]
         /// Returns the member's history, with all writes acknowledged before.
         package let history: @Sendable () async throws -> BackupHistory
         /// Returns the present state.
@@ -20,10 +22,12 @@ package struct BackupTask {
 
         package init(
             turn: @escaping @Sendable () -> (position: Int, voters: Int)?,
+            suspects: @escaping @Sendable () -> [UInt64] = { [] },
             history: @escaping @Sendable () async throws -> BackupHistory,
             open: @escaping @Sendable () async throws -> BackupImage
         ) {
             self.turn = turn
+            self.suspects = suspects
             self.history = history
             self.open = open
         }
@@ -63,6 +67,8 @@ package struct BackupTask {
     private var lost: Set<BackupName> = []
     /// Since the last interval with a backup.
     private var earlyRemovals = 0
+    /// Those that the log has named.
+    private var reportedSuspects: [UInt64] = []
 
     /// - Parameters:
     ///   - arrival: the log index since which the member has run in its present place; `nil` if
@@ -93,6 +99,7 @@ package struct BackupTask {
         // A short pause: leaders and reachable members change.
         let later = schedule.turn(1, of: 9, from: now)
         guard let (position, voters) = member.turn() else { return later }
+        noteSuspects()
         let next = start.advanced(byNanoseconds: schedule.intervalNanoseconds)
         if completed == start { return schedule.turn(position, of: voters, from: next) }
         let turn = schedule.turn(position, of: voters, from: start)
@@ -148,9 +155,12 @@ package struct BackupTask {
         own = line?.backups ?? []
         // Its maker may have stopped before the check, or failed to remove it after the check.
         if let newest = own.last, schedule.start(of: newest.name.time) == start,
-            await verify(newest)
+            !isSuspect(newest), await verify(newest)
         {
             return newest
+        }
+        if member.suspects().contains(where: { $0 == 0 || $0 == history.member }) {
+            throw BackupError("the alarm CORRUPT says that this member's keys may be wrong")
         }
         let backup = try await makeBackup(history.name(at: now, in: line, beside: others))
         own.removeAll { $0.name == backup.name }
@@ -197,6 +207,31 @@ package struct BackupTask {
         history.starts = starts
         return history
     }
+
+    // MARK: Corruption
+
+    /// Reports a new alarm. The backup of this interval may be one of a damaged member, so it is
+    /// checked again.
+    private mutating func noteSuspects() {
+        let suspects = member.suspects()
+        if suspects == reportedSuspects { return }
+        reportedSuspects = suspects
+        if suspects.isEmpty { return }
+        completed = nil
+        logger.error(
+            "backups since the last clean corruption check are suspect; removing no backups",
+            metadata: [
+                "url": "\(store.url)",
+                "member-ids": .array(suspects.map { .string(String($0, radix: 16)) }),
+            ])
+    }
+
+    private func isSuspect(_ backup: StoredBackup) -> Bool {
+        member.suspects().contains { UInt16(truncatingIfNeeded: $0) == backup.name.origin?.member }
+    }
+
+    /// False during the alarm CORRUPT: the older backups may be the only right ones.
+    private var mayRemove: Bool { member.suspects().isEmpty }
 
     // MARK: Saving
 
@@ -292,7 +327,7 @@ package struct BackupTask {
             chosen.append(backup)
             freed += backup.file.size
         }
-        guard freed >= atLeast else { return false }
+        guard freed >= atLeast, mayRemove else { return false }
         earlyRemovals += 1
         logger.warning(
             "backup store is full; removing the oldest backups before their time",
@@ -302,7 +337,7 @@ package struct BackupTask {
     }
 
     private mutating func remove(_ backups: [StoredBackup]) async {
-        for backup in backups {
+        for backup in backups where mayRemove {
             do throws(BackupError) {
                 try await store.remove(backup.file.name)
                 own.removeAll { $0 == backup }

@@ -5,6 +5,7 @@ import EtcdBackup
 import EtcdConfig
 import EtcdMVCC
 import EtcdMembership
+import EtcdProto
 import EtcdServer
 import EtcdTransport
 import Logging
@@ -38,6 +39,7 @@ extension MemberComponents {
                 settings, store: store,
                 member: BackupTask.Member(
                     turn: { isPublished() ? backupTurn() : nil },
+                    suspects: { replica.v3.alarms.list(.corrupt).map(\.memberID) },
                     history: { try await backupHistory() }, open: { try await openBackup() }),
                 arrival: place.arrival, recordArrival: { place.record(arrival: $0) },
                 metrics: metrics, clock: clock, logger: logger)

@@ -75,6 +75,14 @@ extension Diagnosis {
         ].compactMap(\.self)
     }
 
+    /// The end of the evidence of the alarm CORRUPT. The digest of a backup shows only that it is
+    /// as its member has written it.
+    static func suspectBackups(of member: UInt64, _ measured: Measurements) -> String {
+        if backupVoters(measured).isEmpty { return "" }
+        return "; the backups that \(member == 0 ? "any member" : measured.title(of: member)) made "
+            + "since the last clean check are suspect, and none is removed during the alarm"
+    }
+
     private static func backupVoters(_ measured: Measurements) -> [Measurements.Member] {
         measured.members.filter { !$0.isLearner && $0.backup("interval_seconds") > 0 }
     }

@@ -16,7 +16,8 @@ extension Diagnosis {
             case .corrupt:
                 return Finding(
                     .problem, "corrupt", suspicion(of: alarm.memberID, measured),
-                    evidence: "alarm CORRUPT", next: .client("endpoint hashkv --cluster"))
+                    evidence: "alarm CORRUPT" + suspectBackups(of: alarm.memberID, measured),
+                    next: .client("endpoint hashkv --cluster"))
             default:
                 return Finding(
                     .problem, "alarm", "\(member) has raised an unknown alarm",

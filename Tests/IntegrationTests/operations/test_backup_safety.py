@@ -306,3 +306,46 @@ def test_faulty_store(start, closing, fault):
     store.released.set()
     await_backups(1, member)
     assert fault == "full" or good <= set(store.files)
+
+
+def set_corrupt(member, action, named):
+    with Client(member.client) as client:
+        assert client.call("Alarm", action=action, memberID=named, alarm="CORRUPT").ok
+
+
+def test_corrupt_member(closing, url):
+    """The member that makes the backups is named by CORRUPT, and later no member in particular."""
+    cluster = closing(harness.Cluster(3, flags=backing_up(url))).start()
+    leader = cluster.leader()
+
+    def saved(member):
+        return member.log().count('"saved backup"')
+
+    def await_rejections(member):
+        def count():
+            return member.log().count("keys may be wrong")
+        before = count()
+        eventually(lambda: count() >= before + 2, 30, f"{member.name} leaves its turn out")
+    damaged = eventually(lambda: next((m for m in cluster.followers() if saved(m) >= 3), None), 40,
+                         "backups by one follower")
+    with Client(damaged.client) as client:
+        named = client.call("Status").response.header.member_id
+    set_corrupt(leader, "ACTIVATE", named)
+    for member in cluster.members:
+        eventually(lambda: "are suspect" in member.log(), 30, "a line in the log")
+    kept, before = names(url), saved(damaged)
+    await_backups(3, *(member for member in cluster.members if member is not damaged))
+    assert saved(damaged) == before and kept < names(url)
+    evidence = diagnose("--endpoints", leader.client)["corrupt"]["evidence"]
+    assert f"the backups that {damaged.name} made since the last clean check are suspect" in evidence
+
+    set_corrupt(leader, "ACTIVATE", 0)
+    for member in cluster.members:
+        await_rejections(member)
+    kept = names(url)
+    await_rejections(leader)
+    assert names(url) == kept
+
+    for each in (0, named):
+        set_corrupt(leader, "DEACTIVATE", each)
+    eventually(lambda: not kept & names(url), 30, "the retention applies again")
