@@ -170,7 +170,7 @@ package final class HTTPRouter: HTTPHandler {
         if head.method == "PUT" || head.method == "POST",
             let exchange = exchangeWithBody(head, responder)
         {
-            if rejectsByHead(exchange) { return .ignore }
+            if members.access.lacksV3Root(head) { return plan(forRejecting: exchange) }
             let type = head.headers.first(name: "content-type")
             let isWanted =
                 MediaType.formReading(of: type) == .isForm
@@ -181,7 +181,7 @@ package final class HTTPRouter: HTTPHandler {
             if isWanted, length ?? .max > HTTPRouter.formBytesMax, head.target.hasPrefix("/v2/keys")
             {
                 return .stream(
-                    LongForm(head, responder.eventLoop) {
+                    LongForm(head, readsAfter: responder.eventLoop.makeSucceededVoidFuture()) {
                         self.handle(head, body: $0, responder: responder)
                     })
             }
@@ -205,19 +205,33 @@ package final class HTTPRouter: HTTPHandler {
             client: Client(responder: responder, fields: fields))
     }
 
-    /// Returns true after it has rejected a request whose head shows that it is not permitted.
+    /// Rejects a request whose head shows that it is not permitted. This member may lag behind a
+    /// grant, so the body waits for a barrier, and is read if the request is permitted then.
     ///
     /// This is not left to `handle`: if auth were disabled in between, that would execute the
     /// request with an empty body.
-    private func rejectsByHead(_ exchange: Exchange) -> Bool {
-        guard members.access.lacksV3Root(exchange.head) else { return false }
-        guard admission.admits(exchange) else { return true }
+    private func plan(forRejecting exchange: Exchange) -> HTTPBodyPlan {
+        let decided = exchange.eventLoop.makePromise(of: Void.self)
+        let form = LongForm(exchange.head, readsAfter: decided.futureResult) {
+            self.handle(exchange.head, body: $0, responder: exchange.client.responder)
+        }
+        members.access.catchUp(exchange) { _ in
+            if !form.isPassedOn, self.members.access.lacksV3Root(exchange.head) {
+                form.discard()
+                self.reject(exchange)
+            }
+            decided.succeed()
+        }
+        return exchange.client.responder.isOpen ? .stream(form) : .ignore
+    }
+
+    private func reject(_ exchange: Exchange) {
+        guard admission.admits(exchange) else { return }
         if exchange.path.prefix(HTTPRouter.keysPath.count) == HTTPRouter.keysPath {
             keys.rejectCredentials(exchange)
         } else {
             V2AuthHandler.reject(exchange)
         }
-        return true
     }
 
     private static let pathsWithBody: [Bytes] = [
@@ -258,37 +272,44 @@ package final class HTTPRouter: HTTPHandler {
     }
 }
 
-/// Collects a form whose length is unknown or too large. Passes it on once it exceeds the limit.
+/// Collects a body whose length is unknown or too large, or that must wait. Passes it on once it
+/// exceeds the limit.
 private final class LongForm: HTTPBodySink {
-    private let loop: any EventLoop
+    /// Until it completes, only one chunk is read.
+    private let readsAfter: EventLoopFuture<Void>
     private var body = ByteBuffer()
     /// `nil` once it has been called.
     private var handle: ((ByteBuffer) -> Void)?
+    private(set) var isPassedOn = false
     /// The size of the head, which `handle` retains.
     private let headBytes: Int
 
     init(
-        _ head: HTTPRequestHead, _ loop: any EventLoop, _ handle: @escaping (ByteBuffer) -> Void
+        _ head: HTTPRequestHead, readsAfter: EventLoopFuture<Void>,
+        _ handle: @escaping (ByteBuffer) -> Void
     ) {
         headBytes = head.headers.reduce(head.target.utf8.count) { $0 + $1.value.utf8.count }
-        self.loop = loop
+        self.readsAfter = readsAfter
         self.handle = handle
     }
 
     func receive(_ chunk: ByteBuffer) -> EventLoopFuture<Void> {
         if handle != nil { body.writeImmutableBuffer(chunk) }
         if body.readableBytes > HTTPRouter.formBytesMax { complete() }
-        return loop.makeSucceededVoidFuture()
+        return readsAfter
     }
 
     func complete() {
         let handle = handle
         let body = body
-        fail(HTTPBodyError.tooLarge)
+        discard()
+        isPassedOn = true
         handle?(body)
     }
 
-    func fail(_ error: any Error) {
+    func fail(_ error: any Error) { discard() }
+
+    func discard() {
         handle = nil
         body = ByteBuffer()
     }

@@ -4,20 +4,30 @@
 //  While only v3 users are enabled, they protect this API as well: the role root gives all access,
 //  and any user may read members and statistics. Permissions for v3 keys give none for v2 keys,
 //  which are other data even if they have the same names.
+//
+//  This member may lag behind a change of users that another one has acknowledged, and apply checks
+//  no v2 request. Writes and quorum reads are therefore checked after a ReadIndex barrier.
 
 import EtcdAuth
 import EtcdFrontEnd
 import EtcdNet
 import EtcdServer
 import RuntimeCore
+import Synchronization
 
 import struct NIOHTTP1.HTTPHeaders
 
 /// Checks permissions. Shared by all event loops; results arrive on the event loop of the request.
 final class V2Access: Sendable {
+    /// How long a barrier that has found no user root also serves later writes of keys. Enabling
+    /// auth takes several writes and a password hash from there.
+    private static let openMilliseconds: UInt64 = 10
+
     private let handler: RequestHandler
     private let dispatchers: ReplyDispatchers
     private let verified = VerifiedPasswords()
+    /// The end of that time, in nanoseconds of the monotonic clock.
+    private let openUntil = Atomic<UInt64>(0)
 
     /// Whether keys, members and statistics can be read, and keys written, without a v3 user.
     private let ignoresV3Users: Bool
@@ -118,6 +128,44 @@ final class V2Access: Sendable {
         }
     }
 
+    // MARK: barriers
+
+    /// Calls `then` when this member has applied all that was acknowledged before now, or with the
+    /// reason why it cannot.
+    func awaitBarrier(_ exchange: Exchange, then: @escaping (ServerError?) -> Void) {
+        let waiter = BarrierWaiter { failure in
+            failure == .leaderChanged ? self.awaitBarrier(exchange, then: then) : then(failure)
+        }
+        _ = dispatchers.dispatcher(of: exchange.eventLoop).awaitBarrier(waiter, of: handler)
+    }
+
+    /// The same before a write. Calls `then` at once if the result is known.
+    func catchUp(_ exchange: Exchange, then: @escaping (ServerError?) -> Void) {
+        if handler.status.leadsUndisputed { return then(nil) }
+        if handler.status.isStorageFull { return then(.noSpace) }
+        awaitBarrier(exchange, then: then)
+    }
+
+    /// The same before a write of keys. A busy cluster without users needs few barriers.
+    func catchUpForKeys(_ exchange: Exchange, then: @escaping (ServerError?) -> Void) {
+        if handler.status.leadsUndisputed { return then(nil) }
+        let now = handler.clock.monotonic()
+        if isOpen, now.nanoseconds < openUntil.load(ordering: .relaxed) { return then(nil) }
+        catchUp(exchange) { failure in
+            if failure == nil, self.isOpen, !self.hasRoot {
+                let end = now.advanced(byMilliseconds: Self.openMilliseconds)
+                self.openUntil.store(end.nanoseconds, ordering: .relaxed)
+            }
+            then(failure)
+        }
+    }
+
+    /// Whether one request could end the open access to keys.
+    private var hasRoot: Bool {
+        V2AuthRecords.user(Bytes("root"), in: handler.v2State) != nil
+            || !ignoresV3Users && handler.v3.auth.userNames.contains("root")
+    }
+
     // MARK: identity
 
     private enum Identity {
@@ -190,6 +238,14 @@ final class V2Access: Sendable {
             then(hash() == stored)
         }
     }
+}
+
+private final class BarrierWaiter: ReadIndexWaiter {
+    private let body: (ServerError?) -> Void
+
+    init(_ body: @escaping (ServerError?) -> Void) { self.body = body }
+
+    func barrierEnded(_ failure: ServerError?) { body(failure) }
 }
 
 extension HTTPRequestHead {

@@ -209,9 +209,13 @@ struct V2AuthHandler: Sendable {
     // MARK: responses
 
     private func whenRoot(_ exchange: Exchange, _ body: @escaping () -> Void) {
-        access.checkRoot(exchange) { isRoot in
-            isRoot ? body() : V2AuthHandler.reject(exchange)
+        func check(_ failure: ServerError?) {
+            if failure != nil { return respond(exchange, 500, "Internal Server Error") }
+            access.checkRoot(exchange) { isRoot in
+                isRoot ? body() : V2AuthHandler.reject(exchange)
+            }
         }
+        exchange.method == "GET" ? check(nil) : access.catchUp(exchange, then: check)
     }
 
     /// Responds to an unauthorized request for a path below /v2, except for keys.

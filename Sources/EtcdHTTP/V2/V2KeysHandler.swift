@@ -46,6 +46,18 @@ final class V2KeysHandler: Sendable {
             return
         }
         if request.operation.recursive { exchange.client.audit?.record.set("recursive", "true") }
+        func proceed(_ failure: ServerError?) {
+            if let failure { return responses.respond(exchange.client, failure: failure) }
+            authorize(exchange, request, key: key)
+        }
+        switch request.operation.method {
+        case .get: proceed(nil)
+        case .quorumGet: access.awaitBarrier(exchange, then: proceed)
+        default: access.catchUpForKeys(exchange, then: proceed)
+        }
+    }
+
+    private func authorize(_ exchange: Exchange, _ request: V2KeysRequest, key: Bytes) {
         if access.isOpen { return perform(exchange, request, key: key) }
         access.checkKey(exchange, key: key, recursive: request.operation.recursive) { isAllowed in
             if isAllowed {
@@ -68,8 +80,7 @@ final class V2KeysHandler: Sendable {
         guard admission.admits(exchange, key: key) else { return }
         switch operation.method {
         case .get where operation.wait: watch(exchange, request, key: key)
-        case .get: respondLocally(exchange.client, operation)
-        case .quorumGet: readAfterBarrier(exchange, request)
+        case .get, .quorumGet: respondLocally(exchange.client, operation)
         default: write(exchange, request)
         }
     }
@@ -93,21 +104,10 @@ final class V2KeysHandler: Sendable {
     }
 
     private func write(_ exchange: Exchange, _ request: V2KeysRequest) {
-        submit(exchange, request) { address in
-            handler.proposeV2(request.operation, address: address)
-        }
-    }
-
-    private func readAfterBarrier(_ exchange: Exchange, _ request: V2KeysRequest) {
-        submit(exchange, request) { address in handler.linearizableBarrier(address: address) }
-    }
-
-    private func submit(
-        _ exchange: Exchange, _ request: V2KeysRequest,
-        _ start: (ReplyAddress) -> Result<RequestID, ServerError>
-    ) {
         let client = exchange.client
-        ReplyWait.forReply(exchange, handler, dispatchers, start: start) { [self] reply in
+        ReplyWait.forReply(exchange, handler, dispatchers) { address in
+            handler.proposeV2(request.operation, address: address)
+        } then: { [self] reply in
             switch reply {
             case .v2(.success(let event), let raftIndex, let raftTerm):
                 // Only now the key of a POST is known.
@@ -119,8 +119,6 @@ final class V2KeysHandler: Sendable {
                     noValueOnSuccess: request.noValueOnSuccess)
             case .v2(.failure(let error), _, _): responses.respond(client, error: error)
             case .failed(let error): responses.respond(client, failure: error)
-            case .barrier where request.operation.method == .quorumGet:
-                respondLocally(client, request.operation)
             default: responses.respond(client, failure: .unknownMethod)
             }
         }

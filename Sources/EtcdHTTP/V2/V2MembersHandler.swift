@@ -27,8 +27,11 @@ struct V2MembersHandler: Sendable {
         if exchange.method == "GET" {
             return access.whenReader(exchange) { read(exchange, name: name) }
         }
-        access.checkRoot(exchange) { isRoot in
-            isRoot ? change(exchange, name: name, body: body) : V2AuthHandler.reject(exchange)
+        access.catchUp(exchange) { failure in
+            if let failure { return respond(exchange, failure, about: .none) }
+            access.checkRoot(exchange) { isRoot in
+                isRoot ? change(exchange, name: name, body: body) : V2AuthHandler.reject(exchange)
+            }
         }
     }
 

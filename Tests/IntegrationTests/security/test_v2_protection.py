@@ -127,6 +127,46 @@ def test_bodies_of_requests_without_permission_are_not_read(start):
         assert written.json()["node"]["value"] == "1"
 
 
+def test_follower_that_lags(closing):
+    """Requests that reach a follower before a change of users does, which is already acknowledged."""
+    flags = ["--bcrypt-cost", "4", "--election-timeout", "5000"]
+    cluster = closing(harness.Cluster(3, flags=flags)).start()
+    leader, follower = cluster.leader(), cluster.followers()[0]
+    client = closing(Client(leader.client))
+    as_json = [("Content-Type", "application/json")]
+    requests = [("PUT", "/v2/keys/k", FORM, b"value=" + b"x" * 50_000),
+                ("DELETE", "/v2/keys/none", [], None), ("GET", "/v2/keys/?quorum=true", [], None),
+                ("POST", "/v2/members", as_json, b"{"), ("DELETE", "/v2/members/1", [], None),
+                ("PUT", "/v2/auth/roles/r", as_json, b"{")]
+
+    def statuses(change, credentials):
+        wires = [closing(rawhttp.Wire(follower.address)) for _ in requests]
+        # The follower has applied all earlier changes after this.
+        follower.request("GET", "/health")
+        follower.pause()
+        change()
+        for wire, (method, target, headers, body) in zip(wires, requests):
+            length = [("Content-Length", str(len(body or b"")))]
+            wire.send(rawhttp.encode(method, target, credentials + headers + length) + (body or b""))
+        follower.resume()
+        return [wire.response().status for wire in wires]
+
+    def as_root(method, **fields):
+        assert client.call(method, fields, metadata=[("token", token(leader, "root"))]).ok
+
+    def add_administrator():
+        as_root("UserAdd", name="new", password="pw")
+        as_root("UserGrantRole", user="new", role="root")
+    assert statuses(lambda: enable_users(leader), []) == [401] * 6
+    assert statuses(add_administrator, basic("new")) == [201, 404, 200, 400, 404, 400]
+    assert len(leader.request("GET", "/v2/keys/k?quorum=true", headers=basic("root")).body) > 50_000
+    assert statuses(lambda: as_root("UserDelete", name="new"), basic("new")) == [401] * 6
+    with rawhttp.Wire(follower.address) as wire:
+        wire.send(rawhttp.encode("PUT", "/v2/keys/k", [*FORM, ("Content-Length", str(MIB))]))
+        assert wire.head().status == 401, "without the body"
+    assert statuses(lambda: as_root("AuthDisable"), []) == [200, 404, 200, 400, 404, 400]
+
+
 def test_an_anonymous_watch_ends_when_users_are_enabled(start):
     member = start()
     with rawhttp.Wire(member.address) as wire:
