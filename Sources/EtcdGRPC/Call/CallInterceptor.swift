@@ -17,6 +17,7 @@ final class CallInterceptor: Sendable {
     /// Encodes long responses; `nil` to encode them on the event loop.
     let background: (any BackgroundPool)?
     let traffic: ClientTraffic
+    let anonymousStreams = AnonymousStreams()
     private let monitors: [(dispatcher: ReplyDispatcher, box: NIOLoopBoundBox<LeaderLossMonitor>)]
 
     init(
@@ -64,6 +65,14 @@ final class CallInterceptor: Sendable {
 
 extension IncomingCall {
     static let tooMuch = GRPCStatus(.resourceExhausted, "etcdserver: too many requests")
+
+    /// Counts a streaming call of a client that is not authenticated; `nil` for other calls.
+    func anonymousSlot() throws(GRPCStatus) -> AnonymousStreams.Slot? {
+        guard endpoint.method.isStreaming, let gate = interceptor.memberStatus.permissionGate,
+            gate.handler.authenticationError(metadata.context) != nil
+        else { return nil }
+        return try interceptor.anonymousStreams.admit(metadata.connection.remoteAddress)
+    }
 
     /// Runs all checks before a call with these keys.
     ///

@@ -78,7 +78,7 @@ package struct MethodDescriptor: Sendable {
             service, name, .bidirectional, gateway,
             .stream { incoming throws(GRPCStatus) in
                 try incoming.admit([])
-                let call = ServerCall<Response>(incoming)
+                let call = ServerCall<Response>(incoming, slot: try incoming.anonymousSlot())
                 call.lastsUntilStop()
                 return DecodedRequestStream(
                     receiver: open(call), call: call, counters: incoming.counters)
@@ -99,7 +99,7 @@ package struct MethodDescriptor: Sendable {
                 let decision = gate?.decide(request, incoming.metadata.context)
                 try incoming.admit(NamedKeys.all(in: request), isPermitted: decision?.error == nil)
                 incoming.counters.messageReceived()
-                let call = ServerCall<Response>(incoming)
+                let call = ServerCall<Response>(incoming, slot: try incoming.anonymousSlot())
                 call.log(request)
                 incoming.trace?.request = request
                 if kind == .unary { call.request = (payload, Request.self) }

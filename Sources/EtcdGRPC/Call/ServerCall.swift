@@ -42,9 +42,12 @@ package final class ServerCall<Response: ProtobufMessage>: CallTransportDelegate
     private var deadline: UInt64?
     private var isFinished = false
     private var isEndless = false
+    /// Held until the end of the call.
+    private var slot: AnonymousStreams.Slot?
 
     /// Counts the call as started, and starts the client's timeout.
-    init(_ incoming: borrowing IncomingCall) {
+    init(_ incoming: borrowing IncomingCall, slot: AnonymousStreams.Slot?) {
+        self.slot = slot
         audit = incoming.audit
         trace = incoming.trace
         transport = incoming.transport
@@ -220,6 +223,7 @@ package final class ServerCall<Response: ProtobufMessage>: CallTransportDelegate
         deadline = nil
         leaderLossMonitor?.remove(self)
         if isEndless { dispatcher.remove(self) }
+        slot = nil
         onClose = nil
         onWritable = nil
         return true

@@ -10,6 +10,7 @@ import pytest
 import harness
 import rawhttp
 import v3_wire
+from test_auth import CHEAP, enable_v3
 from v3_client import Client
 
 pytestmark = pytest.mark.skipif(harness.TESTING_REFERENCE, reason="etcd has no such limits")
@@ -86,6 +87,37 @@ def test_stalled_calls_are_reset_beside_a_watch(member):
         client.put("w", "1")
         harness.eventually(lambda: wire.read(0.1) and len(wire.streams[1].messages()) == 2,
                            20, "the event")
+
+
+@pytest.mark.parametrize("path", ["/etcdserverpb.Watch/Watch", "/etcdserverpb.Lease/LeaseKeepAlive",
+                                  "/grpc.health.v1.Health/Watch"])
+def test_streams_without_credentials(start, closing, path):
+    """Four for each connection and 1024 for all together. Users have as many as they need."""
+    member = start(flags=CHEAP)
+    with Client(member.client) as client:
+        enable_v3(client)
+        token = client.call("Authenticate", name="u", password="p").token
+
+    def admitted(count, token=None):
+        wire = closing(v3_wire.Connection(member.address))
+        for number in range(1, 2 * count, 2):
+            wire.headers(number, v3_wire.grpc_headers(path, token=token))
+            if "health" in path:
+                wire.data(number, v3_wire.message(b""))
+        # The response to this call follows the rejections.
+        last = 2 * count + 1
+        wire.headers(last, v3_wire.grpc_headers("/grpc.health.v1.Health/Check"))
+        wire.data(last, v3_wire.message(b""))
+        assert wire.finish(last).field("grpc-status") == "0" and wire.alive()
+        codes = [wire.streams[number].field("grpc-status") for number in range(1, last, 2)]
+        assert set(codes) <= {None, "14"}
+        return wire, codes.count(None)
+    first, count = admitted(1100)
+    assert count == 1028
+    assert admitted(20)[1] == admitted(20, "invented.1")[1] == 4
+    assert admitted(1100, token)[1] == 1100
+    first.socket.close()
+    harness.eventually(lambda: admitted(20)[1] == 20, 20, "room after the end of the first client")
 
 
 def test_responses_that_are_never_received(member):
