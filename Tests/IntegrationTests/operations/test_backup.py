@@ -66,13 +66,12 @@ def test_directory(closing, tmp_path):
     flags = ["--backup-url", url, "--backup-interval", "2s", "--backup-retention", "0"]
     cluster = closing(harness.Cluster(3, flags=flags)).start()
 
-    def makers():
-        return [member for member in cluster.alive() if '"saved backup"' in member.log()]
+    def regular_maker():
+        # In the interval of the start, all turns may have passed: then every member saves one.
+        return next((member for member in cluster.alive()
+                     if member is not writer and member.log().count('"saved backup"') >= 2), None)
     writer = cluster.leader()
-    write_until(writer, lambda: len(listed(url)[0]) >= 2, "two backups")
-    maker = next((member for member in makers() if member is not writer), None)
-    assert maker, "the leader made the backups"
-    maker.kill()
+    write_until(writer, regular_maker, "two backups by one follower").kill()
     count = len(listed(url)[0])
     write_until(writer, lambda: len(listed(url)[0]) >= count + 2, "two backups by another member")
     backups, done = listed(url, "--check")

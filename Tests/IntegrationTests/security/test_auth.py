@@ -79,11 +79,9 @@ class Callers:
 
     def ask(self, caller, case):
         """The lines that differ."""
-        sides = []
-        for member in self.pair.members:
-            named = dataclasses.replace(case, metadata=self.metadata(member, caller))
-            sides.append(v3_compare.lines_of(named, self.pair.call(member, named)))
-        return v3_compare.diff(*sides)
+        return v3_compare.difference(case, *(
+            self.pair.call(member, dataclasses.replace(case, metadata=self.metadata(member, caller)))
+            for member in self.pair.members))
 
 
 @need35

@@ -243,7 +243,16 @@ class Member:
         return self.wait_exit(seconds)
 
     def pause(self):
+        """Returns when all threads have stopped; until then the member still responds to its peers."""
+        def has_stopped(thread):
+            try:
+                with open(f"{threads}/{thread}/stat") as stat:
+                    return stat.read().rpartition(") ")[2][0] in "TtZX"
+            except (FileNotFoundError, ProcessLookupError):
+                return True
+        threads = f"/proc/{self.process.pid}/task"
         self.signal(signal.SIGSTOP)
+        eventually(lambda: all(map(has_stopped, os.listdir(threads))), 30, f"{self.name} stops")
 
     def resume(self):
         self.signal(signal.SIGCONT)
