@@ -239,6 +239,10 @@ private let faults: [Fault] = [
     },
     Fault("revision-went-back", .problem, "is 1 on a") { $0.setBackups(0, "revision_went_back 1") },
     Fault("backups-of-others", .note, "is 2 on a") { $0.setBackups(0, "other_lines 2") },
+    Fault("corrupt", .problem, "any member made since the last clean check are suspect") {
+        $0.setBackups(0, "unusable 0")
+        $0.alarms = [AlarmMember(memberID: 0, alarm: .corrupt)]
+    },
     Fault("backups-lost", .warning, "is 3 on a") { $0.setBackups(0, "unusable 3") },
     Fault("backup-store-full", .warning, "is 1 on a") { $0.setBackups(0, "store_full 1") },
     Fault("failed-reads", .warning, "4 in 2 s") {
@@ -253,6 +257,9 @@ private let faults: [Fault] = [
     },
     Fault("audit-log-failing", .problem, "writable is 0") {
         $0.setMetrics(0, "etcd_swift_audit_log_writable 0")
+    },
+    Fault("tls-files-invalid", .problem, "is not 0") {
+        $0.setMetrics(0, "etcd_swift_tls_reload_failing{side=\"peer\"} 1")
     },
     Fault("v2-read-only", .note, "is 0 on a") {
         $0.setMetrics(0, "etcd_swift_v2_keys_writable 0", earlier: "etcd_swift_v2_keys_writable 0")

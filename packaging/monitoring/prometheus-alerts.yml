@@ -92,6 +92,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cannot write its audit log, and serves requests without records"
 
+      - alert: EtcdTLSFilesInvalid
+        expr: etcd_swift_tls_reload_failing{job=~".*etcd.*"} > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} cannot load one of its {{ $labels.side }} TLS files"
+
       - alert: EtcdV2KeysReadOnly
         expr: etcd_swift_v2_keys_writable{job=~".*etcd.*"} == 0
         for: 1h

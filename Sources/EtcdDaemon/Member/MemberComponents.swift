@@ -61,7 +61,7 @@ struct MemberComponents: Sendable {
         replica: Replica, transport: PeerTransport, loops: EventLoops, client: HTTPClient,
         queries: ClusterQueries, clock: SystemClock, mailboxes: RoleMailboxes,
         background: BackgroundThreads, audit: AuditLog?, auditWriter: BackgroundThreads,
-        config: ServerConfig, log: LogSink, logger: Logger
+        tls: MemberTLS, config: ServerConfig, log: LogSink, logger: Logger
     ) throws {
         self.replica = replica
         self.transport = transport
@@ -126,7 +126,7 @@ struct MemberComponents: Sendable {
             leaderStatistics: statistics,
             metrics: MemberComponents.metricsPage(
                 replica, transport, httpMetrics, methods, backupMetrics, memoryMonitor,
-                audit: audit, enabled: config.featureGates),
+                audit: audit, tls: tls, enabled: config.featureGates),
             httpMetrics: httpMetrics,
             grpcHandler: GRPCServer(
                 table: methods, dispatchers: dispatchers,
@@ -164,7 +164,7 @@ struct MemberComponents: Sendable {
     private static func metricsPage(
         _ replica: Replica, _ transport: PeerTransport, _ http: HTTPMetrics,
         _ methods: MethodRegistry, _ backups: BackupMetrics?, _ memory: ClientMemoryMonitor,
-        audit: AuditLog?, enabled: Set<FeatureGate>
+        audit: AuditLog?, tls: MemberTLS, enabled: Set<FeatureGate>
     ) -> MetricsPage {
         MetricsPage([
             { text in
@@ -204,6 +204,7 @@ struct MemberComponents: Sendable {
             { text in methods.write(into: &text) },
             { text in text.write(memory) },
             { text in audit?.write(into: &text) },
+            { text in tls.write(into: &text) },
             { text in backups?.write(into: &text) },
             { text in ProcessStatistics.write(into: &text) },
             { text in ProxyCounters().write(into: &text, cachedResponses: 0) },

@@ -178,7 +178,8 @@ final class MemberService: Sendable {
         let parts = try MemberComponents(
             replica: replica, transport: transport, loops: loops, client: client,
             queries: queries, clock: clock, mailboxes: mailboxes, background: background,
-            audit: audit, auditWriter: auditWriter, config: config, log: log, logger: logger)
+            audit: audit, auditWriter: auditWriter, tls: tls, config: config, log: log,
+            logger: logger)
         let listeners = try await MemberListeners.open(
             ports, config, parts: parts, tls: tls, logger: logger)
         let identity = IdentityCheck(

@@ -2,6 +2,7 @@
 
 import EtcdConfig
 import EtcdNet
+import EtcdServer
 import Logging
 import RuntimePosix
 
@@ -73,6 +74,10 @@ struct MemberTLS: Sendable {
                 logger.info(
                     "reloaded \(side) TLS files",
                     metadata: ["files": .array(files.map { .string($0) })])
+            case .failed(let error, [options.revocationFile]):
+                logger.error(
+                    "cannot load the \(side) TLS revocation list; rejecting all certificates",
+                    metadata: ["file": "\(options.revocationFile)", "error": "\(error)"])
             case .failed(let error, let files):
                 logger.warning(
                     "cannot reload \(side) TLS files; keeping the previous ones",
@@ -106,6 +111,17 @@ struct MemberTLS: Sendable {
     func reload() {
         client?.reload()
         peer.reload()
+    }
+
+    func write(into text: inout MetricsText) {
+        text.family(
+            "etcd_swift_tls_reload_failing",
+            "1 if a certificate, key, CA or revocation list cannot be loaded from its file.",
+            type: "gauge",
+            [
+                ("side=\"client\"", client?.hasInvalidFiles() == true ? 1 : 0),
+                ("side=\"peer\"", peer.hasInvalidFiles() ? 1 : 0),
+            ])
     }
 
     // MARK: Listeners

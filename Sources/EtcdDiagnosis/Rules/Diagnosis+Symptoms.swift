@@ -40,6 +40,17 @@ extension Diagnosis {
         }
     }
 
+    static let tlsFiles: Rule = { measured in
+        let name = "etcd_swift_tls_reload_failing"
+        return measured.members.filter { $0.metrics?.latest[name] ?? 0 > 0 }.map { member in
+            Finding(
+                .problem, "tls-files-invalid",
+                "\(member.title) cannot load a certificate, key, CA or revocation list",
+                evidence: "\(name) is not 0",
+                next: .host("journalctl -u 'etcd*' | grep TLS | tail", member: member.title))
+        }
+    }
+
     /// As in the packaged alert.
     static let descriptors: Rule = { measured in
         measured.members.compactMap { member in

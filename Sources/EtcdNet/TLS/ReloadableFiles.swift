@@ -13,6 +13,10 @@ struct ReloadableFiles<Value: Sendable>: Sendable {
     private(set) var value: Value
     private var stamps: [FileStamp?]
     private var retryAt: NIODeadline?
+    private var substitute: (@Sendable (TLSError) -> Value)?
+
+    /// Whether the last attempt to create the value has failed.
+    var isFailing: Bool { retryAt != nil }
 
     init(_ paths: [String], make: () throws(TLSError) -> Value) throws(TLSError) {
         self.paths = paths
@@ -20,10 +24,12 @@ struct ReloadableFiles<Value: Sendable>: Sendable {
         value = try make()
     }
 
-    /// - Parameter substitute: the value to use until `make` succeeds.
+    /// - Parameter substitute: the value to use whenever `make` has failed.
     init(
-        _ paths: [String], substitute: (TLSError) -> Value, make: () throws(TLSError) -> Value
+        _ paths: [String], substitute: @escaping @Sendable (TLSError) -> Value,
+        make: () throws(TLSError) -> Value
     ) {
+        self.substitute = substitute
         self.paths = paths
         stamps = paths.map { FileStamp($0) }
         do throws(TLSError) {
@@ -37,7 +43,7 @@ struct ReloadableFiles<Value: Sendable>: Sendable {
     mutating func amend(_ body: (inout Value) -> Void) { body(&value) }
 
     /// Recreates the value if the files have changed since the last call. After an error the
-    /// previous value stays in use.
+    /// previous value stays in use, unless there is a substitute.
     ///
     /// - Parameter isForced: whether to recreate the value even if the files are unchanged.
     /// - Returns: the event to report; an error only once until the files change again.
@@ -59,6 +65,7 @@ struct ReloadableFiles<Value: Sendable>: Sendable {
             retryAt = nil
             return .reloaded(paths)
         } catch {
+            if let substitute { value = substitute(error) }
             retryAt = .now() + Self.retryPause
             return hasChanged ? .failed(error, paths) : nil
         }
@@ -68,7 +75,7 @@ struct ReloadableFiles<Value: Sendable>: Sendable {
 /// The result of reloading changed TLS files.
 package enum TLSNotice: Sendable {
     case reloaded([String])
-    /// The previous content stays in use.
+    /// The previous content stays in use, except that of a revocation list.
     case failed(TLSError, [String])
 }
 

@@ -1,14 +1,15 @@
-//  A certificate revocation list (RFC 5280, 5). As in etcd, only the serial numbers are used.
+//  The certificate revocation lists of a file (RFC 5280, 5). As in etcd, only the serial numbers
+//  are used.
 
 import SwiftASN1
 
 struct RevocationList: Sendable {
     private let serials: Set<[UInt8]>
 
-    /// - Parameter bytes: DER, or PEM with one list.
+    /// - Parameter bytes: one or more lists, as DER or PEM.
     init(_ bytes: [UInt8]) throws(TLSError) {
         do {
-            serials = try Self.parse(bytes.first == 0x30 ? bytes : Self.unwrapped(bytes))
+            serials = try Self.parseAll(bytes.first == 0x30 ? bytes : Self.unwrapped(bytes))
         } catch {
             throw TLSError("malformed certificate revocation list: \(error)")
         }
@@ -25,11 +26,25 @@ struct RevocationList: Sendable {
     }
 
     private static func unwrapped(_ bytes: [UInt8]) throws -> [UInt8] {
-        try PEMDocument(pemString: String(decoding: bytes, as: UTF8.self)).derBytes
+        try PEMDocument.parseMultiple(pemString: String(decoding: bytes, as: UTF8.self))
+            .flatMap(\.derBytes)
     }
 
-    private static func parse(_ bytes: [UInt8]) throws -> Set<[UInt8]> {
-        try DER.sequence(try DER.parse(bytes), identifier: .sequence) { fields in
+    private static func parseAll(_ bytes: [UInt8]) throws -> Set<[UInt8]> {
+        guard !bytes.isEmpty else { throw malformed }
+        // The parser accepts only one element.
+        var all = DER.Serializer()
+        all.appendConstructedNode(identifier: .sequence) { $0.serializeRawBytes(bytes) }
+        return try DER.sequence(try DER.parse(all.serializedBytes), identifier: .sequence) {
+            lists in
+            var serials: Set<[UInt8]> = []
+            while let list = lists.next() { serials.formUnion(try parse(list)) }
+            return serials
+        }
+    }
+
+    private static func parse(_ node: ASN1Node) throws -> Set<[UInt8]> {
+        try DER.sequence(node, identifier: .sequence) { fields in
             guard let list = fields.next() else { throw malformed }
             while fields.next() != nil {}
             return try DER.sequence(list, identifier: .sequence) { fields in

@@ -23,7 +23,8 @@ package final class TLSContext: Sendable {
     private enum Revoked: Sendable {
         case noList
         case list(RevocationList)
-        /// The file has not been readable yet: all client certificates are rejected.
+        /// The file is invalid, and may revoke any certificate. As in etcd, new connections with a
+        /// client certificate are rejected, and open ones stay.
         case unknown(TLSError)
 
         func rejection(of serials: [[UInt8]]) -> String? {
@@ -93,6 +94,12 @@ package final class TLSContext: Sendable {
 
     /// Reads all files again, even unchanged ones.
     package func reload() { _ = refresh(isForced: true) }
+
+    /// Reloads changed files, and returns whether any file cannot be used as it is now.
+    package func hasInvalidFiles() -> Bool {
+        _ = refresh()
+        return state.withLock { $0.contexts.isFailing || $0.revoked.isFailing }
+    }
 
     // MARK: For connections
 

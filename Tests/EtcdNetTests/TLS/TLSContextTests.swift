@@ -106,7 +106,10 @@ struct TLSContextTests {
         #expect(revoked.hasSuffix(" revoked"))
         try directory.write("list", "junk")
         _ = try context.server()
-        #expect(context.rejection(ofClient: shown) == revoked)
+        #expect(context.rejection(ofClient: shown)?.hasPrefix("malformed") == true)
+        #expect(context.hasInvalidFiles())
+        try directory.write("list", try TestAuthority.revocationList([[9]]))
+        #expect(!context.hasInvalidFiles() && context.rejection(ofClient: shown) == nil)
     }
 
     @Test("that could not be read are read again, also without a change")

@@ -3,6 +3,8 @@
 import contextlib
 import datetime
 import http.client
+import json
+import pathlib
 import socket
 import ssl
 import subprocess
@@ -142,6 +144,41 @@ def test_revoked_while_the_certificate_cannot_be_reloaded(world):
     world.ca.revoke(world.middle)
     assert [visitor for visitor in doomed if visitor.is_served()] == []
     assert all(visitor.is_served() for visitor in others)
+
+
+@pytest.mark.parametrize("der", [False, True])
+def test_several_lists_in_a_file(world, der):
+    leaf, below = world.ca.leaf("leaf"), world.middle.leaf("below", with_chain=True)
+    doomed = world.visitors(leaf) + world.visitors(below)
+    others = world.visitors(world.ca.leaf("other"))
+    lists = [pathlib.Path(authority.revoke(pair, der=der)).read_bytes()
+             for authority, pair in ((world.middle, below), (world.ca, leaf))]
+    pathlib.Path(world.ca.crl_file).write_bytes(b"".join(lists))
+    assert ever_served(doomed) == []
+    world.member.kill()
+    world.member.start().wait_ready()
+    assert ever_served(doomed) == []
+    assert all(visitor.is_served() for visitor in others)
+
+
+def test_invalid_files_are_reported(world):
+    """An invalid list may revoke any certificate, so none is accepted; a previous key stays in use."""
+    def is_reported():
+        page = world.member.request("GET", "/metrics").body.decode()
+        done = harness.run([harness.OURS, "diagnose", "-w", "json", "--endpoints", world.member.client])
+        found = "tls-files-invalid" in [each["name"] for each in json.loads(done.stdout)["findings"]]
+        for side in ("client", "peer"):
+            assert f'etcd_swift_tls_reload_failing{{side="{side}"}} {int(found)}' in page
+        return found
+    visitors = world.visitors(world.ca.leaf("leaf"))
+    for path, served in ((world.ca.crl_file, []), (world.server.key, visitors), (world.ca.cert, visitors)):
+        path = pathlib.Path(path)
+        good = path.read_bytes()
+        path.write_bytes(good[:len(good) // 2])
+        assert ever_served(visitors) == served and is_reported(), path
+        path.write_bytes(good)
+        assert ever_served(visitors) == visitors and not is_reported(), path
+    assert "revocation list; rejecting all certificates" in world.member.log()
 
 
 def test_another_authority(world, tmp_path):
