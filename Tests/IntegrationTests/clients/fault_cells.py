@@ -297,7 +297,7 @@ class Run:
         """Writes new keys until one is acknowledged, and returns it."""
         def acknowledged():
             key = f"events/{next(self.numbers):05}"
-            return self.row.observer.attempt("Put", 1, key=key, value="v").ok and key
+            return self.row.observer.attempt("Put", 3, key=key, value="v").ok and key
         with self.writing:
             self.newest = eventually(acknowledged, PATIENCE, "a write of the observer")
             return self.newest

@@ -1,14 +1,19 @@
 """Faults of etcdctl's and the gRPC proxy's connections that need more than a cell of the table."""
 
 import concurrent.futures
+import contextlib
 import itertools
+import select
+import socket
+import socketserver
 import threading
+import time
 
 import pytest
 
-from fault_tools import (CHEAP_PASSWORDS, PATIENCE, Command, Cut, Nginx, Observer, Proxy, cluster_of,
-                         needs_firewall, needs_nginx, partition, port)
-from harness import OURS, eventually
+from fault_tools import (CHEAP_PASSWORDS, PATIENCE, Command, Nginx, Observer, Proxy, cluster_of,
+                         needs_firewall, needs_nginx, partition)
+from harness import OURS, eventually, free_port
 from tls_certs import Authority
 from tls_member import SecureMember, authority_flags
 from v3_client import Answer, Client, done
@@ -65,6 +70,25 @@ def test_put_waits_for_the_only_member(start, closing, stop):
     assert client.get("during").kvs[0].version == 1
 
 
+def test_watch_outlasts_a_long_restart(start, closing):
+    """A watch of etcdctl requires a leader. An unreachable member is no reason to end it."""
+    member = start()
+    proxy = closing(Proxy(OURS, [member.client])).start()
+    closing(Client(member.client)).put("k", "before")
+    watches = [closing(Command(OURS, [each.client], "watch", "k", "--rev=1"))
+               for each in (member, proxy)]
+
+    def printed(*values):
+        assert all(watch.code is None for watch in watches), watches
+        return all(watch.lines()[2::3] == list(values) for watch in watches)
+    eventually(lambda: printed("before"), PATIENCE, "the first event")
+    member.terminate()
+    time.sleep(8)
+    member.start().wait_ready()
+    closing(Client(member.client)).put("k", "after")
+    eventually(lambda: printed("before", "after"), PATIENCE, "the second event")
+
+
 @pytest.mark.parametrize("limit", ["member", pytest.param("nginx", marks=needs_nginx),
                                    pytest.param("strict nginx", marks=needs_nginx)])
 def test_more_streams_than_the_limit(start, closing, limit):
@@ -90,24 +114,46 @@ def test_more_streams_than_the_limit(start, closing, limit):
         assert [(event.kv.key.decode(), event.kv.version) for event in events] == [(key, 1), (key, 2)]
 
 
-@needs_firewall
+class Breaker(socketserver.ThreadingTCPServer):
+    """Relays connections to a member, and closes each in place of a response that contains `mark`."""
+
+    daemon_threads = True
+
+    def __init__(self, member, mark):
+        super().__init__(("127.0.0.1", free_port()), None)
+        self.member, self.mark = member, mark
+        self.client = f"http://127.0.0.1:{self.server_address[1]}"
+        threading.Thread(target=self.serve_forever, daemon=True).start()
+
+    def finish_request(self, client, _):
+        with contextlib.suppress(OSError), socket.create_connection(self.member.address) as member:
+            while True:
+                source = select.select([client, member], [], [])[0][0]
+                data = source.recv(65536)
+                if not data or (source is member and self.mark in data):
+                    return
+                (client if source is member else member).sendall(data)
+
+    def close(self):
+        self.shutdown()
+        self.server_close()
+
+
 @pytest.mark.parametrize("route", ["direct", "proxy"])
 def test_write_with_a_lost_response_is_not_repeated(start, closing, route):
     """The member applies a put and a txn, but the connection breaks before their responses arrive."""
     member = start()
     observer = closing(Observer(member))
     for key in ("put", "txn"):
-        observer.call("Put", key=key, value="x" * 8000)
-    endpoints = [closing(Proxy(OURS, [member.client])).start().client if route == "proxy"
-                 else member.client]
-    # Only the responses with the old values are that large.
-    closing(Cut(receiving=f"ip saddr 127.0.0.1 tcp sport {port(member.client)} meta length > 4000 "
-                          "reject with tcp reset;"))
-    for key, words, data in (("put", ["put", "put", "y" * 8000, "--prev-kv"], ""),
-                             ("txn", ["txn"], f"\nget txn\nput txn {'y' * 8000}\n\n\n")):
+        observer.call("Put", key=key, value="marked")
+    endpoints = [closing(Breaker(member, b"marked")).client]
+    if route == "proxy":
+        endpoints = [closing(Proxy(OURS, endpoints)).start().client]
+    for key, words, data in (("put", ["put", "put", "marked", "--prev-kv"], ""),
+                             ("txn", ["txn"], "\nget txn\nput txn marked\n\n\n")):
         command = closing(Command(OURS, endpoints, *words, data=data))
         assert command.wait() > 0 and "Error" in command.errors(), command
-        assert observer.call("Range", key=key, keys_only=True).kvs[0].version == 2
+        assert observer.call("Range", key=key).kvs[0].version == 2
 
 
 def test_certificate_while_users_are_added(tmp_path, closing):
