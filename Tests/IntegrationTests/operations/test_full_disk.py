@@ -147,7 +147,8 @@ def test_full_from_the_start(disk):
 def test_one_of_three(disk):
     """The leader's disk is full: another one leads, the two make progress, and it rejoins
     afterwards."""
-    cluster = harness.Cluster(3)
+    # On a busy machine, a shorter timeout lets the followers elect a leader before the disk is full.
+    cluster = harness.Cluster(3, flags=["--election-timeout", "5000"])
     poor = prepare(disk, cluster.members[0])
     with cluster:
         rich = cluster.members[1]

@@ -33,6 +33,7 @@ class Terminal:
 
     def __init__(self, *words, before=(), **variables):
         self.shown = b""
+        self.is_traced = "strace" in before
         self.screen, inside = pty.openpty()
         self.process = subprocess.Popen(
             [*before, US, *map(str, words)], stdin=subprocess.DEVNULL, stdout=inside, stderr=inside,
@@ -64,7 +65,12 @@ class Terminal:
         return self
 
     def finish(self, code=0):
-        """What remains on the terminal."""
+        """What remains on the terminal. The command continues without the delays of strace."""
+        with open(f"/proc/{self.process.pid}/status") as status:
+            tracer = int(re.search(r"TracerPid:\s*(\d+)", status.read())[1])
+        if tracer and self.is_traced:
+            with contextlib.suppress(ProcessLookupError):
+                os.kill(tracer, signal.SIGKILL)
         eventually(lambda: not self.read(0.1), harness.READY_SECONDS, f"the end of {self.shown}", 0)
         os.close(self.screen)
         assert self.process.wait() == code, self.shown

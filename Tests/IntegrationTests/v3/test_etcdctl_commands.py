@@ -224,7 +224,7 @@ role grant r --path /x | role grant r --path /x --read | role grant r --path /x 
 role grant --path x --read r | role grant r --path /y --rw | role get r
 role revoke r --path /x --read | role revoke r --path /x --read | role remove r | role remove r
 role list x | auth | auth enable x | auth disable | user remove root
-watch | exec-watch | exec-watch a | --total-timeout 1ns get /a | --timeout 1x get /a
+watch | exec-watch | exec-watch a | --timeout 1x get /a
 """
 V2_HELP = """
 -h | --version | -v | help | h | help get | help nosuch | nosuch | --nosuch | get --nosuch | get -h
@@ -265,6 +265,14 @@ def test_v2(form, pair, program):
                            *words) for tool, member in tools)
         found.append((" ".join(words), theirs, ours))
     check(found)
+
+
+def test_v2_total_timeout(pair, program):
+    """Without a control, which at random reports a failed connection instead."""
+    member = pair.members[1]
+    found = v2(program, member, "--no-sync", "--endpoints", member.client, "--total-timeout", "1ns",
+               "get", "/a")
+    assert found == [4, [""], ["Error:  context deadline exceeded", ""]]
 
 
 @have34

@@ -61,7 +61,8 @@ GROUPS = {"keys": KV, "leases": LEASES, "auth": AUTH, "state": STATE}
 @pytest.mark.parametrize("group", [
     pytest.param(group, marks=pytest.mark.timed if group == "leases" else ()) for group in GROUPS])
 def test_commands(group, tool):
-    listing = commands(GROUPS[group])
+    # That request reaches no server, and the text of etcd's client for it varies.
+    listing = [words for words in commands(GROUPS[group]) if "--command-timeout=1ns" not in words]
     if group == "keys" and tool == "3.5":
         listing += commands(KV35)
     with Twins() as pair:
