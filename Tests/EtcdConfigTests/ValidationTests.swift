@@ -272,6 +272,7 @@ struct ValidationTests {
             ("periodic", "", .off), ("periodic", "0", .off), ("periodic", "-1h", .off),
             ("revision", "0", .off), ("periodic", "5", .periodic(milliseconds: 18_000_000)),
             ("periodic", "90m", .periodic(milliseconds: 5_400_000)),
+            ("periodic", "2562047h47m16.854775807s", .periodic(milliseconds: 9_223_372_036_854)),
             ("periodic", "2562047", .periodic(milliseconds: 9_223_369_200_000)),
             ("revision", "1000", .revisions(1_000)),
             ("quota", "2", .quota(milliseconds: 7_200_000)),

@@ -75,31 +75,32 @@ package enum GoSyntax {
     /// Parses a duration such as `1h30m`, `1.5s`, `-2ms` or `0` into nanoseconds.
     package static func duration(_ text: String) throws(ValueError) -> Int64 {
         var rest = Substring(text)
-        var sign = 1.0
-        if let first = rest.first, first == "-" || first == "+" {
-            sign = first == "-" ? -1 : 1
-            rest = rest.dropFirst()
-        }
+        let isNegative = rest.first == "-"
+        if isNegative || rest.first == "+" { rest = rest.dropFirst() }
         if rest == "0" { return 0 }
         guard !rest.isEmpty else { throw .syntax }
-        var total = 0.0
+        var total: Int128 = 0
         while !rest.isEmpty {
             let number = rest.prefix { $0.isASCII && ($0.isNumber || $0 == ".") }
             rest = rest.dropFirst(number.count)
             let unit = rest.prefix { !($0.isASCII && ($0.isNumber || $0 == ".")) }
             rest = rest.dropFirst(unit.count)
+            let digits = number.prefix { $0 != "." }
             guard number.contains(where: \.isNumber), let scale = units[String(unit)],
-                let amount = Double("0" + number + (number.last == "." ? "0" : ""))
+                let whole = UInt64("0\(digits)"),
+                let fraction = Double("0\(number.dropFirst(digits.count))0")
             else { throw .syntax }
-            total += amount * scale
+            total +=
+                Int128(whole) * Int128(scale) + Int128(Int64((fraction * Double(scale)).rounded()))
+            guard total <= 1 << 63 else { throw .syntax }
         }
-        guard total < 9.2e18 else { throw .syntax }
-        return Int64((sign * total).rounded())
+        guard let nanoseconds = Int64(exactly: isNegative ? -total : total) else { throw .syntax }
+        return nanoseconds
     }
 
-    private static let units: [String: Double] = [
-        "ns": 1, "us": 1e3, "\u{b5}s": 1e3, "\u{3bc}s": 1e3, "ms": 1e6, "s": 1e9, "m": 6e10,
-        "h": 3.6e12,
+    private static let units: [String: Int64] = [
+        "ns": 1, "us": 1_000, "\u{b5}s": 1_000, "\u{3bc}s": 1_000, "ms": 1_000_000,
+        "s": 1_000_000_000, "m": 60_000_000_000, "h": 3_600_000_000_000,
     ]
 
     private static func hexDigit(_ byte: UInt8) -> UInt64? {

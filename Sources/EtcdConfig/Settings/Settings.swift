@@ -80,8 +80,11 @@ package struct Settings: Sendable {
         return UInt64(max(0, number))
     }
 
-    /// Rounded up, because 0 has a special meaning for many settings.
-    func milliseconds(_ name: String) -> UInt64 { (nanoseconds(name) + 999_999) / 1_000_000 }
+    /// Rounded up, because 0 has a special meaning for many settings. At most 139 years, so that a
+    /// deadline fits into the nanoseconds of a clock.
+    func milliseconds(_ name: String) -> UInt64 {
+        min((nanoseconds(name) + 999_999) / 1_000_000, 1 << 42)
+    }
 
     func urls(_ name: String) -> [ConfigURL] {
         guard case .urls(let urls) = value(name) else { Settings.wrongKind(name) }

@@ -7,6 +7,7 @@ import pytest
 
 import harness
 import releases
+from v3_client import Client, done
 
 pytestmark = pytest.mark.skipif(harness.TESTING_REFERENCE, reason="each case names its release")
 
@@ -15,7 +16,8 @@ CASES = [
     ("3.5", ["--auto-compaction-mode=revision", "--auto-compaction-retention=1h"],
      "1h keeps 3600000000000 of them"),
     ("3.5", ["--auto-compaction-mode=revision", "--auto-compaction-retention=-1h"], "is negative"),
-    ("3.5", ["--auto-compaction-retention=3000000"], "hours are too many"),
+    # No control: in etcd the period overflows, and a compaction during its start may crash it.
+    (None, ["--auto-compaction-retention=3000000"], "hours are too many"),
     ("3.5", ["--log-level=INFO"], ""),
     ("3.7", ["--log-level=warning"], ""),
     ("3.5", ["--log-level=dpanic"], ""),
@@ -48,6 +50,26 @@ def test_flags(start, release, flags, warning):
     for program in programs(release):
         member = start(binary=program, flags=["--election-timeout=500", *flags])
     assert warning in member.log()
+
+
+@pytest.mark.parametrize("duration", ["2562047h", "2562047h47m16.854775807s"])
+def test_longest_duration(start, duration):
+    """Timers neither overflow nor fire at once, and a nanosecond more is an error, as in etcd."""
+    names = """backend-batch-interval grpc-keepalive-min-time grpc-keepalive-interval
+        grpc-keepalive-timeout raft-read-timeout raft-write-timeout warning-unary-request-duration
+        corrupt-check-time compact-hash-check-time watch-progress-notify-interval
+        warning-apply-duration compaction-sleep-interval downgrade-check-time
+        auto-compaction-retention backup-interval""".split()
+    member = start(flags=[f"--{name}={duration}" for name in names])
+    with Client(member.client) as client:
+        stream = client.stream("Watch", {"create_request": {"key": b"k", "progress_notify": True}})
+        assert stream.next(30).created
+        revision = client.put("k", "1").header.revision
+        assert stream.next(30).events
+        done(client.call("Compact", revision=revision, physical=True))
+    assert member.terminate() in (0, -15)
+    result = harness.run([harness.OURS, "--corrupt-check-time=2562047h47m16.854775808s"])
+    assert result.returncode == 2 and "invalid value" in result.stderr
 
 
 @pytest.mark.parametrize("cluster", ["infra0", "infra0=127.0.0.1:2380", '"a=http://127.0.0.1:1"'])
