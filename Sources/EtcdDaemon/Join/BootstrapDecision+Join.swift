@@ -66,7 +66,9 @@ extension BootstrapDecision {
             } catch let status as GRPCStatus {
                 let text = "--join \(join.endpoints.joined(separator: ",")): \(status.withAdvice)"
                 guard status.isTemporary else { throw BootstrapError(description: text) }
-                if let mode = try await enterIfAwaited(join, attempt: failures) { return mode }
+                if let mode = try await enterIfAwaited(join, attempt: failures, progress.links) {
+                    return mode
+                }
                 failures += 1
                 try await pause(&progress, because: text)
             }
@@ -75,10 +77,14 @@ extension BootstrapDecision {
 
     /// Starts as the voter at this address that has never run, if the cluster has no leader. It may
     /// need this voter for its quorum, and until then no survey succeeds.
-    private func enterIfAwaited(_ join: JoinSettings, attempt: Int) async throws -> BootstrapMode? {
+    private func enterIfAwaited(_ join: JoinSettings, attempt: Int, _ links: PeerLinkTest)
+        async throws -> BootstrapMode?
+    {
         let cluster: RunningCluster? = try? await JoinClient.withClient(
             join, config, attempt: attempt, loop: queries.loop
         ) { client in
+            // A login needs the quorum as well.
+            if !join.user.isEmpty { return await callingCluster(links, client) }
             guard try await client.status().leader == 0 else { return nil }
             return try await client.members(linearizable: false)
         }
@@ -89,6 +95,21 @@ extension BootstrapDecision {
         else { return nil }
         try await checkNotRunning(member, clusterID: cluster.clusterID)
         return try enter(cluster, as: member)
+    }
+
+    /// Returns the members of the cluster of `--join` from the peer port of one that has connected
+    /// to this process, or `nil` if none has. Another cluster may know this address, too.
+    private func callingCluster(_ links: PeerLinkTest, _ client: JoinClient) async
+        -> RunningCluster?
+    {
+        for url in links.callerURLs {
+            if let cluster = await queries.members(from: [url], timeout: Self.joinTimeout),
+                await client.hasEndpoint(among: cluster.members)
+            {
+                return cluster
+            }
+        }
+        return nil
     }
 
     /// Executes the steps of the plan until this process is a member.

@@ -148,6 +148,16 @@ struct JoinClient: Sendable {
         }
     }
 
+    /// Whether an endpoint leads to one of `members`. Needs no login.
+    func hasEndpoint(among members: [Member]) async -> Bool {
+        if members.contains(where: { $0.clientURLs.contains(where: endpoints.contains) }) {
+            return true
+        }
+        let report = await metrics.report(
+            from: endpoints, path: "/metrics", timeout: Self.reportTimeout)
+        return members.contains { $0.id == report?.member }
+    }
+
     /// Adds a learner.
     func add(_ peerURLs: [String]) async throws(GRPCStatus) -> (Member, RunningCluster) {
         let response = try await call(

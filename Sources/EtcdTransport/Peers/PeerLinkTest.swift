@@ -33,11 +33,17 @@ package struct PeerLink: Sendable, Hashable {
 package final class PeerLinkTest: HTTPHandler {
     private static let timeoutMilliseconds: Int64 = 2_000
     private static let pollMilliseconds: Int64 = 20
+    private static let callerURLsMax = 16
 
     private let peerURLs: [String]
     private let serverVersion: SemanticVersion
     /// For each member of the current test, whether it has connected.
     private let callers = Mutex<[MemberID: Bool]>([:])
+    private let announced = Mutex<[String]>([])
+
+    /// The peer URLs that the latest callers have named as their own. Members call without a test
+    /// if their cluster has a member at this address.
+    package var callerURLs: [String] { announced.withLock { $0 } }
 
     package init(peerURLs: [String], serverVersion: SemanticVersion) {
         self.peerURLs = peerURLs
@@ -114,6 +120,13 @@ package final class PeerLinkTest: HTTPHandler {
     ) {
         if let id = MemberID(hexadecimal: head.headers.first(name: PeerHeader.from) ?? "") {
             callers.withLock { if $0[id] != nil { $0[id] = true } }
+        }
+        let urls = (head.headers.first(name: PeerHeader.peerURLs) ?? "").split(separator: ",")
+        announced.withLock { known in
+            for url in urls.prefix(Self.callerURLsMax).map(String.init) where !known.contains(url) {
+                known.append(url)
+            }
+            known.removeFirst(max(0, known.count - Self.callerURLsMax))
         }
         responder.respond(status: 503, headers: [:], body: ByteBuffer(string: "not a member yet\n"))
     }

@@ -155,6 +155,26 @@ def test_awaited_voter(newcomer):
         assert names(member) == ["infra0", "second"]
 
 
+@pytest.mark.parametrize("host", ["127.0.0.1", "localhost"])
+def test_awaited_voter_with_users(newcomer, tmp_path, host):
+    """A login needs the quorum, too. The URL of --join need not be the advertised one."""
+    (tmp_path / "password").write_text("secret")
+    with harness.Cluster(1) as cluster, Client(cluster.members[0].client) as client:
+        done(client.call("UserAdd", name="root", password="secret"))
+        done(client.call("UserGrantRole", user="root", role="root"))
+        done(client.call("AuthEnable"))
+        token = cluster.members[0].gateway("auth/authenticate", name="root", password="secret")
+        member = newcomer(cluster, "second", "--join-user", "root",
+                          "--join-password-file", str(tmp_path / "password"))
+        member.urls = [url.replace("127.0.0.1", host) for url in member.urls]
+        added = cluster.members[0].request(
+            "POST", "/v3/cluster/member/add", json_body={"peerURLs": [member.peer]},
+            headers=[("Authorization", token.json()["token"])])
+        assert added.status == 200, added
+        harness.eventually(lambda: not cluster.members[0].is_leader(), 30, "the loss of the quorum")
+        assert names(member.start().wait_ready()) == ["infra0", "second"]
+
+
 def test_replace_under_load(three, newcomer):
     """One of three is killed; an empty machine takes its place while clients write."""
     lost, survivor = three.members[2], three.members[0]
