@@ -55,7 +55,9 @@ package struct StartPlan {
         needsSnapshotFiles = !database.cluster.version.flatMap { SemanticVersion($0) }
             .hasV2KeysEntries
         snapshot = file
-        if case .failure = log, !needsSnapshotFiles, !database.cluster.members.isEmpty {
+        if case .failure = log, !database.cluster.members.isEmpty,
+            try !needsSnapshotFiles || StartPlan.hasEmptyFile(newest, snapshotter)
+        {
             start = newest
             log = .success(try readLog(newest))
             isSnapshotRebuilt = true
@@ -83,6 +85,15 @@ package struct StartPlan {
                     + "\(newest.index), and the log does not contain the entries before it")
         }
         return contents
+    }
+
+    /// Whether the snapshot has an intact file without data, as a leader of etcd 3.8 sends it even
+    /// while the cluster version is 3.0. The database is then all that the member has received.
+    private static func hasEmptyFile(_ record: WALSnapshot, _ snapshotter: Snapshotter) throws
+        -> Bool
+    {
+        let file = try snapshotter.survey().first { $0.path == snapshotter.path(of: record) }
+        return (try? file?.content.get())?.data.isEmpty == true
     }
 
     /// Makes a snapshot with the membership in the database. It is that of the last membership

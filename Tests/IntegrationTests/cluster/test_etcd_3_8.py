@@ -61,6 +61,57 @@ def test_without_snapshot_files():
         check(cluster, member.start().wait_ready())
 
 
+def varint(number):
+    return bytes([number]) if number < 128 else bytes([number & 127 | 128]) + varint(number >> 7)
+
+
+def after_number(data):
+    """Splits a message into the number after its first tag, and the rest."""
+    end = next(place for place in range(1, 11) if data[place] < 128) + 1
+    return sum((byte & 127) << 7 * place for place, byte in enumerate(data[1:end])), data[end:]
+
+
+def remove_data(path):
+    """Leaves only the metadata in a snapshot file, as a leader of 3.8 sends it."""
+    _, content = after_number(path.read_bytes())
+    size, rest = after_number(after_number(content)[1])
+    metadata, crc = rest[size:], 0xFFFFFFFF
+    for byte in metadata:
+        crc ^= byte
+        for _ in range(8):
+            crc = crc >> 1 ^ 0x82F63B78 * (crc & 1)
+    path.write_bytes(b"\x08" + varint(crc ^ 0xFFFFFFFF) + b"\x12" + varint(len(metadata)) + metadata)
+
+
+@pytest.mark.parametrize("is_installed", [False, True])
+def test_crash_after_an_empty_snapshot(is_installed):
+    """Below cluster version 3.6, before or after the received database has replaced the old one.
+    Only a damaged file, which may have contained v2 keys, prevents the start."""
+    with harness.Cluster(3, flags=[*SHORT_LOG, "--emulated-version", "3.5"]) as cluster:
+        member, leader = cluster.followers()[0], cluster.leader()
+        snap = pathlib.Path(member.data_dir, "member/snap")
+        member.terminate()
+        previous = (snap / "db").read_bytes()
+        fill(leader)
+        assert "applied snapshot" in member.start().wait_ready().log()
+        member.kill()
+        newest = max(snap.glob("*.snap"))
+        if not is_installed:
+            (snap / "db").rename(snap / f"{newest.name.split('-')[1]}.db")
+            (snap / "db").write_bytes(previous)
+        remove_data(newest)
+        intact = newest.read_bytes()
+        newest.write_bytes(intact[:-1])
+        assert member.start().wait_exit() == 1
+        newest.write_bytes(intact)
+        checked = harness.run([harness.OURS, "check", "--data-dir", member.data_dir])
+        assert checked.returncode == 0, checked.stdout
+        for _ in range(2):
+            fill(member.start().wait_ready())
+            agree(cluster.members)
+            member.kill()
+
+
 @needs_etcd
 def test_snapshot_from_leader():
     with harness.Cluster(3, flags=SHORT_LOG) as cluster:
