@@ -17,8 +17,17 @@ extension Core {
         // since the state machine took this change, and its configuration is newer.
         guard index > log.base.index else { return nil }
         log.confChangeApplied()
+        var previous = tracker.configuration
+        // To force a new cluster from a backup, etcd 3.3 removes all members before it adds its own
+        // new id. Only a member outside the configuration can apply such a history.
+        if previous.voters.count == 1, previous.learners.isEmpty, !previous.isVoter(id),
+            !previous.isJoint, !change.entersJoint,
+            change.changes.contains(where: { $0.kind == .removeNode && previous.isVoter($0.node) })
+        {
+            previous.voters = []
+        }
         do throws(ConfChangeError) {
-            let configuration = try tracker.configuration.applying(change)
+            let configuration = try previous.applying(change)
             // A new member starts at the last entry, not after it, so that there is an entry to
             // send and the leader probes the member at once.
             tracker.adopt(configuration, next: log.lastIndex)
