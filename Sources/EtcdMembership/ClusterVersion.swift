@@ -5,14 +5,11 @@ package import RuntimeCore
 /// A cluster version that the leader should propose.
 package struct ClusterVersionProposal: Sendable, Hashable {
     package let version: SemanticVersion
-    /// Whether a member may run a release before 3.5, which reads the version only as a v2 request.
-    /// Releases from 3.7 on cannot read that form.
-    package let isForOldMembers: Bool
 
-    package init(_ version: SemanticVersion, isForOldMembers: Bool = false) {
-        self.version = version
-        self.isForOldMembers = isForOldMembers
-    }
+    /// Whether a member may run a release before 3.5, which reads the version only as a v2 request.
+    package var isForOldMembers: Bool { version < .etcd35 }
+
+    package init(_ version: SemanticVersion) { self.version = version }
 }
 
 /// The downgrade in progress cannot be carried out, and prevents every other change.
@@ -33,20 +30,16 @@ extension Cluster {
     ///
     /// - Parameters:
     ///   - servers: the server version of every member; `nil` for one that did not respond.
-    ///   - own: the server version of this member. The first cluster version does not wait for all
-    ///     members; those without a response are expected to be able to join this release.
     ///   - target: the target of the downgrade in progress.
     ///   - limit: the version above which the cluster version is not raised, if any.
     package func versionToPropose(
-        servers: [SemanticVersion?], own: SemanticVersion,
-        downgradeTarget target: SemanticVersion? = nil, limit: SemanticVersion? = nil
+        servers: [SemanticVersion?], downgradeTarget target: SemanticVersion? = nil,
+        limit: SemanticVersion? = nil
     ) throws(InvalidDowngradeTarget) -> ClusterVersionProposal? {
         let known = servers.compactMap { $0 }
         let lowest = known.count == servers.count ? known.min()?.line : nil
         guard let current = version.flatMap({ SemanticVersion($0) }) else {
-            return ClusterVersionProposal(
-                lowest ?? SemanticVersion(major: 3, minor: 0),
-                isForOldMembers: (known.min() ?? own) < .etcd35 || lowest == nil && own < .etcd36)
+            return ClusterVersionProposal(lowest ?? SemanticVersion(major: 3, minor: 0))
         }
         guard let lowest else { return nil }
         if let target {
@@ -59,7 +52,7 @@ extension Cluster {
         }
         let next = min(lowest, limit ?? lowest)
         guard next > current, next.major == current.major else { return nil }
-        return ClusterVersionProposal(next, isForOldMembers: next < .etcd35)
+        return ClusterVersionProposal(next)
     }
 }
 

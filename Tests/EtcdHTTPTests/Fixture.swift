@@ -141,6 +141,7 @@ final class Fixture {
         case .v2(let request): return request
         case .internalRequest(let entry):
             if case .v2Keys(.request(let request)) = entry.kind { return request }
+            if case .v2(let request) = entry.kind { return request }
         case .empty: break
         }
         return V2Request(method: .other)

@@ -131,11 +131,11 @@ struct VersionTests {
 
     /// Returns the proposed version, followed by `, v2` in the form for releases before 3.5.
     private func proposed(
-        _ current: String?, _ servers: [String?], target: String? = nil, own: String = "3.7.1",
+        _ current: String?, _ servers: [String?], target: String? = nil,
         limit: SemanticVersion? = nil
     ) throws -> String? {
         let proposal = try Cluster(version: current).versionToPropose(
-            servers: versions(servers), own: #require(SemanticVersion(own)),
+            servers: versions(servers),
             downgradeTarget: target.flatMap { SemanticVersion($0) }, limit: limit)
         return proposal.map { "\($0.version)" + ($0.isForOldMembers ? ", v2" : "") }
     }
@@ -162,9 +162,7 @@ struct VersionTests {
 
     @Test("is 3.0 if a member of a new cluster does not respond")
     func firstVersion() throws {
-        #expect(try proposed(nil, ["3.7.1", nil]) == "3.0.0")
-        #expect(try proposed(nil, ["3.6.14", nil], own: "3.6.14") == "3.0.0")
-        #expect(try proposed(nil, ["3.5.33", nil], own: "3.5.33") == "3.0.0, v2")
+        #expect(try proposed(nil, ["3.7.1", nil]) == "3.0.0, v2")
         #expect(try proposed(nil, ["3.7.1", "3.4.23", nil]) == "3.0.0, v2")
         #expect(try proposed("3.0.0", ["3.7.1", nil]) == nil)
     }

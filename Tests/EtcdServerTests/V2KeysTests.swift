@@ -21,7 +21,10 @@ struct V2KeysTests {
 
     @Test(
         "the cluster version decides on the form of requests",
-        arguments: [(nil, "bare"), ("3.5.0", "bare"), ("3.6.0", "entry"), ("3.7.0", "entry")])
+        arguments: [
+            (nil, "v2 and read"), ("3.0.0", "v2 and read"), ("3.5.0", "bare"), ("3.6.0", "entry"),
+            ("3.7.0", "entry"),
+        ])
     func forms(version: String?, form: String) throws {
         let fixture = ReplicaFixture()
         fixture.replica.members.update { $0.version = version }
@@ -34,8 +37,9 @@ struct V2KeysTests {
     @Test(
         "a member publishes its name in a form that all members read",
         arguments: [
-            (nil, false, []), ("3.0.0", false, ["attributes"]), ("3.0.0", true, ["bare"]),
-            ("3.4.0", true, ["bare"]), ("3.5.0", true, ["attributes"]),
+            (nil, false, []), ("3.0.0", false, ["v2 and attributes"]),
+            ("3.0.0", true, ["v2 and attributes"]), ("3.4.0", true, ["v2 and attributes"]),
+            ("3.5.0", true, ["attributes"]),
             ("3.7.0", false, ["attributes"]),
         ])
     func announcements(version: String?, afterBareRequest: Bool, forms: [String]) throws {
@@ -264,15 +268,5 @@ struct V2KeysTests {
             at: index.next.next)
         member.send(.entries([content]))
         #expect(member.state.isWritable && member.state.lastChange == 11)
-    }
-
-    @Test("after a snapshot of etcd 3.4, which cannot read others, requests are bare")
-    func snapshotOfOldMember() throws {
-        let v2State = V2State()
-        let cluster = Cluster(members: [Member(id: 1, peerURLs: ["http://a:1"])], version: "3.4.0")
-        let snapshot = Snapshot(
-            metadata: SnapshotMetadata(index: 9, term: 2), data: ClusterRecords.saved(cluster))
-        #expect(try v2State.restore(snapshot).get() == cluster)
-        #expect(v2State.lastBareRequest == 9)
     }
 }

@@ -101,7 +101,9 @@ func payload(_ data: Bytes) throws -> String {
         case .v2Keys(.request): "entry"
         case .v2Keys(.suspend(let reason)): "suspend: \(reason)"
         case .v2Keys(.content): "content"
-        case .clusterMemberAttributesSet: "attributes"
+        // The first byte is the tag of the first request.
+        case .clusterMemberAttributesSet: data[0] == 0x12 ? "v2 and attributes" : "attributes"
+        case .v2 where data[0] == 0x1A: "v2 and read"
         default: "other"
         }
     case .empty: "empty"

@@ -29,6 +29,8 @@ struct TransportConnectivity: PeerConnectivity {
 
     func activeSince(_ id: MemberID) -> Instant? { transport.activeSince(id) }
 
+    func release(of id: MemberID) -> SemanticVersion? { transport.program(of: id)?.release }
+
     func v2Keys(of id: MemberID) -> PeerV2Keys {
         guard let program = transport.program(of: id) else { return .unknown }
         if let copy = program.v2Keys {

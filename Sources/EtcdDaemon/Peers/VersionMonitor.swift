@@ -67,7 +67,7 @@ struct VersionMonitor: Sendable {
         let cluster = handler.members.snapshot
         do throws(InvalidDowngradeTarget) {
             let proposal = try cluster.versionToPropose(
-                servers: servers, own: handler.settings.serverVersion, downgradeTarget: target,
+                servers: servers, downgradeTarget: target,
                 limit: holdsVersion ? handler.members.highestRelease?.settled : nil)
             guard let proposal else { return }
             logger.info(

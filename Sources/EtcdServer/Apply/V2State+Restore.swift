@@ -40,9 +40,7 @@ extension V2State {
                 content.store.replace(by: store)
                 content.status = V2KeysStatus()
                 content.status.lastChange = snapshot.metadata.index
-                // Members of etcd 3.4 read bare requests only.
-                let isOld = release.map { $0 < .etcd35 } ?? false
-                noteBareRequest(at: isWhole || isOld ? snapshot.metadata.index : 0)
+                noteBareRequest(at: isWhole ? snapshot.metadata.index : 0)
             } else {
                 content.status.outdate()
                 ClusterRecords.match(cluster, in: content.store)

@@ -20,6 +20,33 @@ package enum PeerV2Keys: Sendable, Hashable {
     case stored(lastChange: LogIndex, isCurrent: Bool)
 }
 
+// Of an entry with two requests, etcd up to 3.6 applies the v2 request, later releases do not know
+// its field and apply the other one, and this program applies the last one.
+extension V2Request {
+    /// Returns the log entry for a change of the membership records, which every release applies.
+    ///
+    /// - Parameter kind: the same change in the form that etcd reads from 3.5 on.
+    func entry(equalTo kind: InternalRaftRequest.Kind) -> Bytes { entry(.v2(self), kind) }
+
+    /// Returns the log entry for a change of the v2 keys in a cluster whose version is below 3.6.
+    /// Until that version names a release, the entry is an empty read for etcd from 3.7 on.
+    func entry(in clusterVersion: SemanticVersion?) -> Bytes {
+        if clusterVersion?.settled == nil { return entry(.range(RangeRequest()), .v2(self)) }
+        var data: [UInt8] = []
+        data.reserveCapacity(96 + path.count + value.count)
+        encode(into: &data)
+        return Bytes(data)
+    }
+
+    private func entry(_ first: InternalRaftRequest.Kind, _ last: InternalRaftRequest.Kind) -> Bytes
+    {
+        var data: [UInt8] = []
+        InternalRaftRequest(header: nil, kind: first).encode(into: &data)
+        InternalRaftRequest(header: RequestHeader(id: id), kind: last).encode(into: &data)
+        return Bytes(data)
+    }
+}
+
 extension RequestHandler {
     // MARK: requests
 
@@ -66,19 +93,18 @@ extension RequestHandler {
         var request = request
         let id = makeID()
         request.id = id.rawValue
-        var data: [UInt8] = []
-        data.reserveCapacity(96 + request.path.count + request.value.count)
-        request.encode(into: &data)
-        return propose(id, Bytes(data), address: address)
+        return propose(id, request.entry(in: members.clusterRelease), address: address)
     }
 
     /// Proposes the cluster version in the form that every member can read.
     package func proposeClusterVersion(_ proposal: ClusterVersionProposal) {
         let version = proposal.version.description
         if proposal.isForOldMembers {
+            let id = makeID()
             let request = V2Request(
-                method: .put, path: ClusterRecords.versionPath, value: Bytes(version))
-            _ = proposeBare(request, address: nil)
+                id: id.rawValue, method: .put, path: ClusterRecords.versionPath,
+                value: Bytes(version))
+            _ = propose(id, request.entry(equalTo: .clusterVersionSet(version)), address: nil)
         } else {
             propose(.clusterVersionSet(version))
         }

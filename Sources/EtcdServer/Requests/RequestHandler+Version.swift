@@ -3,6 +3,7 @@
 import EtcdMVCC
 import EtcdMembership
 package import EtcdProto
+import Raft
 import RuntimeCore
 
 extension RequestHandler {
@@ -17,8 +18,13 @@ extension RequestHandler {
     }
 
     /// The oldest release that must be able to apply what this member proposes: that of a peer, or
-    /// of the etcd that returns to a data directory.
-    var oldestRelease: SemanticVersion { members.clusterRelease?.settled ?? settings.serverVersion }
+    /// of the etcd that returns to a data directory. Until the cluster version names a release, it
+    /// is the oldest one that a member has reported.
+    var oldestRelease: SemanticVersion {
+        members.clusterRelease?.settled
+            ?? members.list.compactMap { connectivity.release(of: $0.id) }
+            .reduce(settings.serverVersion) { min($0, $1) }
+    }
 
     /// Returns an error if `request`, which releases before `version` do not know, must not enter
     /// the log.

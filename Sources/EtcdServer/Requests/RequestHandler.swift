@@ -14,10 +14,13 @@ package protocol PeerConnectivity: Sendable {
     func activeSince(_ id: MemberID) -> Instant?
     /// What the peer has last reported about its v2 keys, even if it is disconnected.
     func v2Keys(of id: MemberID) -> PeerV2Keys
+    /// The release that the peer has last reported, if any.
+    func release(of id: MemberID) -> SemanticVersion?
 }
 
 extension PeerConnectivity {
     package func v2Keys(of id: MemberID) -> PeerV2Keys { .unknown }
+    package func release(of id: MemberID) -> SemanticVersion? { nil }
 }
 
 /// Identifies a request from registration to reply. Also stored in the log entry; contains the low

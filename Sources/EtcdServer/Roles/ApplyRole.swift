@@ -176,7 +176,8 @@ package struct ApplyRole: Role {
         for peer in snapshotRequests.takeRejected(now: now.monotonic) {
             outputs.append(.consensus(.snapshotSent(peer, succeeded: false)))
         }
-        v3Proposals.check(now.monotonic, &compaction, &outputs)
+        v3Proposals.check(
+            now.monotonic, clusterVersion: members.clusterRelease, &compaction, &outputs)
         databases.dropUnclaimed(now: now.monotonic)
         watchStreams.check(now: now.monotonic)
         shrinking.check(now.monotonic, &outputs)

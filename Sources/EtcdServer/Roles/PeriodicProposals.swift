@@ -35,15 +35,14 @@ struct PeriodicProposals {
     ) {
         // A log that lacks acknowledged entries may be an old copy, and the member will stop.
         guard status.leader != .none, status.consensusFailure == nil else { return }
-        announce(now, v2State, members, &outputs)
+        announce(now, members, &outputs)
         endTTLs(now, v2State, members, status, &outputs)
     }
 
     /// Proposes this member's name and client URLs until they have been applied. Before the cluster
     /// version is decided, it is not known which form all members can read.
     private mutating func announce(
-        _ now: ClockReading, _ v2State: V2State, _ members: MemberDirectory,
-        _ outputs: inout [ApplyOutput]
+        _ now: ClockReading, _ members: MemberDirectory, _ outputs: inout [ApplyOutput]
     ) {
         if let next = nextAnnouncement, now.monotonic < next { return }
         guard !isAnnounced, members.local != nil, let release = members.clusterRelease else {
@@ -52,20 +51,17 @@ struct PeriodicProposals {
         nextAnnouncement = now.monotonic.advanced(byMilliseconds: requestMilliseconds)
         let id = announcementID ?? ids.next()
         announcementID = id
-        // A low version without bare requests is that of a new cluster whose members have not all
-        // started.
-        if release >= .etcd35 || v2State.lastBareRequest == 0 {
-            let attributes = MemberAttributes(name: wanted.name, clientURLs: wanted.clientURLs)
-            propose(
-                InternalRaftRequest(
-                    header: RequestHeader(id: id),
-                    kind: .clusterMemberAttributesSet(id: localID.rawValue, attributes)),
-                now.monotonic, &outputs)
+        let kind = InternalRaftRequest.Kind.clusterMemberAttributesSet(
+            id: localID.rawValue, MemberAttributes(name: wanted.name, clientURLs: wanted.clientURLs)
+        )
+        if release >= .etcd35 {
+            let request = InternalRaftRequest(header: RequestHeader(id: id), kind: kind)
+            propose(request, now.monotonic, &outputs)
         } else {
             let request = V2Request(
                 id: id, method: .put, path: ClusterRecords.attributesPath(localID),
                 value: Bytes(wanted.attributesJSON))
-            propose(request, now.monotonic, &outputs)
+            propose(request.entry(equalTo: kind), now.monotonic, &outputs)
         }
     }
 
@@ -84,20 +80,15 @@ struct PeriodicProposals {
         }
         guard v2State.nextExpiration <= now.wall, v2State.isWritable else { return }
         lastSync = now.monotonic
-        let request = V2Request(method: .expireKeys, time: now.wall.unixNanoseconds)
+        var request = V2Request(method: .expireKeys, time: now.wall.unixNanoseconds)
         if members.clusterRelease.hasV2KeysEntries {
             let entry = InternalRaftRequest(
                 header: RequestHeader(id: ids.next()), kind: .v2Keys(.request(request)))
             propose(entry, now.monotonic, &outputs)
         } else if !v2State.rejectsBareRequests {
-            propose(request, now.monotonic, &outputs)
+            request.id = ids.next()
+            propose(request.entry(in: members.clusterRelease), now.monotonic, &outputs)
         }
-    }
-
-    private func propose(_ request: V2Request, _ now: Instant, _ outputs: inout [ApplyOutput]) {
-        var data: [UInt8] = []
-        request.encode(into: &data)
-        propose(data, now, &outputs)
     }
 
     private func propose(
@@ -105,11 +96,11 @@ struct PeriodicProposals {
     ) {
         var data: [UInt8] = []
         request.encode(into: &data)
-        propose(data, now, &outputs)
+        propose(Bytes(data), now, &outputs)
     }
 
-    private func propose(_ data: [UInt8], _ now: Instant, _ outputs: inout [ApplyOutput]) {
+    private func propose(_ data: Bytes, _ now: Instant, _ outputs: inout [ApplyOutput]) {
         let expires = now.advanced(byMilliseconds: requestMilliseconds)
-        outputs.append(.consensus(.propose(Proposal(Bytes(data), expires: expires))))
+        outputs.append(.consensus(.propose(Proposal(data, expires: expires))))
     }
 }

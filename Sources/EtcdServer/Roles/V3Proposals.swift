@@ -3,6 +3,7 @@
 
 import EtcdAuth
 import EtcdLease
+import EtcdMembership
 import EtcdProto
 import Raft
 import RuntimeCore
@@ -31,7 +32,8 @@ struct V3Proposals {
 
     /// Proposes what is due. The apply role calls this ten times a second.
     mutating func check(
-        _ now: Instant, _ compaction: inout CompactionSchedule, _ outputs: inout [ApplyOutput]
+        _ now: Instant, clusterVersion: SemanticVersion?, _ compaction: inout CompactionSchedule,
+        _ outputs: inout [ApplyOutput]
     ) {
         let term = status.term
         let isLeading = status.raftState == .leader && v3State.appliedTerm == term
@@ -56,7 +58,8 @@ struct V3Proposals {
             propose(.leaseRevoke(request), forwarding: .leaderOnly, now, &outputs)
         }
         let checkpoints = v3State.lessor.takeCheckpoints(now: now, max: V3Proposals.checkpointsMax)
-        if !checkpoints.isEmpty {
+        // etcd 3.3 stops at a checkpoint, and may be a member at version 3.0 as well.
+        if !checkpoints.isEmpty, clusterVersion ?? .etcd34 >= .etcd34 {
             var request = LeaseCheckpointRequest()
             request.checkpoints = checkpoints
             propose(.leaseCheckpoint(request), forwarding: .leaderOnly, now, &outputs)

@@ -16,7 +16,7 @@ from v3_client import Client, done, prefix_end
 WRITES = int(os.environ.get("ETCD_SWAP_WRITES", "300"))
 ROUNDS = 3 + WRITES // 20_000
 PROGRAM = OURS[0]
-ETCD34, ETCD35, ETCD36, _ = GO
+ETCD34, ETCD35, ETCD36, ETCD37 = GO
 
 pytestmark = pytest.mark.skipif(harness.TESTING_REFERENCE, reason="the reference has one release")
 
@@ -241,6 +241,72 @@ def test_member_that_never_started(release, closing):
     # The files of 3.4 could be those of 3.3.
     reaches(members, "3.3" if release is ETCD34 else release.version)
     swap(members[0].wait_ready(), release)
+
+
+def lone_pair(programs, closing):
+    """Three members of which two run, at cluster version 3.0."""
+    members = closing(harness.Cluster(3, flags=["--snapshot-count", "10"])).members
+    for program, member in zip(programs, members):
+        run(program, member)
+    reaches(members[:2], "3.0")
+    return members
+
+
+def passes_snapshots(member):
+    with Client(member.wait_ready().client) as client:
+        for number in range(25):
+            client.put("k", str(number))
+
+
+@of(ETCD33, ETCD34, ETCD35, ETCD36, ETCD37)
+def test_beside_etcd_at_version_3_0(release, closing):
+    """Our member starts from a snapshot that does not show the release, and publishes its name."""
+    theirs, ours, _ = lone_pair([release, release], closing)
+    passes_snapshots(theirs)
+    swap(ours, PROGRAM)
+    passes_snapshots(ours)
+    releases.agree([ours, theirs])
+
+
+@of(ETCD33, ETCD34, ETCD35, ETCD36, ETCD37)
+def test_late_member_of_any_release(release, closing):
+    """It applies all that our members have proposed without knowing its release."""
+    first, second, late = lone_pair([PROGRAM, PROGRAM], closing)
+    passes_snapshots(first)
+    swap(second, PROGRAM)
+    # No form of a v2 write is harmless for 3.6.
+    if release is not ETCD36:
+        assert first.put("/kept", "1").status == 201
+    run(release, late).wait_ready()
+    if late.has_v2:
+        assert late.value("/kept", "?quorum=true") == "1"
+    assert {each["name"] for each in late.members()} == {first.name, second.name, late.name}
+
+
+@of(ETCD33)
+def test_requests_of_later_releases_at_version_3_0(release, closing):
+    """A new member of ours runs as the newest release, but knows that of its peer."""
+    ours = lone_pair([release, PROGRAM], closing)[1]
+    with Client(ours.wait_ready().client) as client:
+        without = client.call("UserAdd", name="certified", options={"no_password": True})
+        assert without.code == "UNIMPLEMENTED"
+
+
+@of(ETCD33)
+def test_forced_backup(release, closing):
+    """In its log, 3.3 has removed the only voter before it added itself."""
+    [source] = created(release, 1, closing, ["--snapshot-count", "10"]).members
+    passes_snapshots(source)
+    source.terminate()
+    member = closing(harness.Member("forced", flags=["--force-new-cluster"]))
+    harness.run([release.restorer, "backup", "--data-dir", source.data_dir, "--backup-dir",
+                 member.data_dir, "--with-v3"], environment={"ETCDCTL_API": "2"}, check=True)
+    run(release, member).wait_ready().put("/kept", "1")
+    # The first start of ours saves snapshots while it replays the log.
+    for program, flags in ((PROGRAM, ["--snapshot-count", "1"]), (PROGRAM, []), (release, [])):
+        member.flags = flags
+        assert swap(member, program).value("/kept", "?quorum=true") == "1"
+        assert values(member, "k") == {"k": "24"}
 
 
 def running(release, program, size, closing, flags=()):

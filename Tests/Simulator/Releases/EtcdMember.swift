@@ -60,6 +60,7 @@ extension Release {
         case .internalRequest(let request):
             switch request.kind {
             case .v2Keys: return nil
+            case .v2: return storesV2Keys ? proposal : nil
             case .clusterVersionSet(let version) where storesV2Keys:
                 bare = V2Request(
                     id: request.id, method: .put, path: Bytes("/0/version"), value: Bytes(version))

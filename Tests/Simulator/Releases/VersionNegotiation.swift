@@ -51,7 +51,7 @@ extension SimulatedCluster {
             return
         }
         let proposal = try? handler.members.snapshot.versionToPropose(
-            servers: servers, own: member.release.version, downgradeTarget: target)
+            servers: servers, downgradeTarget: target)
         if let proposal {
             trace.add(time.now, member.number, "proposes cluster version \(proposal.version)")
             handler.proposeClusterVersion(proposal)
