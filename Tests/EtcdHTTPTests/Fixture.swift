@@ -67,6 +67,7 @@ final class Fixture {
         status.publish(leader: 0x2a, raftState: .leader)
         status.publish(term: 2, committed: 5)
         status.publish(applied: 5)
+        status.publish(leadsUndisputed: true)
         handler = RequestHandler(
             settings: RequestHandler.Settings(
                 electionMilliseconds: 1_000, strictReconfigCheck: false,

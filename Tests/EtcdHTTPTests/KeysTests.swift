@@ -180,6 +180,7 @@ private func setEvent(_ value: String, previous: V2NodeView? = nil) -> V2Event {
     @Test func readsAfterABarrier() {
         let fixture = Fixture()
         let response = fixture.send("GET", "/v2/keys?quorum=true&wait=true")
+        fixture.loop.run()
         #expect(response.status == nil)
         fixture.reply(.barrier)
         #expect(response.status == 200)
