@@ -98,6 +98,9 @@ def test_same_streams():
         found.extend([f"{name}:\n    " + "\n    ".join(lines)] if lines else [])
     with ProxyTwins() as shared:
         for name, script in v3_table_streams.SCRIPTS.items():
+            if name == "progress without watches":
+                # etcd 3.5.1 responds to it; later releases, our member and our proxy do not.
+                continue
             if v3_table_streams.FILLED[0] in script:
                 with ProxyTwins() as own:
                     play(own, name)

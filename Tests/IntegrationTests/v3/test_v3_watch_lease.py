@@ -37,7 +37,7 @@ def member(is_proxied):
         server = harness.single(flags=["--experimental-watch-progress-notify-interval", "300ms"])
         stack.callback(server.close)
         if is_proxied:
-            server = Proxy(harness.OURS, [server.client])
+            server = Proxy(harness.OURS, [server.client], [f"--max-send-bytes={LIMIT_BYTES}"])
             stack.callback(server.close)
             server.start()
         yield server
@@ -238,15 +238,14 @@ def test_slow_reader(client, member):
             v3_content.bulk(client, 5000, "slow/", 10, "s" * 2000)
             assert len(events_of(quick, 5000)) == 5000
         assert member.memory_kib() < before + 200 * 1024
+        client.put("slow/last")
         stalled.send(window(1, 2**30))
-        stream, revisions = stalled.streams[1], []
-        while len(revisions) < 5000:
+        stream = stalled.streams[1]
+        while b"slow/last" not in stream.data[-100:]:
             assert stalled.read(30), "events are missing"
-            # Parsing again with every frame would be quadratic.
-            if len(stream.data) > 5000 * 2000:
-                revisions = [event.kv.mod_revision for raw in stream.messages()
-                             for event in MESSAGE["WatchResponse"].FromString(raw).events]
-        assert revisions == list(range(revisions[0], revisions[0] + 5000))
+        revisions = [event.kv.mod_revision for raw in stream.messages()
+                     for event in MESSAGE["WatchResponse"].FromString(raw).events]
+        assert revisions == list(range(revisions[0], revisions[0] + 5001))
 
 
 def test_compaction_under_a_late_watch(client):
