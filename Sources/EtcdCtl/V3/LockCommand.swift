@@ -65,7 +65,7 @@ enum LockCommand {
                 command,
                 environment: [
                     "ETCD_LOCK_KEY=\(lock.key)", "ETCD_LOCK_REV=\(state.header?.revision ?? 0)",
-                ])
+                ], grace: .nanoseconds(margin.nanoseconds / 2))
             return 0
         } catch {
             let context = Task.isCancelled ? "the lock is lost, so the command was ended: " : ""

@@ -116,7 +116,7 @@ enum WatchCommand {
     private static func run(_ command: [String], _ event: Event, _ revision: Int64) async {
         let pair = event.kv ?? KeyValue()
         do throws(ChildProcess.Failure) {
-            try await ChildProcess.run(
+            try await ChildProcess.runUnsupervised(
                 command,
                 environment: [
                     "ETCD_WATCH_REVISION=\(revision)",

@@ -112,6 +112,14 @@ package final class GRPCClientConnection: ChannelInboundHandler {
         return call
     }
 
+    /// For a socket, etcd's client sends the name of its file.
+    private var authority: String {
+        guard case .unix(let path, _) = address, let name = path.split(separator: "/").last,
+            name.allSatisfy({ $0.isASCII && ($0.isLetter || $0.isNumber || "-._:".contains($0)) })
+        else { return address.hostHeader }
+        return String(name)
+    }
+
     private func fields(_ path: String, _ metadata: HTTPHeaders, _ timeout: TimeAmount?)
         -> HTTP2FieldBlock
     {
@@ -119,7 +127,7 @@ package final class GRPCClientConnection: ChannelInboundHandler {
         block.add(name: ":method", value: "POST")
         block.add(name: ":scheme", value: address.secureHost == nil ? "http" : "https")
         block.add(name: ":path", value: path)
-        block.add(name: ":authority", value: address.hostHeader)
+        block.add(name: ":authority", value: authority)
         block.add(name: "content-type", value: "application/grpc")
         block.add(name: "te", value: "trailers")
         block.add(name: "user-agent", value: "etcd-swift")
