@@ -66,7 +66,7 @@ def test_longest_duration(start, duration):
         assert stream.next(30).created
         revision = client.put("k", "1").header.revision
         assert stream.next(30).events
-        done(client.call("Compact", revision=revision, physical=True))
+        done(client.call("Compact", revision=revision))
     assert member.terminate() in (0, -15)
     result = harness.run([harness.OURS, "--corrupt-check-time=2562047h47m16.854775808s"])
     assert result.returncode == 2 and "invalid value" in result.stderr
