@@ -179,6 +179,11 @@ struct WatchTests {
             let changes = client.watch(WatchCreateRequest(), requiresLeader: true)
             try await member.create(id: 0, at: 1)
             #expect(try await changes.text() == "created")
+            // The member restarts, and rejects the new call during its election.
+            member.fail()
+            _ = try await member.next()
+            member.fail(.noLeader)
+            try await member.create(id: 0, at: 1)
             member.fail(.noLeader)
             await #expect(throws: GRPCStatus.noLeader) { try await changes.next() }
         }

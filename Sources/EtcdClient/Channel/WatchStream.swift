@@ -51,6 +51,8 @@ package final class StreamedWatch {
 package final class WatchStream: GRPCClientCallDelegate {
     /// The pause before a new call grows by this step, up to twenty of them.
     private static let pauseStep = TimeAmount.milliseconds(25)
+    /// The pauses after so many calls add up to three seconds.
+    private static let electionFailures = 16
     /// So many calls in a row may be rejected for their credentials.
     private static let rejectionsMax = 100
 
@@ -169,7 +171,10 @@ package final class WatchStream: GRPCClientCallDelegate {
             continues = logsIn
             channel.login.discard(token)
         } else if status == .noLeader, options.requiresLeader {
-            continues = channel.balancer.hasAlternative
+            // etcd rejects a new call at once, although an open one would outlast an election.
+            let isResuming = created.isEmpty && watches.values.contains(where: \.hasReportedCreation)
+            continues =
+                channel.balancer.hasAlternative || isResuming && failures < Self.electionFailures
         } else {
             continues = status.isLoss && (channel.waitsForMembers || !created.isEmpty)
         }

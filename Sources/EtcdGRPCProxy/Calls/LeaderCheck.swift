@@ -6,8 +6,9 @@ import EtcdNet
 import NIOCore
 import RuntimeCore
 
-/// A member reports the loss of its leader only on open calls. This check also covers idle clients,
-/// and members that cannot be reached. Confined to the event loop of its client.
+/// A member reports the loss of its leader only on open calls. This check also covers idle clients.
+/// A member that cannot be reached says nothing about the leader, and may just be restarting; etcd's
+/// client would end its watches for good. Confined to the event loop of its client.
 final class LeaderCheck: GRPCClientCallDelegate {
     private static let interval = TimeAmount.seconds(1)
     /// Longer than an election, or than the move to another member.
@@ -16,13 +17,14 @@ final class LeaderCheck: GRPCClientCallDelegate {
     private let client: Client
     /// Checks run as long as this is not empty.
     private var streams: [(isOpen: () -> Bool, interrupt: (GRPCStatus) -> Void)] = []
-    private var lastSuccess = NIODeadline.now()
+    /// When a check has last had another result than that there is no leader.
+    private var lastDoubt = NIODeadline.now()
 
     init(_ client: Client) { self.client = client }
 
     func add<Reply>(_ call: ServerCall<Reply>) {
         if streams.isEmpty {
-            lastSuccess = .now()
+            lastDoubt = .now()
             scheduleCheck()
         }
         streams.append(
@@ -42,8 +44,8 @@ final class LeaderCheck: GRPCClientCallDelegate {
     func received(_ message: Bytes) {}
 
     func ended(_ status: GRPCStatus) {
-        if ![.unavailable, .deadlineExceeded].contains(status.code) { lastSuccess = .now() }
-        if NIODeadline.now() - lastSuccess > Self.patience {
+        if status != .noLeader { lastDoubt = .now() }
+        if NIODeadline.now() - lastDoubt > Self.patience {
             for stream in streams { stream.interrupt(.noLeader) }
         }
         streams.removeAll { !$0.isOpen() }

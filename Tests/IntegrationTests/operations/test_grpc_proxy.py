@@ -163,7 +163,7 @@ def test_watches_share_streams(start, closing):
 
 @ours_only
 def test_calls_wait_for_a_restart(start, closing):
-    """Only a client that requires a leader learns of the outage, even if it is idle."""
+    """As with etcd's proxy, also the streams that require a leader continue afterwards."""
     member = start()
     client = closing(Client(closing(Proxy(OURS, [member.client])).start().client))
     lease = client.grant(600).ID
@@ -174,10 +174,12 @@ def test_calls_wait_for_a_restart(start, closing):
     assert client.call("Range", key="k", timeout=0.5).code == "DEADLINE_EXCEEDED"
     put = in_background(lambda: client.put("k", "1"))
     renewals.send({"ID": lease})
-    assert [stream.end().message for stream in demanding] == ["etcdserver: no leader"] * 2
+    demanding[0].send({"create_request": {"key": "k"}})
+    demanding[1].send({"ID": lease})
     member.start()
     assert watch.next().events[0].kv.mod_revision == put().header.revision
     assert renewals.next().TTL == 600
+    assert demanding[0].next().created and demanding[1].next().TTL == 600
 
 
 @ours_only
