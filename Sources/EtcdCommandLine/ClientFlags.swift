@@ -10,6 +10,8 @@ package enum ClientFlags {
     private static let variablePrefix = "ETCDCTL_"
     /// gRPC's Go library sends no PINGs in shorter intervals.
     private static let shortestKeepAlive = TimeAmount.seconds(10)
+    /// For `--dial-timeout=0`: the time that gRPC's Go library gives one attempt.
+    private static let unlimitedDialTimeout = TimeAmount.seconds(20)
 
     package static let all: [ToolFlag] = [
         .list("endpoints", "gRPC endpoints", initial: "127.0.0.1:2379"),
@@ -79,8 +81,8 @@ package enum ClientFlags {
         settings.tls = try tls(invocation)
         settings.prefersTLS =
             settings.tls != TLSOptions() || !invocation.isOn("insecure-transport")
-        settings.connection.dialTimeout = .nanoseconds(
-            max(1, invocation.signed("dial-timeout")))
+        let dialTimeout = TimeAmount.nanoseconds(invocation.signed("dial-timeout"))
+        settings.connection.dialTimeout = dialTimeout > .zero ? dialTimeout : unlimitedDialTimeout
         let keepAlive = invocation.signed("keepalive-time")
         if keepAlive > 0 {
             settings.connection.keepAlive = max(shortestKeepAlive, .nanoseconds(keepAlive))

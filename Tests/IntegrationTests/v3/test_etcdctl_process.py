@@ -173,6 +173,7 @@ def test_endpoint_forms(ctl, member):
         if result.returncode != 0:
             failed[endpoint] = result.stderr
     assert failed == {}
+    subprocess.run([*ctl, "--endpoints", f":{port}", "--dial-timeout=0s", "get", "a"], check=True, timeout=60)
 
 
 class Tunnel(socketserver.BaseRequestHandler):
