@@ -20,8 +20,8 @@ let settings: [SwiftSetting] = [
 
 let profile = Context.packageDirectory + "/scripts/profile"
 
-/// Links the program with everything inside: no interpreter and no library of the host, so that it runs
-/// on every Linux of its architecture and in every container.
+/// Links the program with everything inside: no interpreter and no library of the host, so that it
+/// runs on every Linux of its architecture and in every container.
 let portable: [LinkerSetting] = [
     // What Foundation's static library needs; the compiler names the dynamic one's needs only.
     .linkedLibrary("_FoundationCollections", .when(configuration: .release)),
@@ -29,9 +29,9 @@ let portable: [LinkerSetting] = [
     .unsafeFlags(
         [
             "-static-executable", "-use-ld=lld", "-Xclang-linker", "-static-pie",
-            // The C library starts threads by the system call clone3, and by clone if that fails with
-            // ENOSYS. Docker before 20.10.10 lets it fail with EPERM. `revoke` is a function of the C
-            // library that does nothing but fail with ENOSYS.
+            // The C library starts threads by the system call clone3, and by clone if that fails
+            // with ENOSYS. Docker before 20.10.10 lets it fail with EPERM. `revoke` is a function
+            // of the C library that does nothing but fail with ENOSYS.
             "-Xlinker", "--defsym=__clone3=revoke",
             // 2 MB less for the addresses that the program corrects when it starts.
             "-Xlinker", "--pack-dyn-relocs=relr",
@@ -75,7 +75,8 @@ let tls: [Target.Dependency] = [
     .product(name: "SwiftASN1", package: "swift-asn1"),
     .product(name: "Crypto", package: "swift-crypto"),
 ]
-/// A function of the TLS library whose place one of ours takes (EtcdNet/CertificateSignature.swift).
+/// A function of the TLS library whose place one of ours takes
+/// (EtcdNet/CertificateSignature.swift).
 let keyUsageCheck =
     "_ZN4bssl13CNIOBoringSSL24ssl_cert_check_key_usageEPK6cbs_stNS0_15ssl_key_usage_tE"
 let nioTesting = Target.Dependency.product(name: "NIOEmbedded", package: "swift-nio")

@@ -13,8 +13,8 @@ import Raft
 import RuntimeCore
 import RuntimePosix
 
-/// Every request may be repeated on another member after an error, and may then have taken effect
-/// twice: the caller reads the member list again.
+/// Calls one member, so that a decision rests on one view of one cluster. A write that fails may
+/// have taken effect: the caller reads the member list again, from the next member.
 struct JoinClient: Sendable {
     private static let timeout = TimeAmount.seconds(10)
     private static let reportTimeout = TimeAmount.seconds(2)
@@ -28,7 +28,7 @@ struct JoinClient: Sendable {
     ///
     /// - Parameters:
     ///   - known: client URLs to try before those of `--join`.
-    ///   - attempt: each attempt begins with another endpoint.
+    ///   - attempt: each attempt uses another endpoint.
     static func withClient<Value: Sendable>(
         _ join: JoinSettings, _ config: ServerConfig, known: [String] = [], attempt: Int = 0,
         loop: any EventLoop, _ body: (JoinClient) async throws -> Value
@@ -56,7 +56,7 @@ struct JoinClient: Sendable {
     private init(
         _ endpoints: [String], _ join: JoinSettings, _ config: ServerConfig, loop: any EventLoop
     ) throws {
-        var settings = ClientSettings(endpoints: endpoints)
+        var settings = ClientSettings(endpoints: [endpoints[0]])
         settings.tls = MemberTLS.optionsAsClient(config) ?? TLSOptions(config.peerTLS)
         // They restrict the certificates of clients.
         settings.tls.allowedCommonNames = []

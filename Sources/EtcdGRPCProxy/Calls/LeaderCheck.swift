@@ -7,8 +7,8 @@ import NIOCore
 import RuntimeCore
 
 /// A member reports the loss of its leader only on open calls. This check also covers idle clients.
-/// A member that cannot be reached says nothing about the leader, and may just be restarting; etcd's
-/// client would end its watches for good. Confined to the event loop of its client.
+/// A member that cannot be reached says nothing about the leader, and may just be restarting;
+/// etcd's client would end its watches for good. Confined to the event loop of its client.
 final class LeaderCheck: GRPCClientCallDelegate {
     private static let interval = TimeAmount.seconds(1)
     /// Longer than an election, or than the move to another member.
