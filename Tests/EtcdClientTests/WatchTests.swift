@@ -173,6 +173,38 @@ struct WatchTests {
         }
     }
 
+    @Test("a watch leaves a silent connection, also while no member is ready")
+    func silentConnection() async throws {
+        let isSilent = Shared(false)
+        let scripts: [String: CallScript] = [
+            probe: { call, _ in if !isSilent.value { call.fail(.ok) } }, watch: member.script,
+        ]
+        try await withCluster(scripts, scripts) { client, servers in
+            let changes = client.watch(WatchCreateRequest())
+            try await member.create(id: 0, at: 4)
+            #expect(try await changes.text() == "created")
+            let home = try #require(servers.first { $0.count(watch) == 1 })
+            let closed = home.count("closed")
+            isSilent.value = true
+            // A probe, and then the watch.
+            try await home.wait(for: "closed", count: closed + 2)
+            isSilent.value = false
+            #expect(try await member.create(id: 0, at: 9).startRevision == 5)
+            withExtendedLifetime(changes) {}
+        }
+    }
+
+    @Test("a revision that cannot be continued ends the watch with an error")
+    func hostileRevision() async throws {
+        try await withCluster([watch: member.script]) { client, _ in
+            let changes = client.watch(WatchCreateRequest())
+            try await member.create(id: 0, at: .max)
+            let status = await failure { () async throws(GRPCStatus) in _ = try await changes.next()
+            }
+            #expect(status?.message.contains("invalid revision") == true)
+        }
+    }
+
     @Test("a watch that requires a leader fails if no member has one")
     func requiresLeader() async throws {
         try await withCluster([watch: member.script]) { client, _ in

@@ -25,6 +25,8 @@ package final class ClusterCall: GRPCClientCallDelegate {
     /// What the next attempt has to send. Empty once the call can no longer be repeated.
     private var requests: [any ProtobufMessage]
     private var attempt: (endpoint: Endpoint, call: GRPCClientCall)?
+    /// The connection of the latest attempt.
+    private(set) weak var connection: GRPCClientConnection?
     /// The token of the latest attempt; empty for none.
     private(set) var token = ""
     /// The response of a unary call, until its status has arrived.
@@ -117,6 +119,7 @@ package final class ClusterCall: GRPCClientCallDelegate {
             method.path, metadata: metadata, timeout: options.deadline.map { $0 - .now() },
             receiver: self)
         attempt = (endpoint, call)
+        self.connection = connection
         endpoint.add(self)
         for request in requests { call.send { request.encode(into: &$0) } }
         if method.shape != .duplex { call.halfClose() }

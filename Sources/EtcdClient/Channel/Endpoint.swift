@@ -185,6 +185,8 @@ final class Endpoint {
         let now = NIODeadline.now()
         if status.code == .deadlineExceeded, now - connection.lastReceived > Self.patience {
             connection.startDraining()
+            // Also if no other endpoint is ready: this one may soon be, on a new connection.
+            for call in calls.values where call.connection === connection { call.move() }
         }
         let isLost = [.unavailable, .deadlineExceeded].contains(status.code) && !status.isOfLearner
         finding = (isLost ? .unreachable : .ready, now)

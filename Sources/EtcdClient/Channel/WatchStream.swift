@@ -151,6 +151,11 @@ package final class WatchStream: GRPCClientCallDelegate {
     package func received(_ message: Bytes) {
         do throws(GRPCStatus) {
             let response = try WatchResponse(received: message)
+            // Receivers calculate with them.
+            func isValid(_ revision: Int64?) -> Bool { (0..<Int64.max - 1).contains(revision ?? 0) }
+            guard isValid(response.header?.revision),
+                response.events.allSatisfy({ isValid($0.kv?.modRevision) })
+            else { throw GRPCStatus(.internal, "the server sent a watch an invalid revision") }
             if response.created {
                 receiveCreation(response)
             } else if let watch = created[response.watchID] {
@@ -172,7 +177,8 @@ package final class WatchStream: GRPCClientCallDelegate {
             channel.login.discard(token)
         } else if status == .noLeader, options.requiresLeader {
             // etcd rejects a new call at once, although an open one would outlast an election.
-            let isResuming = created.isEmpty && watches.values.contains(where: \.hasReportedCreation)
+            let isResuming =
+                created.isEmpty && watches.values.contains(where: \.hasReportedCreation)
             continues =
                 channel.balancer.hasAlternative || isResuming && failures < Self.electionFailures
         } else {

@@ -54,7 +54,7 @@ package struct Lock: Sendable {
     ) async throws(GRPCStatus) -> RangeResponse {
         let lastOlder = RangeRequest(
             key: prefix, rangeEnd: KeyRange.end(ofPrefix: prefix), limit: 1, sortOrder: .descend,
-            sortTarget: .create, maxCreateRevision: revision - 1)
+            sortTarget: .create, maxCreateRevision: revision &- 1)
         while true {
             let older = try await client.call(lastOlder, until: nil)
             guard let ahead = older.kvs.first?.key else { return try await ownKey() }
@@ -126,7 +126,7 @@ extension Client {
             let current = try await call(oldest, until: nil)
             var leader = current.kvs.first?.key
             if let pair = current.kvs.first { show(pair, current.header) }
-            let next = (current.header?.revision ?? 0) + 1
+            let next = (current.header?.revision ?? 0) &+ 1
             let changes = watch(WatchCreateRequest(key: prefix, rangeEnd: end, startRevision: next))
             following: for try await change in changes {
                 try change.checkRejection()

@@ -122,7 +122,7 @@ enum MirrorCommand {
 
         /// - Parameter revision: the first revision to copy; up to 1, the current keys come first.
         func run(from revision: Int64) async throws(GRPCStatus) {
-            let start = revision > 1 ? revision : try await copyAll() + 1
+            let start = revision > 1 ? revision : try await copyAll() &+ 1
             let range = names.range
             let request = WatchCreateRequest(
                 key: range.key, rangeEnd: range.end, startRevision: start)

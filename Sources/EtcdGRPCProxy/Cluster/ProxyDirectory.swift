@@ -124,7 +124,7 @@ package final class ProxyDirectory: Sendable {
             }
         }
         let request = WatchCreateRequest(
-            key: key, rangeEnd: end, startRevision: (found.header?.revision ?? 0) + 1)
+            key: key, rangeEnd: end, startRevision: (found.header?.revision ?? 0) &+ 1)
         let stream = client.watch(request)
         while let response = try await stream.next(), !response.canceled {
             registered.withLock { registered in

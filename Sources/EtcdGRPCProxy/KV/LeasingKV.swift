@@ -209,7 +209,7 @@ actor LeasingKV {
                     compare: zip(keys, known).map { keys, revision in
                         Compare(
                             result: .less, target: .create, key: leasing.key(keys.key),
-                            targetUnion: .createRevision(revision + 1),
+                            targetUnion: .createRevision(revision &+ 1),
                             rangeEnd: leasing.end(keys.end))
                     },
                     success: [RequestOp(request: request)],
