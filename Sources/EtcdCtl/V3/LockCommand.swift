@@ -6,6 +6,7 @@ import EtcdNet
 import EtcdProto
 import NIOCore
 import RuntimeCore
+import Synchronization
 
 enum LockCommand {
     static let command = ToolCommand(
@@ -19,24 +20,27 @@ enum LockCommand {
             }
             let context = try await CommandContext(invocation)
             let command = Array(invocation.arguments.dropFirst())
+            let exitCode = Mutex<Int32>(0)
             do throws(GRPCStatus) {
-                return try await Session.run(context.cluster, seconds: invocation.signed("ttl")) {
+                try await Session.run(context.cluster, seconds: invocation.signed("ttl")) {
                     (session) throws(GRPCStatus) in
                     let interruption = await Interruption()
                     let (lock, state) = try await acquire(
                         ArgumentText.bytes(name), in: session, until: interruption)
-                    return try await lock.hold {
+                    try await lock.hold {
                         if command.isEmpty {
                             try? context.output.show(state)
-                            await interruption.wait()
-                            return 0
+                            return await interruption.wait()
                         }
-                        return await run(command, lock, state, margin: session.margin)
+                        let code = await run(command, lock, state, margin: session.margin)
+                        if !Task.isCancelled { exitCode.withLock { $0 = code } }
                     }
                 }
             } catch {
-                throw ToolError(error)
+                // The command's own failure matters more than that of the release.
+                if exitCode.withLock({ $0 }) == 0 { throw ToolError(error) }
             }
+            return exitCode.withLock { $0 }
         })
 
     /// Waits for a lock or for the leadership of an election, and returns it with its key.
@@ -60,17 +64,22 @@ enum LockCommand {
     private static func run(
         _ command: [String], _ lock: Lock, _ state: RangeResponse, margin: TimeAmount
     ) async -> Int32 {
-        do throws(ChildProcess.Failure) {
-            try await ChildProcess.run(
-                command,
-                environment: [
-                    "ETCD_LOCK_KEY=\(lock.key)", "ETCD_LOCK_REV=\(state.header?.revision ?? 0)",
-                ], grace: .nanoseconds(margin.nanoseconds / 2))
-            return 0
-        } catch {
-            let context = Task.isCancelled ? "the lock is lost, so the command was ended: " : ""
-            ToolOutput.writeError("Error: \(context)\(error)\n")
-            return error.exitCode
+        let environment: [OutputText] = [
+            "ETCD_LOCK_KEY=\(lock.key)", "ETCD_LOCK_REV=\(state.header?.revision ?? 0)",
+        ]
+        return await withTaskCancellationHandler {
+            do throws(ChildProcess.Failure) {
+                try await ChildProcess.run(
+                    command, environment: environment, grace: .nanoseconds(margin.nanoseconds / 2))
+                return 0
+            } catch {
+                ToolOutput.writeError("Error: \(error)\n")
+                return error.exitCode
+            }
+        } onCancel: {
+            // At once, because a command of another user cannot be killed. By another thread,
+            // because the command must be ended even if the output is blocked.
+            Task.detached { ToolOutput.writeError("the lock is lost; ending the command\n") }
         }
     }
 }

@@ -10,6 +10,8 @@ import random
 import threading
 import time
 
+import pytest
+
 import fault_tools
 import harness
 from fault_tools import PASSWORD, PATIENCE, Command, Observer, cluster_of, needs_firewall
@@ -155,6 +157,8 @@ class Contest:
                 return
 
 
+# Other tests could delay the end of a command, and an overlap must not get a second run.
+@pytest.mark.timed
 def test_commands_never_overlap(tmp_path, closing):
     seed = int(os.environ.get("ETCD_SWIFT_LOCK_SEED", random.randrange(1 << 30)))
     print(f"seed {seed}")
