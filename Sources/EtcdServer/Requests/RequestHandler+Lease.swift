@@ -94,6 +94,8 @@ extension RequestHandler {
             return .here(response)
         case .renewedOnceApplied(let ttl, let checkpoint):
             response.ttl = ttl
+            // etcd 3.3 stops at a checkpoint.
+            guard oldestRelease >= .etcd34 else { return .here(response) }
             let request = LeaseCheckpointRequest(checkpoints: [checkpoint])
             switch propose(
                 .leaseCheckpoint(request), forwarding: .leaderOnly, CallContext(), address())

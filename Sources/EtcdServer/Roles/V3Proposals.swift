@@ -57,9 +57,11 @@ struct V3Proposals {
             request.id = lease
             propose(.leaseRevoke(request), forwarding: .leaderOnly, now, &outputs)
         }
+        // etcd 3.3 stops at a checkpoint, and may be a member at version 3.0 as well. None may be
+        // taken either: the next renewal would propose to clear it.
+        guard clusterVersion ?? .etcd34 >= .etcd34 else { return }
         let checkpoints = v3State.lessor.takeCheckpoints(now: now, max: V3Proposals.checkpointsMax)
-        // etcd 3.3 stops at a checkpoint, and may be a member at version 3.0 as well.
-        if !checkpoints.isEmpty, clusterVersion ?? .etcd34 >= .etcd34 {
+        if !checkpoints.isEmpty {
             var request = LeaseCheckpointRequest()
             request.checkpoints = checkpoints
             propose(.leaseCheckpoint(request), forwarding: .leaderOnly, now, &outputs)
