@@ -98,13 +98,15 @@ extension BootstrapDecision {
     }
 
     /// Returns the members of the cluster of `--join` from the peer port of one that has connected
-    /// to this process, or `nil` if none has. Another cluster may know this address, too.
+    /// to this process; `nil` if none has, or if the cluster has a leader. Another cluster may know
+    /// this address, too, so the list must contain the id that an endpoint reports itself.
     private func callingCluster(_ links: PeerLinkTest, _ client: JoinClient) async
         -> RunningCluster?
     {
+        guard let endpoint = await client.memberWithoutLeader() else { return nil }
         for url in links.callerURLs {
             if let cluster = await queries.members(from: [url], timeout: Self.joinTimeout),
-                await client.hasEndpoint(among: cluster.members)
+                cluster.members.contains(where: { $0.id == endpoint })
             {
                 return cluster
             }

@@ -148,14 +148,9 @@ struct JoinClient: Sendable {
         }
     }
 
-    /// Whether an endpoint leads to one of `members`. Needs no login.
-    func hasEndpoint(among members: [Member]) async -> Bool {
-        if members.contains(where: { $0.clientURLs.contains(where: endpoints.contains) }) {
-            return true
-        }
-        let report = await metrics.report(
-            from: endpoints, path: "/metrics", timeout: Self.reportTimeout)
-        return members.contains { $0.id == report?.member }
+    /// Returns the member at the first endpoint that responds, if it has no leader. Needs no login.
+    func memberWithoutLeader() async -> MemberID? {
+        await metrics.memberWithoutLeader(at: endpoints, timeout: Self.reportTimeout)
     }
 
     /// Adds a learner.

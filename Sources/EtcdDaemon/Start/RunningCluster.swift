@@ -86,6 +86,21 @@ struct ClusterQueries: Sendable {
         return nil
     }
 
+    /// Returns the first member that responds at the client URLs, or `nil` if it has a leader.
+    func memberWithoutLeader(at urls: [String], timeout: TimeAmount) async -> MemberID? {
+        for url in urls {
+            guard let response = await fetch("/metrics", at: url, timeout, bodyMax: 16 << 20)
+            else { continue }
+            let page = Array(response.body.readableBytesView)
+            guard let report = PeerReport(metrics: page) else { continue }
+            let lacksLeader = page.split(separator: UInt8(ascii: "\n")).contains {
+                $0.elementsEqual("etcd_server_has_leader 0".utf8)
+            }
+            return lacksLeader ? report.member : nil
+        }
+        return nil
+    }
+
     /// Returns which process runs as `member` at one of its peer URLs; `nil` if none responds.
     ///
     /// - Parameter process: the number of this process; `nil` while its peer port is closed.

@@ -1,12 +1,16 @@
 """Members that add themselves to a running cluster (--join), and replace a lost one (--replace)."""
 
+import http.server
+import json
 import pathlib
 import shutil
+import threading
 import time
 
 import pytest
 
 import harness
+import rawhttp
 from releases import GO, Writes, agree
 from tls_certs import Authority
 from tls_member import SecureMember, authority_flags
@@ -173,6 +177,48 @@ def test_awaited_voter_with_users(newcomer, tmp_path, host):
         assert added.status == 200, added
         harness.eventually(lambda: not cluster.members[0].is_leader(), 30, "the loss of the quorum")
         assert names(member.start().wait_ready()) == ["infra0", "second"]
+
+
+@pytest.mark.parametrize("has_leader", [0, 1])
+def test_foreign_caller(closing, tmp_path, has_leader):
+    """A caller's list counts only if the endpoint reports an id on it, and has no leader."""
+    class Pages(http.server.BaseHTTPRequestHandler):
+        def do_GET(self):
+            seen.append(self.path)
+            body = pages.get(self.path, "").encode()
+            self.send_response(200 if body else 404)
+            self.send_header("X-Etcd-Cluster-ID", "abc")
+            self.send_header("Content-Length", str(len(body)))
+            self.end_headers()
+            self.wfile.write(body)
+
+        def log_message(self, *_):
+            pass
+    seen = []
+    server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Pages)
+    url = f"http://127.0.0.1:{server.server_port}"
+    (tmp_path / "password").write_text("secret")
+    member = closing(Newcomer("second", flags=[
+        "--join-user", "root", "--join-password-file", str(tmp_path / "password")]))
+    member.urls = [url]
+    pages = {
+        "/metrics": f'etcd_server_id{{server_id="1"}} 1\netcd_server_has_leader {has_leader}\n',
+        "/members": json.dumps([
+            {"id": 1 if has_leader else 2, "name": "foreign", "peerURLs": [url], "clientURLs": [url]},
+            {"id": 3, "peerURLs": [member.peer]}])}
+    threading.Thread(target=server.serve_forever, daemon=True).start()
+    try:
+        member.start()
+        harness.eventually(lambda: rawhttp.request(
+            harness.address_of(member.peer), "GET", "/raft", headers=[("X-PeerURLs", url)]),
+            30, "the peer port")
+        seen.clear()
+        harness.eventually(lambda: seen.count("/metrics") >= 3 or BEGINNINGS[0] in member.log(),
+                           60, "further attempts")
+        assert BEGINNINGS[0] not in member.log()
+    finally:
+        server.shutdown()
+        server.server_close()
 
 
 def test_replace_under_load(three, newcomer):
