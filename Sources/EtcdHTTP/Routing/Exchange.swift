@@ -32,6 +32,8 @@ struct Exchange {
     /// Undecoded, without the `?`.
     let query: Bytes
     let client: Client
+    /// The size of the body, if it has been read.
+    var bodyBytes = 0
 
     var method: String { head.method }
     var eventLoop: any EventLoop { client.responder.eventLoop }
@@ -85,6 +87,11 @@ struct Exchange {
 }
 
 extension HTTPRequestHead {
+    /// The size of the target and the header fields.
+    var byteCount: Int {
+        headers.reduce(target.utf8.count) { $0 + $1.name.utf8.count + $1.value.utf8.count }
+    }
+
     /// The token of a v3 user in the Authorization field.
     var token: String? {
         guard let field = headers.first(name: "authorization"), !field.isEmpty else { return nil }

@@ -15,7 +15,8 @@ extension HTTPRouter {
         _ head: HTTPRequestHead, _ client: Client, _ body: ByteBuffer
     ) {
         func exchange(_ path: Bytes, _ query: Bytes) -> Exchange {
-            Exchange(head: head, path: path, query: query, client: client)
+            Exchange(
+                head: head, path: path, query: query, client: client, bodyBytes: body.readableBytes)
         }
         switch RequestPath.resolve(head.target, redirects: head.method != "CONNECT") {
         case .clean(let path, let query):

@@ -211,6 +211,10 @@ package final class HTTPRouter: HTTPHandler {
     /// This is not left to `handle`: if auth were disabled in between, that would execute the
     /// request with an empty body.
     private func plan(forRejecting exchange: Exchange) -> HTTPBodyPlan {
+        if members.access.lacksRootWithoutLeader(exchange) {
+            reject(exchange)
+            return .ignore
+        }
         let decided = exchange.eventLoop.makePromise(of: Void.self)
         let form = LongForm(exchange.head, readsAfter: decided.futureResult) {
             self.handle(exchange.head, body: $0, responder: exchange.client.responder)
@@ -288,7 +292,7 @@ private final class LongForm: HTTPBodySink {
         _ head: HTTPRequestHead, readsAfter: EventLoopFuture<Void>,
         _ handle: @escaping (ByteBuffer) -> Void
     ) {
-        headBytes = head.headers.reduce(head.target.utf8.count) { $0 + $1.value.utf8.count }
+        headBytes = head.byteCount
         self.readsAfter = readsAfter
         self.handle = handle
     }

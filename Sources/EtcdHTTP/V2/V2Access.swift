@@ -12,6 +12,7 @@ import EtcdAuth
 import EtcdFrontEnd
 import EtcdNet
 import EtcdServer
+import Raft
 import RuntimeCore
 import Synchronization
 
@@ -22,12 +23,18 @@ final class V2Access: Sendable {
     /// How long a barrier that has found no user root also serves later writes of keys. Enabling
     /// auth takes several writes and a password hash from there.
     private static let openMilliseconds: UInt64 = 10
+    /// The memory for requests that wait for a barrier while users are enabled. No password has
+    /// been compared yet, so any client can cause this cost.
+    private static let waitingBytesMax = 64 << 20
+    /// What such a request costs besides its head and body.
+    private static let overheadBytes = 2 << 10
 
     private let handler: RequestHandler
     private let dispatchers: ReplyDispatchers
     private let verified = VerifiedPasswords()
     /// The end of that time, in nanoseconds of the monotonic clock.
     private let openUntil = Atomic<UInt64>(0)
+    private let waitingBytes = Atomic<Int>(0)
 
     /// Whether keys, members and statistics can be read, and keys written, without a v3 user.
     private let ignoresV3Users: Bool
@@ -130,13 +137,46 @@ final class V2Access: Sendable {
 
     // MARK: barriers
 
+    /// Whether a request without credentials fails `check`, and no barrier can change that soon.
+    ///
+    /// - Parameter check: `checkKey` or `checkRoot`, which decide at once without a password.
+    func deniesWithoutLeader(_ exchange: Exchange, _ check: (@escaping (Bool) -> Void) -> Void)
+        -> Bool
+    {
+        guard handler.status.leader == .none, exchange.head.token == nil,
+            exchange.head.connection.commonName?.isEmpty != false
+        else { return false }
+        var isAllowed = true
+        check { isAllowed = $0 }
+        return !isAllowed
+    }
+
+    /// The same for a request that needs the role root.
+    func lacksRootWithoutLeader(_ exchange: Exchange) -> Bool {
+        deniesWithoutLeader(exchange) { checkRoot(exchange, then: $0) }
+    }
+
     /// Calls `then` when this member has applied all that was acknowledged before now, or with the
-    /// reason why it cannot.
+    /// reason why it cannot: at the latest after the request timeout, or when the client has left.
     func awaitBarrier(_ exchange: Exchange, then: @escaping (ServerError?) -> Void) {
-        let waiter = BarrierWaiter { failure in
-            failure == .leaderChanged ? self.awaitBarrier(exchange, then: then) : then(failure)
+        let hasUsers = isEnabled || handler.v3.auth.isEnabled
+        let bytes = hasUsers ? exchange.head.byteCount + exchange.bodyBytes + Self.overheadBytes : 0
+        let total = waitingBytes.add(bytes, ordering: .relaxed).newValue
+        let waiter = BarrierWaiter(handler, dispatchers.dispatcher(of: exchange.eventLoop)) {
+            self.waitingBytes.subtract(bytes, ordering: .relaxed)
+            then($0)
         }
-        _ = dispatchers.dispatcher(of: exchange.eventLoop).awaitBarrier(waiter, of: handler)
+        guard total <= Self.waitingBytesMax else { return waiter.end(.tooManyRequests) }
+        let responder = exchange.client.responder
+        // A request may wait both before and after its body.
+        let earlier = responder.onClose
+        responder.onClose = { [weak waiter, weak audit = exchange.client.audit] in
+            // A client must not hide a rejection by leaving before it.
+            if waiter?.isWaiting == true, hasUsers { audit?.note("incomplete", isDenied: true) }
+            waiter?.end(.timeout)
+            earlier?()
+        }
+        waiter.join()
     }
 
     /// The same before a write. Calls `then` at once if the result is known.
@@ -240,12 +280,52 @@ final class V2Access: Sendable {
     }
 }
 
-private final class BarrierWaiter: ReadIndexWaiter {
-    private let body: (ServerError?) -> Void
+/// Waits for a barrier, across changes of the leader. Confined to its event loop.
+private final class BarrierWaiter: ReadIndexWaiter, ReplyReceiver {
+    private let handler: RequestHandler
+    private let dispatcher: ReplyDispatcher
+    private let deadline: Instant
+    /// Retains the request; `nil` after the end.
+    private var body: ((ServerError?) -> Void)?
+    private var batch: ReadIndexBatch?
+    /// For the deadline once the leader has changed. Until then the timeout of `batch` applies.
+    private var timer: UInt64?
 
-    init(_ body: @escaping (ServerError?) -> Void) { self.body = body }
+    init(
+        _ handler: RequestHandler, _ dispatcher: ReplyDispatcher,
+        _ body: @escaping (ServerError?) -> Void
+    ) {
+        self.handler = handler
+        self.dispatcher = dispatcher
+        self.body = body
+        deadline = handler.clock.monotonic().advanced(
+            byMilliseconds: handler.requestTimeoutMilliseconds)
+    }
 
-    func barrierEnded(_ failure: ServerError?) { body(failure) }
+    var isWaiting: Bool { body != nil }
+
+    func join() { batch = dispatcher.awaitBarrier(self, of: handler) }
+
+    func barrierEnded(_ failure: ServerError?) {
+        batch = nil
+        guard failure == .leaderChanged, isWaiting else { return end(failure) }
+        if timer == nil {
+            let left = deadline.nanoseconds(since: handler.clock.monotonic())
+            timer = dispatcher.register(self, timeoutMilliseconds: left / 1_000_000)
+        }
+        join()
+    }
+
+    func receive(_ reply: Reply, token: UInt64) {}
+
+    func timedOut(token: UInt64) { end(handler.errorAfterFullTimeout()) }
+
+    /// Only the first call has an effect.
+    func end(_ failure: ServerError?) {
+        batch.take()?.leave()
+        if let timer = timer.take() { dispatcher.cancel(timer) }
+        body.take()?(failure)
+    }
 }
 
 extension HTTPRequestHead {

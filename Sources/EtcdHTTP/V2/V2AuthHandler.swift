@@ -215,6 +215,7 @@ struct V2AuthHandler: Sendable {
                 isRoot ? body() : V2AuthHandler.reject(exchange)
             }
         }
+        if access.lacksRootWithoutLeader(exchange) { return V2AuthHandler.reject(exchange) }
         exchange.method == "GET" ? check(nil) : access.catchUp(exchange, then: check)
     }
 

@@ -50,6 +50,10 @@ final class V2KeysHandler: Sendable {
             if let failure { return responses.respond(exchange.client, failure: failure) }
             authorize(exchange, request, key: key)
         }
+        let isDenied = access.deniesWithoutLeader(exchange) {
+            access.checkKey(exchange, key: key, recursive: request.operation.recursive, then: $0)
+        }
+        if isDenied { return rejectCredentials(exchange) }
         switch request.operation.method {
         case .get: proceed(nil)
         case .quorumGet: access.awaitBarrier(exchange, then: proceed)

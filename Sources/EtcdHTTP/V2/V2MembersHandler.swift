@@ -27,6 +27,7 @@ struct V2MembersHandler: Sendable {
         if exchange.method == "GET" {
             return access.whenReader(exchange) { read(exchange, name: name) }
         }
+        if access.lacksRootWithoutLeader(exchange) { return V2AuthHandler.reject(exchange) }
         access.catchUp(exchange) { failure in
             if let failure { return respond(exchange, failure, about: .none) }
             access.checkRoot(exchange) { isRoot in

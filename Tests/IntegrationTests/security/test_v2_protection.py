@@ -5,6 +5,7 @@ import contextlib
 import json
 import os
 import pathlib
+import select
 import socket
 
 import pytest
@@ -165,6 +166,46 @@ def test_follower_that_lags(closing):
         wire.send(rawhttp.encode("PUT", "/v2/keys/k", [*FORM, ("Content-Length", str(MIB))]))
         assert wire.head().status == 401, "without the body"
     assert statuses(lambda: as_root("AuthDisable"), []) == [200, 404, 200, 400, 404, 400]
+
+
+def follower_with_users(closing, *flags):
+    """A follower whose only peer has been killed."""
+    cluster = closing(harness.Cluster(2, flags=["--bcrypt-cost", "4"])).start()
+    member, other = cluster.followers()[0], cluster.leader()
+    enable_users(other)
+    member.terminate()
+    member.start(extra=flags)
+    harness.eventually(lambda: member.request(
+        "GET", "/v2/keys/?quorum=true", headers=basic("root")).status == 200, 60, "a quorum read")
+    other.kill()
+    return member
+
+
+def test_strangers_do_not_wait_without_a_quorum(closing):
+    member = follower_with_users(closing)
+    harness.eventually(lambda: b"etcd_server_has_leader 0" in member.request("GET", "/metrics").body,
+                       30, "the loss of the leader")
+    for method, target in [("PUT", "/v2/keys/k"), ("DELETE", "/v2/keys/k"),
+                           ("GET", "/v2/keys/?quorum=true"), ("DELETE", "/v2/members/1"),
+                           ("DELETE", "/v2/auth/users/u")]:
+        assert member.request(method, target).status == 401, (method, target)
+
+
+def test_requests_that_wait_without_a_quorum(closing):
+    """They wait for a barrier before any password is compared. The request timeout is 65 seconds."""
+    member = follower_with_users(closing, "--election-timeout", "30000")
+
+    def send():
+        wire = closing(rawhttp.Wire(member.address))
+        wire.send(rawhttp.encode("PUT", "/v2/keys/k", basic("root", "wrong") + FORM,
+                                 b"value=" + b"x" * (9 * MIB)))
+        return wire
+    wires = {wire.socket: wire for wire in [send() for _ in range(8)]}
+    [rejected] = select.select(list(wires), [], [], 30)[0]
+    assert b"too many requests" in wires.pop(rejected).response().body, "seven fit into 64 MiB"
+    for wire in wires.values():
+        wire.close()
+    harness.eventually(lambda: send().silent(2), 30, "room after the clients have left")
 
 
 def test_an_anonymous_watch_ends_when_users_are_enabled(start):
