@@ -12,46 +12,51 @@ final class AnonymousStreams: Sendable {
     static let perConnection = 4
     /// Further calls, for all connections together.
     static let sharedMax = 1_024
-    /// UNAVAILABLE, so that clients retry: this member may lag behind their login.
+    /// So that one connection cannot take all of them.
+    static let connectionMax = 128
+    /// For calls without a token.
     static let tooMany = GRPCStatus(
         .unavailable, "etcdserver: too many streams without a valid token or certificate")
 
     /// Counts one call until it is released.
     final class Slot {
         private let owner: AnonymousStreams
-        private let client: String
+        /// Retained, so that no other connection gets its identifier.
+        private let connection: ConnectionInfo
 
-        fileprivate init(_ owner: AnonymousStreams, _ client: String) {
+        fileprivate init(_ owner: AnonymousStreams, _ connection: ConnectionInfo) {
             self.owner = owner
-            self.client = client
+            self.connection = connection
         }
 
-        deinit { owner.release(client) }
+        deinit { owner.release(ObjectIdentifier(connection)) }
     }
 
     private struct State {
-        var counts: [String: Int] = [:]
+        var counts: [ObjectIdentifier: Int] = [:]
         var shared = 0
     }
 
     private let state = Mutex(State())
 
-    /// - Parameter client: the address and port of the connection.
-    func admit(_ client: String) throws(GRPCStatus) -> Slot {
+    /// Returns `nil` if a limit is reached.
+    func admit(_ connection: ConnectionInfo) -> Slot? {
+        let client = ObjectIdentifier(connection)
         let isAdmitted = state.withLock { state in
             let count = state.counts[client] ?? 0
             if count >= Self.perConnection {
-                guard state.shared < Self.sharedMax else { return false }
+                guard count < Self.connectionMax, state.shared < Self.sharedMax else {
+                    return false
+                }
                 state.shared += 1
             }
             state.counts[client] = count + 1
             return true
         }
-        guard isAdmitted else { throw Self.tooMany }
-        return Slot(self, client)
+        return isAdmitted ? Slot(self, connection) : nil
     }
 
-    private func release(_ client: String) {
+    private func release(_ client: ObjectIdentifier) {
         state.withLock { state in
             let count = (state.counts[client] ?? 1) - 1
             if count >= Self.perConnection { state.shared -= 1 }

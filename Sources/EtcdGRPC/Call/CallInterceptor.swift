@@ -69,9 +69,12 @@ extension IncomingCall {
     /// Counts a streaming call of a client that is not authenticated; `nil` for other calls.
     func anonymousSlot() throws(GRPCStatus) -> AnonymousStreams.Slot? {
         guard endpoint.method.isStreaming, let gate = interceptor.memberStatus.permissionGate,
-            gate.handler.authenticationError(metadata.context) != nil
+            let error = gate.handler.authenticationError(metadata.context)
         else { return nil }
-        return try interceptor.anonymousStreams.admit(metadata.connection.remoteAddress)
+        if let slot = interceptor.anonymousStreams.admit(metadata.connection) { return slot }
+        guard metadata.token?.isEmpty == false else { throw AnonymousStreams.tooMany }
+        // Only this error makes a client log in again.
+        throw GRPCStatus(error, of: interceptor.memberStatus.serverVersion)
     }
 
     /// Runs all checks before a call with these keys.

@@ -3,6 +3,7 @@ The timeouts are tested in virtual time, by UnfinishedRequestsTests."""
 
 import contextlib
 import select
+import socket
 import struct
 
 import pytest
@@ -92,7 +93,7 @@ def test_stalled_calls_are_reset_beside_a_watch(member):
 @pytest.mark.parametrize("path", ["/etcdserverpb.Watch/Watch", "/etcdserverpb.Lease/LeaseKeepAlive",
                                   "/grpc.health.v1.Health/Watch"])
 def test_streams_without_credentials(start, closing, path):
-    """Four for each connection and 1024 for all together. Users have as many as they need."""
+    """Four for each connection, and up to 128 from a pool of 1024. Users have as many as they need."""
     member = start(flags=CHEAP)
     with Client(member.client) as client:
         enable_v3(client)
@@ -110,14 +111,39 @@ def test_streams_without_credentials(start, closing, path):
         wire.data(last, v3_wire.message(b""))
         assert wire.finish(last).field("grpc-status") == "0" and wire.alive()
         codes = [wire.streams[number].field("grpc-status") for number in range(1, last, 2)]
-        assert set(codes) <= {None, "14"}
+        # A client logs in again only after UNAUTHENTICATED.
+        assert set(codes) <= {None, "16" if token else "14"}
         return wire, codes.count(None)
     first, count = admitted(1100)
-    assert count == 1028
+    assert count == 128
+    assert [admitted(130)[1] for _ in range(8)] == [128] * 7 + [36]
     assert admitted(20)[1] == admitted(20, "invented.1")[1] == 4
     assert admitted(1100, token)[1] == 1100
     first.socket.close()
     harness.eventually(lambda: admitted(20)[1] == 20, 20, "room after the end of the first client")
+
+
+def test_streams_on_a_unix_socket(closing, tmp_path):
+    """Its clients have no addresses that differ."""
+    path = str(tmp_path / "s")
+    member = closing(harness.Member("unix", flags=CHEAP))
+    member.start(extra=[f"--listen-client-urls={member.client},unix://{path}"]).wait_ready()
+    with Client(member.client) as client:
+        enable_v3(client)
+    counts = []
+    for _ in range(10):
+        wire = closing(v3_wire.Connection(member.address, preface=None))
+        wire.socket.close()
+        wire.socket = socket.socket(socket.AF_UNIX)
+        wire.socket.connect(path)
+        wire.send(v3_wire.PREFACE + v3_wire.settings())
+        for number in range(1, 260, 2):
+            wire.headers(number, v3_wire.grpc_headers("/etcdserverpb.Watch/Watch"))
+        wire.headers(261, v3_wire.grpc_headers("/grpc.health.v1.Health/Check"))
+        wire.data(261, v3_wire.message(b""))
+        assert wire.finish(261).field("grpc-status") == "0" and wire.alive()
+        counts.append(sum(wire.streams[n].field("grpc-status") is None for n in range(1, 260, 2)))
+    assert counts == [128] * 8 + [36, 4]
 
 
 def test_responses_that_are_never_received(member):
