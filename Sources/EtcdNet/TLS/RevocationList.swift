@@ -9,7 +9,14 @@ struct RevocationList: Sendable {
     /// - Parameter bytes: one or more lists, as DER or PEM.
     init(_ bytes: [UInt8]) throws(TLSError) {
         do {
-            serials = try Self.parseAll(bytes.first == 0x30 ? bytes : Self.unwrapped(bytes))
+            if bytes.first != 0x30 {
+                serials = try Self.parseAll(Self.unwrapped(bytes))
+            } else if bytes.last == 0x0A, let all = try? Self.parseAll(bytes.dropLast()) {
+                // Editors and templates end a file with a line break, which etcd ignores.
+                serials = all
+            } else {
+                serials = try Self.parseAll(bytes)
+            }
         } catch {
             throw TLSError("malformed certificate revocation list: \(error)")
         }
@@ -25,9 +32,12 @@ struct RevocationList: Sendable {
         Array(number.drop { $0 == 0 })
     }
 
+    /// Skips other documents, such as the certificate of the CA.
     private static func unwrapped(_ bytes: [UInt8]) throws -> [UInt8] {
-        try PEMDocument.parseMultiple(pemString: String(decoding: bytes, as: UTF8.self))
-            .flatMap(\.derBytes)
+        // A list in DER between the documents would be taken for a comment.
+        if bytes.contains(0) { throw ASN1Error.invalidPEMDocument(reason: "PEM mixed with DER") }
+        return try PEMDocument.parseMultiple(pemString: String(decoding: bytes, as: UTF8.self))
+            .filter { $0.discriminator.hasSuffix("CRL") }.flatMap(\.derBytes)
     }
 
     private static func parseAll(_ bytes: [UInt8]) throws -> Set<[UInt8]> {

@@ -153,7 +153,8 @@ def test_several_lists_in_a_file(world, der):
     others = world.visitors(world.ca.leaf("other"))
     lists = [pathlib.Path(authority.revoke(pair, der=der)).read_bytes()
              for authority, pair in ((world.middle, below), (world.ca, leaf))]
-    pathlib.Path(world.ca.crl_file).write_bytes(b"".join(lists))
+    pathlib.Path(world.ca.crl_file).write_bytes(
+        b"".join(lists) + (b"\n" if der else pathlib.Path(world.ca.cert).read_bytes()))
     assert ever_served(doomed) == []
     world.member.kill()
     world.member.start().wait_ready()
