@@ -27,6 +27,7 @@ package protocol LeaderRelay: Sendable {
 final class LeaseQuery<Response: Sendable>: ReplyReceiver {
     /// Pause between attempts, as in etcd.
     static var retryMilliseconds: Int64 { 50 }
+    static var leaderCheckMilliseconds: Int64 { 200 }
 
     private let handler: RequestHandler
     private let dispatcher: ReplyDispatcher
@@ -38,6 +39,8 @@ final class LeaseQuery<Response: Sendable>: ReplyReceiver {
     private var pending: (request: RequestID, response: Response)?
     /// The ReadIndex request that confirms that this member leads and is up to date.
     private var barrier: RequestID?
+    /// The number of the latest attempt. The failures of earlier ones are ignored.
+    private var attempts = 0
 
     init(
         handler: RequestHandler, dispatcher: ReplyDispatcher,
@@ -63,6 +66,8 @@ final class LeaseQuery<Response: Sendable>: ReplyReceiver {
 
     private func attempt(isConfirmed: Bool = false) {
         guard done != nil else { return }
+        attempts += 1
+        let number = attempts
         switch here(isConfirmed, { self.address() }) {
         case .here(let response): finish(.success(response))
         case .afterCheckpoint(let request, let response): pending = (request, response)
@@ -74,9 +79,10 @@ final class LeaseQuery<Response: Sendable>: ReplyReceiver {
                 switch outcome {
                 case .success(let response): self.finish(.success(response))
                 case .failure(ServerError.leaseNotFound): self.finish(.failure(.leaseNotFound))
-                case .failure: self.attemptLater()
+                case .failure: if number == self.attempts { self.attemptLater() }
                 }
             }
+            attemptIfReplaced(leader, attempt: number)
         case .failed(.noLeader), .failed(.notPrimaryLessor):
             startClock()
             attemptLater()
@@ -84,8 +90,24 @@ final class LeaseQuery<Response: Sendable>: ReplyReceiver {
         }
     }
 
+    /// Does not wait for a leader that has stopped responding once another one is elected: a lease
+    /// may be shorter than the timeout of the forwarded request.
+    private func attemptIfReplaced(_ leader: [String], attempt number: Int) {
+        dispatcher.eventLoop.assumeIsolated().scheduleTask(
+            in: .milliseconds(Self.leaderCheckMilliseconds)
+        ) {
+            guard self.done != nil, number == self.attempts else { return }
+            if self.handler.leaderURLs == leader {
+                self.attemptIfReplaced(leader, attempt: number)
+            } else {
+                self.attempt()
+            }
+        }
+    }
+
     private func attemptLater() {
         guard done != nil else { return }
+        attempts += 1
         dispatcher.eventLoop.assumeIsolated().scheduleTask(
             in: .milliseconds(Self.retryMilliseconds)
         ) {
