@@ -49,6 +49,8 @@ struct EndpointSyntax {
         guard let number = UInt16(port) ?? self.port(ofService: port.lowercased()) else {
             return text
         }
+        // As for Go, the wildcard of IPv6 stands for this machine in both families.
+        if host == "[::]" { return "localhost:\(number)" }
         return "\(host.isEmpty || host == "[]" ? "127.0.0.1" : host):\(number)"
     }
 

@@ -23,6 +23,9 @@ package struct RemoteMethod: Sendable, Hashable {
     package var isRepeatable: Bool
     /// Whether a member without a leader would only let the call wait.
     package var needsLeader: Bool
+    /// Whether this is a duplex method that is called like a unary one. The call ends with its
+    /// first response, and not with its request: etcd's proxy would then cancel it.
+    package var endsWithResponse = false
 
     package init(
         _ service: String, _ name: String, shape: Shape = .unary, isRepeatable: Bool = false,
@@ -150,7 +153,11 @@ extension LeaseRevokeRequest: ClientRequest {
 /// A single renewal.
 extension LeaseKeepAliveRequest: ClientRequest {
     package typealias Response = LeaseKeepAliveResponse
-    package static let method = RemoteMethod.read(Service.lease, "LeaseKeepAlive")
+    package static let method = {
+        var single = RemoteMethod.keepAlive
+        (single.shape, single.endsWithResponse) = (.unary, true)
+        return single
+    }()
 }
 
 extension LeaseTimeToLiveRequest: ClientRequest {

@@ -25,7 +25,12 @@ struct Main {
         NameService.configure()
         Task.detached {
             let arguments = Array(CommandLine.arguments.dropFirst())
-            let program = CommandLine.arguments.first ?? "etcd-swift"
+            guard let program = CommandLine.arguments.first else {
+                // Otherwise any tool would start a member with the default settings.
+                Daemon.write(
+                    "etcd-swift: cannot read the arguments; mount /proc\n", to: STDERR_FILENO)
+                exit(1)
+            }
             if let code = await Subcommand.run(program: program, arguments: arguments) {
                 exit(code)
             }

@@ -122,7 +122,7 @@ package final class ClusterCall: GRPCClientCallDelegate {
         self.connection = connection
         endpoint.add(self)
         for request in requests { call.send { request.encode(into: &$0) } }
-        if method.shape != .duplex { call.halfClose() }
+        if method.shape != .duplex, !method.endsWithResponse { call.halfClose() }
     }
 
     /// Gives up the present endpoint, if the call can be repeated or its owner can continue it.
@@ -147,6 +147,7 @@ package final class ClusterCall: GRPCClientCallDelegate {
             receiver?.received(message)
         } else if response == nil {
             response = message
+            if method.endsWithResponse { succeed() }
         } else {
             abort(GRPCStatus(.internal, "the server sent more than one response"))
         }

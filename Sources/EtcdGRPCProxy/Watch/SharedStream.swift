@@ -12,7 +12,7 @@ final class SharedStream {
         case current
         /// Watches that began with a long history, and would delay the progress of current ones.
         case history
-        /// A single watch whose request is so long that a member might end the call.
+        /// A single watch whose request or response may be so long that it ends the call.
         case exclusive(ObjectIdentifier)
     }
 

@@ -115,7 +115,12 @@ final class SharedWatch: WatchReceiver {
         begin(on: kind)
     }
 
-    func failed(_ status: GRPCStatus) { finish(.failed(status)) }
+    func failed(_ status: GRPCStatus) {
+        // A response that is too long may belong to any watch of the stream.
+        let own = SharedStream.Kind.exclusive(ObjectIdentifier(self))
+        if status.code == .resourceExhausted, place?.stream.kind != own { return begin(on: own) }
+        finish(.failed(status))
+    }
 
     /// Passes a final delivery to all clients.
     private func finish(_ delivery: WatchDelivery) {

@@ -133,9 +133,9 @@ package final class GRPCClientConnection: ChannelInboundHandler {
         block.add(name: "user-agent", value: "etcd-swift")
         if let timeout {
             // gRPC's format: at most eight digits and a unit.
-            let milliseconds = max(1, timeout.nanoseconds / 1_000_000)
+            let milliseconds = min(max(1, timeout.nanoseconds / 1_000_000), 1 << 42)
             let text =
-                milliseconds < 100_000_000 ? "\(milliseconds)m" : "\(milliseconds / 1_000)S"
+                milliseconds < 100_000_000 ? "\(milliseconds)m" : "\(milliseconds / 60_000 + 1)M"
             block.add(name: "grpc-timeout", value: text)
         }
         block.add(metadata)

@@ -158,7 +158,7 @@ def test_killed_holder(member):
 @both
 def test_endpoint_forms(ctl, member):
     port, secure, place = member.port, member.secure, member.directory
-    plain = [f":{port}", f"http://:{port}", f"HTTP://127.0.0.1:{port}", f"[127.0.0.1]:+{port}",
+    plain = [f":{port}", f"[::]:{port}", f"http://:{port}", f"HTTP://127.0.0.1:{port}", f"[127.0.0.1]:+{port}",
              f"http://u:p@127.0.0.1:{port}/a/b?c#d", f", bad address ,127.0.0.1:{port},",
              f'"127.0.0.1:{port}"',
              "unix:plain:0", "unix://plain:0", f"unix:{place}/plain:0", f"UNIX://{place}/pl%61in:0"]
