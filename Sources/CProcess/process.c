@@ -6,9 +6,11 @@
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <limits.h>
 #include <poll.h>
 #include <signal.h>
 #include <stdbool.h>
+#include <stdint.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/auxv.h>
@@ -181,6 +183,25 @@ static long now_milliseconds(void) {
     return now.tv_sec * 1000 + now.tv_nsec / 1000000;
 }
 
+// Stores the latest deadline that has arrived. Returns false if the channel has ended.
+static bool receive_deadlines(long *deadline) {
+    while (true) {
+        int64_t received;
+        ssize_t count = recv(own_channel, &received, sizeof received, MSG_DONTWAIT);
+        if (count != sizeof received) return count < 0 && errno == EAGAIN;
+        *deadline = received;
+    }
+}
+
+void process_kill_orphans(void) {
+    while (true) {
+        while (waitpid(-1, NULL, WNOHANG | __WALL) > 0) {}
+        signal_descendants(SIGKILL, 0);
+        if (descendant_count == 0) return;
+        poll(NULL, 0, kill_interval_milliseconds);
+    }
+}
+
 // Runs with all signals blocked.
 static _Noreturn void supervise(const char *path, char *const *arguments, char *const *variables,
                                 int grace_milliseconds) {
@@ -204,12 +225,13 @@ static _Noreturn void supervise(const char *path, char *const *arguments, char *
     struct pollfd events[] = {{.fd = signalfd(-1, &child_signal, SFD_NONBLOCK), .events = POLLIN},
                               {.fd = own_channel, .events = POLLIN}};
     if (events[0].fd < 0) report(-errno);
-    bool is_ending = false;
-    long kill_time = 0;
+    bool is_ending = false, is_overdue = false;
+    long kill_time = 0, deadline = LONG_MAX;
     int result = 0;
+    receive_deadlines(&deadline);
     while (true) {
-        long rest = kill_time - now_milliseconds();
-        poll(events, is_ending ? 1 : 2, !is_ending ? -1 : rest > 0 ? (int)rest : 0);
+        long rest = (is_ending ? kill_time : deadline) - now_milliseconds();
+        poll(events, is_ending ? 1 : 2, rest < 0 ? 0 : rest > INT_MAX ? INT_MAX : (int)rest);
         struct signalfd_siginfo received;
         while (read(events[0].fd, &received, sizeof received) > 0) {}
         int status;
@@ -219,8 +241,10 @@ static _Noreturn void supervise(const char *path, char *const *arguments, char *
             result = status;
             program = 0;
         }
-        if (ended < 0) report(result);
-        if (!is_ending && events[1].revents != 0) {
+        if (ended < 0) report(is_overdue ? -ETIMEDOUT : result);
+        bool is_cancelled = !is_ending && !receive_deadlines(&deadline);
+        if (!is_ending && program != 0) is_overdue = now_milliseconds() >= deadline;
+        if (!is_ending && (is_cancelled || is_overdue)) {
             is_ending = true;
             signal_descendants(SIGTERM, program);
             kill_time = now_milliseconds() + grace_milliseconds;
@@ -235,6 +259,8 @@ static _Noreturn void supervise(const char *path, char *const *arguments, char *
 
 int process_start(const char *path, char *const *arguments, char *const *variables, int channel,
                   int grace_milliseconds) {
+    // For `process_kill_orphans`.
+    if (grace_milliseconds >= 0) prctl(PR_SET_CHILD_SUBREAPER, 1);
     // The handlers of this process must not run in the child.
     sigset_t all, previous;
     sigfillset(&all);

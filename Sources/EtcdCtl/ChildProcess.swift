@@ -3,6 +3,7 @@
 import CProcess
 import EtcdCommandLine
 import Glibc
+import NIOCore
 import RuntimeCore
 
 /// As with etcd's programs, a command reads from `/dev/null`, and shares the output, the process
@@ -26,21 +27,26 @@ enum ChildProcess {
 
     /// Runs a command that must not outlive a lock, and waits for its end.
     ///
-    /// If the calling task is cancelled, or this process ends, even by SIGKILL, the command and all
-    /// its descendants receive SIGTERM at once and SIGKILL after `grace`. The function then throws
-    /// when all of them have ended. Processes that the command leaves at its own end keep running.
+    /// If the calling task is cancelled, the latest deadline passes, or this process ends, even by
+    /// SIGKILL, the command and all its descendants receive SIGTERM at once and SIGKILL after
+    /// `grace`. The function then throws when all of them have ended. Processes that the command
+    /// leaves at its own end keep running.
     ///
     /// - Parameters:
     ///   - command: the program, searched in `PATH`, and its arguments.
     ///   - environment: further variables as `NAME=value`. As with etcd's `lock`, they do not
     ///     replace those of this process.
+    ///   - deadlines: each replaces the previous one, and the command starts after the first.
+    ///     Another process enforces them, also while this one is stopped or blocked.
     static func run(
-        _ command: [String], environment: [OutputText], grace: Duration = .seconds(1)
+        _ command: [String], environment: [OutputText], grace: Duration = .seconds(1),
+        deadlines: AsyncStream<NIODeadline>? = nil
     ) async throws(Failure) {
         if Task.isCancelled { throw Failure(description: "context canceled") }
         try await run(
             command, variables: environment.map(\.bytes) + ownVariables,
-            graceMilliseconds: Int32(clamping: max(0, Int64(grace / .milliseconds(1)))))
+            graceMilliseconds: Int32(clamping: max(0, Int64(grace / .milliseconds(1)))),
+            deadlines: deadlines)
         if Task.isCancelled { throw Failure(description: "context canceled", hasRun: true) }
     }
 
@@ -56,7 +62,8 @@ enum ChildProcess {
 
     /// - Parameter variables: of several with one name, the last one counts.
     private static func run(
-        _ command: [String], variables: [[UInt8]], graceMilliseconds: Int32
+        _ command: [String], variables: [[UInt8]], graceMilliseconds: Int32,
+        deadlines: AsyncStream<NIODeadline>? = nil
     ) async throws(Failure) {
         let path = try find(command.first ?? "")
         func failure(_ code: Int32) -> Failure {
@@ -72,6 +79,7 @@ enum ChildProcess {
         guard socketpair(AF_UNIX, kind, 0, &ends) == 0 else { throw failure(errno) }
         let channel = ends[0]
         defer { close(channel) }
+        if let first = await deadlines?.first(where: { _ in true }) { send(first, to: channel) }
         let words = ([path] + command).map { copy(ArgumentText.bytes($0).array) }
         let settings = unique.reversed().map { copy($0) }
         let child = process_start(
@@ -81,15 +89,32 @@ enum ChildProcess {
         close(ends[1])
         if child < 0 { throw failure(-child) }
 
+        let extensions = Task {
+            guard let deadlines else { return }
+            for await deadline in deadlines { send(deadline, to: channel) }
+        }
         var status = await withTaskCancellationHandler {
             await Waiter.status(of: child)
         } onCancel: {
             shutdown(channel, Int32(SHUT_WR))
         }
+        extensions.cancel()
+        await extensions.value
         // A report replaces the status of the process that has sent it.
-        _ = recv(channel, &status, MemoryLayout<Int32>.size, Int32(MSG_DONTWAIT))
+        let isReported = recv(channel, &status, MemoryLayout<Int32>.size, Int32(MSG_DONTWAIT)) > 0
+        if !isReported, graceMilliseconds >= 0 { process_kill_orphans() }
+        if status == -ETIMEDOUT {
+            throw Failure(
+                description: "the lease of the lock was not renewed in time", hasRun: true)
+        }
         if status < 0 { throw failure(-status) }
         if status != 0 { throw Failure(waitStatus: status) }
+    }
+
+    private static func send(_ deadline: NIODeadline, to channel: Int32) {
+        var milliseconds = Int64(deadline.uptimeNanoseconds / 1_000_000)
+        _ = Glibc.send(
+            channel, &milliseconds, MemoryLayout<Int64>.size, Int32(MSG_DONTWAIT | MSG_NOSIGNAL))
     }
 
     /// Returns the path of a program. Like Go, rejects one that a relative entry of `PATH` finds.

@@ -19,12 +19,16 @@ package final class Session: Sendable {
     package let lease: Int64
     /// The time that work has to end itself, between its cancellation and the earliest expiry.
     package let margin: TimeAmount
+    /// The time at which the work will be cancelled, again after each renewal. For one reader.
+    package let deadlines: AsyncStream<NIODeadline>
+    private let renewed: AsyncStream<NIODeadline>.Continuation
     private let end = Mutex(NIODeadline.distantPast)
 
     private init(client: Client, lease: Int64, ttl: TimeAmount) {
         self.client = client
         self.lease = lease
         margin = min(.nanoseconds(ttl.nanoseconds / 8), .seconds(2))
+        (deadlines, renewed) = AsyncStream.makeStream(bufferingPolicy: .bufferingNewest(1))
     }
 
     /// The cluster does not let the lease expire before this time.
@@ -85,6 +89,7 @@ package final class Session: Sendable {
         let validUntil = response == nil ? .distantPast : renewals.validUntil
         end.withLock { $0 = validUntil }
         guard response != nil else { throw Self.expired }
+        renewed.yield(validUntil - margin)
         return renewals
     }
 }

@@ -32,7 +32,7 @@ enum LockCommand {
                             try? context.output.show(state)
                             return await interruption.wait()
                         }
-                        let code = await run(command, lock, state, margin: session.margin)
+                        let code = await run(command, lock, state, in: session)
                         if !Task.isCancelled { exitCode.withLock { $0 = code } }
                     }
                 }
@@ -60,9 +60,9 @@ enum LockCommand {
     }
 
     /// Returns the exit code of the command. If the task is cancelled because the lock is lost, the
-    /// command and its descendants are ended within `margin`.
+    /// command and its descendants are ended within the session's margin.
     private static func run(
-        _ command: [String], _ lock: Lock, _ state: RangeResponse, margin: TimeAmount
+        _ command: [String], _ lock: Lock, _ state: RangeResponse, in session: Session
     ) async -> Int32 {
         let environment: [OutputText] = [
             "ETCD_LOCK_KEY=\(lock.key)", "ETCD_LOCK_REV=\(state.header?.revision ?? 0)",
@@ -70,7 +70,9 @@ enum LockCommand {
         return await withTaskCancellationHandler {
             do throws(ChildProcess.Failure) {
                 try await ChildProcess.run(
-                    command, environment: environment, grace: .nanoseconds(margin.nanoseconds / 2))
+                    command, environment: environment,
+                    grace: .nanoseconds(session.margin.nanoseconds / 2),
+                    deadlines: session.deadlines)
                 return 0
             } catch {
                 ToolOutput.writeError("Error: \(error)\n")

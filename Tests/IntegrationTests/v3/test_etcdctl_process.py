@@ -153,6 +153,33 @@ def test_killed_holder(member):
             os.kill(pid, signal.SIGKILL)
 
 
+@pytest.mark.parametrize("fault", ["stopped etcdctl", "killed supervisor"])
+def test_command_ends_without_one_of_its_keepers(member, fault):
+    words = [*CTL, "--endpoints", member.client, "lock", "--ttl=6", os.urandom(8).hex(), "--",
+             "sh", "-c", "trap '' TERM; sleep 600 & echo $! $PPID; wait"]
+    with started(words) as process:
+        worker, supervisor = map(int, process.stdout.readline().split())
+        try:
+            if fault == "stopped etcdctl":
+                process.send_signal(signal.SIGSTOP)
+                eventually(lambda: not is_running(worker), 60, "the end of the command")
+                process.send_signal(signal.SIGCONT)
+            else:
+                os.kill(supervisor, signal.SIGKILL)
+            assert process.wait(60) != 0
+            assert not is_running(worker)
+        finally:
+            if is_running(worker):
+                os.kill(worker, signal.SIGKILL)
+
+
+@both
+def test_longest_lease(ctl, member):
+    words = [*ctl, "--endpoints", member.client, "--command-timeout=99999h"]
+    subprocess.run([*words, "put", "a", "1"], check=True, timeout=60)
+    subprocess.run([*words, "lock", "--ttl=9000000000", "long", "true"], check=True, timeout=60)
+
+
 # -------------------------------------------------------------------------------- endpoints
 
 @both
