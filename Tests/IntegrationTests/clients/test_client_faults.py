@@ -13,7 +13,7 @@ import pytest
 
 from fault_tools import (CHEAP_PASSWORDS, PATIENCE, Command, Nginx, Observer, Proxy, cluster_of,
                          needs_firewall, needs_nginx, partition)
-from harness import OURS, eventually, free_port
+from harness import OURS, REFERENCE, eventually, free_port
 from tls_certs import Authority
 from tls_member import SecureMember, authority_flags
 from v3_client import Answer, Client, done
@@ -186,3 +186,44 @@ def test_certificate_while_users_are_added(tmp_path, closing):
         thread.result()
     assert len(observer.call("UserList").users) > 10
     assert [kv.version for kv in observer.keys("key/")] == [1] * 40
+
+
+def test_renewals_through_the_proxy_of_etcd(start, closing):
+    """It cancels a renewal whose request stream has ended."""
+    member = start()
+    proxy = closing(Proxy(REFERENCE, [member.client])).start()
+    lease = closing(Client(member.client)).grant(600).ID
+    for words in (["lease", "keep-alive", "--once", f"{lease:x}"], ["lock", "name", "true"]):
+        command = closing(Command(OURS, [proxy.client], *words))
+        assert command.wait() == 0, command
+
+
+def test_renewal_does_not_wait_for_a_stopped_leader(closing):
+    """The follower forwards it to the new leader. It used to fail when its time was over."""
+    cluster = closing(cluster_of(3)).start()
+    client = closing(Client(cluster.followers()[0].client))
+    lease = client.grant(600).ID
+    leader = cluster.leader()
+    leader.pause()
+    try:
+        with client.stream("LeaseKeepAlive", {"ID": lease}) as renewals:
+            response = renewals.next(PATIENCE)
+            assert not isinstance(response, Answer) and response.TTL == 600, response
+    finally:
+        leader.resume()
+
+
+def test_long_response_ends_only_its_own_watch(start, closing):
+    member = start()
+    proxy = closing(Proxy(OURS, [member.client]))
+    proxy.command.append("--max-recv-bytes=100000")
+    proxy.start()
+    writer = closing(Client(member.client))
+    writer.put("short", "first")
+    bystander = closing(Command(OURS, [proxy.client], "watch", "short", "--rev=1"))
+    eventually(lambda: "first" in bystander.lines(), PATIENCE, "the first event")
+    writer.put("long", "x" * 200_000)
+    offender = closing(Command(OURS, [proxy.client], "watch", "long", "--rev=1"))
+    assert offender.wait() != 0 and "larger than max" in offender.errors(), offender
+    writer.put("short", "second")
+    eventually(lambda: bystander.lines()[2::3] == ["first", "second"], PATIENCE, "the second event")
