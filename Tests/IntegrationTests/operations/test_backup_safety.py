@@ -115,6 +115,8 @@ def test_return_to_the_past(start, url, tmp_path, how):
     shutil.rmtree(member.data_dir)
     shutil.move(past, member.data_dir)
     member.start().wait_ready()
+    # The member compares its revision with the backups before the puts make up for the loss.
+    await_backups(1, member)
     put(member, 20, "other")
     await_backups(3, member)
     assert good <= names(url)

@@ -380,8 +380,8 @@ def test_cluster(program):
         assert lines("member", "remove", late)[0].startswith(f"Member {late} removed from")
 
         watch = side.start(program, "watch", "w")
-        first, *others = cluster.members
-        harness.eventually(lambda: watching(first), 20, "the watch")
+        harness.eventually(lambda: any(map(watching, cluster.members)), 20, "the watch")
+        first, *others = sorted(cluster.members, key=lambda member: not watching(member))
         first.kill()
         with Client(others[0].client) as client:
             # The member that was killed may have been the leader.

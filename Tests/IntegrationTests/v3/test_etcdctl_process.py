@@ -72,7 +72,9 @@ def test_inheritance(ctl, member, kind):
     words = lock(ctl, member, *command) if kind == "lock" else [
         *ctl, "--endpoints", member.client, "watch", "--rev=1", key, "--", *command]
     script = "trap '' HUP QUIT USR1 PIPE; echo input | exec \"$@\" 7</dev/null"
-    with started(["sh", "-c", script, "-", *words], start_new_session=True) as process:
+    with started(["sh", "-c", script, "-", *words], start_new_session=True,
+                 # A shell ignores it for jobs in the background, as pytest may be one.
+                 preexec_fn=lambda: signal.signal(signal.SIGINT, signal.SIG_DFL)) as process:
         try:
             for line in process.stdout:
                 assert "input" not in line
