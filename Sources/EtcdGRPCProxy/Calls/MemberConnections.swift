@@ -41,9 +41,14 @@ struct Caller: Sendable, Hashable {
     /// revoked.
     let token: String
     let requiresLeader: Bool
+    /// The only stream that may use the call; `nil` for any.
+    private let owner: ObjectIdentifier?
 
-    init(_ metadata: CallMetadata) {
+    /// - Parameter stream: a stream of watches. With a token it shares nothing: if another stream
+    ///   lost a permission, its watches could not be created again with that outdated token.
+    init(_ metadata: CallMetadata, stream: AnyObject? = nil) {
         token = metadata.token ?? ""
+        owner = token.isEmpty ? nil : stream.map { ObjectIdentifier($0) }
         requiresLeader = metadata.requiresLeader
     }
 

@@ -51,7 +51,7 @@ final class ClientWatch {
         let keys = WatchedKeys(
             key: namespace.key(request.key.isEmpty ? [0] : request.key),
             end: namespace.end(request.rangeEnd), filters: request.progressNotify ? filters : [],
-            caller: Caller(stream.call.metadata))
+            caller: Caller(stream.call.metadata, stream: stream))
         let made = WatchSubscription(self, keys: keys, from: next, loop: stream.call.eventLoop)
         subscription = made
         stream.service.onHub { $0.add(made) }
@@ -126,8 +126,8 @@ final class ClientWatch {
             response.watchID = id
             response.created = !isCreated
             stream.ended(self, response)
-        case .failed(.permissionRevoked):
-            // It may concern only another client with this token: the member decides again.
+        case .failed(.permissionRevoked) where source.keys.caller.token.isEmpty:
+            // It may concern only another client of the shared stream: the member decides again.
             subscription = nil
             subscribe()
         case .failed(let status):
