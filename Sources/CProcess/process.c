@@ -193,8 +193,11 @@ static bool receive_deadlines(long *deadline) {
     }
 }
 
+// Whether all descendants of this process stem from a supervisor.
+static bool adopts_orphans;
+
 void process_kill_orphans(void) {
-    while (true) {
+    while (adopts_orphans) {
         while (waitpid(-1, NULL, WNOHANG | __WALL) > 0) {}
         signal_descendants(SIGKILL, 0);
         if (descendant_count == 0) return;
@@ -225,7 +228,7 @@ static _Noreturn void supervise(const char *path, char *const *arguments, char *
     struct pollfd events[] = {{.fd = signalfd(-1, &child_signal, SFD_NONBLOCK), .events = POLLIN},
                               {.fd = own_channel, .events = POLLIN}};
     if (events[0].fd < 0) report(-errno);
-    bool is_ending = false, is_overdue = false;
+    bool is_ending = false, is_overdue = false, is_interrupted = false;
     long kill_time = 0, deadline = LONG_MAX;
     int result = 0;
     receive_deadlines(&deadline);
@@ -241,11 +244,14 @@ static _Noreturn void supervise(const char *path, char *const *arguments, char *
             result = status;
             program = 0;
         }
+        // A program that handles SIGTERM may exit with 0 although it has not done its work.
+        if (is_interrupted && program == 0 && result == 0) result = -ECANCELED;
         if (ended < 0) report(is_overdue ? -ETIMEDOUT : result);
         bool is_cancelled = !is_ending && !receive_deadlines(&deadline);
         if (!is_ending && program != 0) is_overdue = now_milliseconds() >= deadline;
         if (!is_ending && (is_cancelled || is_overdue)) {
             is_ending = true;
+            is_interrupted = program != 0;
             signal_descendants(SIGTERM, program);
             kill_time = now_milliseconds() + grace_milliseconds;
         } else if (!is_ending) {
@@ -259,8 +265,11 @@ static _Noreturn void supervise(const char *path, char *const *arguments, char *
 
 int process_start(const char *path, char *const *arguments, char *const *variables, int channel,
                   int grace_milliseconds) {
-    // For `process_kill_orphans`.
-    if (grace_milliseconds >= 0) prctl(PR_SET_CHILD_SUBREAPER, 1);
+    // After `helper & exec etcdctl`, there are children that are none of our business.
+    siginfo_t other;
+    adopts_orphans = grace_milliseconds >= 0 &&
+                     waitid(P_ALL, 0, &other, WEXITED | WNOHANG | WNOWAIT) < 0 &&
+                     prctl(PR_SET_CHILD_SUBREAPER, 1) == 0;
     // The handlers of this process must not run in the child.
     sigset_t all, previous;
     sigfillset(&all);

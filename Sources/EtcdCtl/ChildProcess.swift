@@ -23,6 +23,8 @@ enum ChildProcess {
         process_note_inherited_descriptors()
         // If the signal is ignored, the system discards the exit status of children.
         signal(SIGCHLD, SIG_DFL)
+        // Go ignores these. They may be meant for a command in the same process group.
+        for number in [SIGUSR1, SIGUSR2, SIGALRM] { signal(number, SIG_IGN) }
     }
 
     /// Runs a command that must not outlive a lock, and waits for its end.
@@ -47,7 +49,6 @@ enum ChildProcess {
             command, variables: environment.map(\.bytes) + ownVariables,
             graceMilliseconds: Int32(clamping: max(0, Int64(grace / .milliseconds(1)))),
             deadlines: deadlines)
-        if Task.isCancelled { throw Failure(description: "context canceled", hasRun: true) }
     }
 
     /// Runs a command that may outlive this process, and waits for its end. Ignores cancellation.
@@ -103,6 +104,7 @@ enum ChildProcess {
         // A report replaces the status of the process that has sent it.
         let isReported = recv(channel, &status, MemoryLayout<Int32>.size, Int32(MSG_DONTWAIT)) > 0
         if !isReported, graceMilliseconds >= 0 { process_kill_orphans() }
+        if status == -ECANCELED { throw Failure(description: "context canceled", hasRun: true) }
         if status == -ETIMEDOUT {
             throw Failure(
                 description: "the lease of the lock was not renewed in time", hasRun: true)

@@ -28,13 +28,22 @@ private func untilCancelled() async throws(GRPCStatus) {
 
 @Suite("v3 client: sessions and locks", .timeLimit(.minutes(2)))
 struct SessionTests {
-    @Test("a renewal that hangs is overtaken by another one, and the lease is revoked at the end")
+    @Test("a renewal that hangs is overtaken by another one")
     func hedges() async throws {
         let attempts = Shared(0)
         let scripts = leases(ttl: 600) { call, _ in
             if attempts.next() > 1 { call.respond(LeaseKeepAliveResponse(id: 7, ttl: 600)) }
         }
-        try await withCluster(scripts) { client, members in
+        try await withCluster(scripts) { client, _ in
+            var renewals = LeaseRenewals(of: 7, client: client, until: .now() + minute)
+            let response = try await renewals.next()
+            #expect(response?.ttl == 600)
+        }
+    }
+
+    @Test("short work needs no renewal, and its lease is revoked")
+    func shortWork() async throws {
+        try await withCluster(leases(ttl: 600) { _, _ in }) { client, members in
             #expect(try await Session.run(client, seconds: 600) { $0.lease } == 7)
             try await members[0].wait(for: revoke)
         }
@@ -76,7 +85,9 @@ struct SessionTests {
             }
         }
         try await withCluster(scripts) { client, members in
-            let end = try await Session.run(client, seconds: 600) { $0.validUntil }
+            var renewals = LeaseRenewals(of: 7, client: client, until: .now() + minute)
+            _ = try await renewals.next()
+            let end = renewals.validUntil
             // On a slow machine, a second request may have been the first to succeed.
             #expect(end <= arrival.value + .seconds(600) || members[0].count(keepAlive) > 1)
         }

@@ -20,13 +20,15 @@ void process_note_inherited_descriptors(void);
 // ends with it. If the other end of `channel` is shut down or closed before, the supervisor sends
 // SIGTERM to all its descendants, SIGKILL after the grace period, and ends when none is left. It
 // does the same, and reports ETIMEDOUT, when the last deadline that it has received on `channel` has
-// passed: an int64_t, in milliseconds of CLOCK_MONOTONIC.
+// passed: an int64_t, in milliseconds of CLOCK_MONOTONIC. A program that exits with 0 after SIGTERM
+// is reported as ECANCELED.
 //
 // Returns the process to wait for, or the negative errno.
 int process_start(const char *path, char *const *arguments, char *const *variables, int channel,
                   int grace_milliseconds);
 
 // Kills all descendants of this process, and returns when none is left. Call it if a supervisor was
-// killed: its descendants have become those of this process.
+// killed: its descendants have become those of this process. Does nothing if this process had other
+// children when it started the supervisor.
 void process_kill_orphans(void);
 #endif

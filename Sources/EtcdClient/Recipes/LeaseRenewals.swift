@@ -38,12 +38,20 @@ package struct LeaseRenewals: Sendable {
         try await due.wait()
         let (sent, response) = try await renew(until: validUntil - margin, pause: Self.patience)
         guard response.ttl > 0 else { return nil }
-        // etcd's longest time to live, 9 000 000 000 seconds, does not fit beside an uptime.
-        let ttl = TimeAmount.seconds(min(response.ttl, 1 << 30))
-        validUntil = sent + ttl
-        due = sent + .nanoseconds(ttl.nanoseconds / renewalsPerTTL)
+        note(ttl: response.ttl, sent: sent)
         return response
     }
+
+    /// Records a successful grant or renewal.
+    ///
+    /// - Parameter ttl: in seconds.
+    mutating func note(ttl: Int64, sent: NIODeadline) {
+        validUntil = sent + Self.duration(ttl)
+        due = sent + .nanoseconds(Self.duration(ttl).nanoseconds / renewalsPerTTL)
+    }
+
+    /// etcd's longest time to live, 9 000 000 000 seconds, does not fit beside an uptime.
+    static func duration(_ ttl: Int64) -> TimeAmount { .seconds(min(max(0, ttl), 1 << 30)) }
 
     /// Sends requests in growing intervals until one succeeds. A member that has just been cut off
     /// holds a request for longer than a short lease lasts, and a slow one must not lose its

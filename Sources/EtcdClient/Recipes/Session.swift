@@ -45,18 +45,24 @@ package final class Session: Sendable {
         _ client: Client, seconds: Int64,
         _ work: @escaping @Sendable (Session) async throws(GRPCStatus) -> Value
     ) async throws(GRPCStatus) -> Value {
+        let sent = NIODeadline.now()
         // A lease that is granted twice stays without keys, and expires.
         let grant = try await client.call(
             LeaseGrantRequest(ttl: seconds), until: nil, isIdempotent: true)
-        let ttl = TimeAmount.seconds(min(grant.ttl, 1 << 30))
+        let ttl = LeaseRenewals.duration(grant.ttl)
         let session = Session(client: client, lease: grant.id, ttl: ttl)
         let result: Result<Value, GRPCStatus>
         do throws(GRPCStatus) {
-            // The grant may have waited for a member, so only a renewal shows how long it lasts.
-            let first = try await session.renew(
-                LeaseRenewals(
-                    of: grant.id, client: client, until: .now() + ttl,
-                    renewalsPerTTL: renewalsPerTTL))
+            var initial = LeaseRenewals(
+                of: grant.id, client: client, until: .now() + ttl, renewalsPerTTL: renewalsPerTTL)
+            if (.now() - sent).nanoseconds < ttl.nanoseconds / renewalsPerTTL {
+                initial.note(ttl: grant.ttl, sent: sent)
+                session.extend(to: initial.validUntil)
+            } else {
+                // The grant has waited for a member, so only a renewal shows how long it lasts.
+                initial = try await session.renew(initial)
+            }
+            let first = initial
             result = .success(
                 try await firstToFinish { () throws(GRPCStatus) in
                     try await work(session)
@@ -86,10 +92,16 @@ package final class Session: Sendable {
             throw GRPCStatus(
                 .aborted, "\(Self.expired.message): its lease was not renewed: \(error.message)")
         }
-        let validUntil = response == nil ? .distantPast : renewals.validUntil
-        end.withLock { $0 = validUntil }
-        guard response != nil else { throw Self.expired }
-        renewed.yield(validUntil - margin)
+        guard response != nil else {
+            end.withLock { $0 = .distantPast }
+            throw Self.expired
+        }
+        extend(to: renewals.validUntil)
         return renewals
+    }
+
+    private func extend(to validUntil: NIODeadline) {
+        end.withLock { $0 = validUntil }
+        renewed.yield(validUntil - margin)
     }
 }

@@ -20,7 +20,8 @@ enum LockCommand {
             }
             let context = try await CommandContext(invocation)
             let command = Array(invocation.arguments.dropFirst())
-            let exitCode = Mutex<Int32>(0)
+            // Of a command that has ended by itself.
+            let exitCode = Mutex<Int32?>(nil)
             do throws(GRPCStatus) {
                 try await Session.run(context.cluster, seconds: invocation.signed("ttl")) {
                     (session) throws(GRPCStatus) in
@@ -33,14 +34,15 @@ enum LockCommand {
                             return await interruption.wait()
                         }
                         let code = await run(command, lock, state, in: session)
-                        if !Task.isCancelled { exitCode.withLock { $0 = code } }
+                        if code == 0 || !Task.isCancelled { exitCode.withLock { $0 = code } }
                     }
                 }
             } catch {
-                // The command's own failure matters more than that of the release.
-                if exitCode.withLock({ $0 }) == 0 { throw ToolError(error) }
+                // The command has run under the lock. A script must not take it for failed.
+                guard exitCode.withLock({ $0 }) != nil else { throw ToolError(error) }
+                ToolOutput.writeError("cannot release the lock: \(error.toolText)\n")
             }
-            return exitCode.withLock { $0 }
+            return exitCode.withLock { $0 } ?? 0
         })
 
     /// Waits for a lock or for the leadership of an election, and returns it with its key.

@@ -53,8 +53,8 @@ extension GRPCStatus {
         ),
         (
             [.noLeader, .timeout, .timeoutDueToLeaderFailure, .timeoutDueToConnectionLost],
-            "the cluster has no majority. Start its members, or if they are lost, see etcd-swift "
-                + "recover --help"
+            "this endpoint is cut off, or the cluster has no majority. If all endpoints fail, "
+                + "start its members, or if they are lost, see etcd-swift recover --help"
         ),
         ([.learnerNotReady], "this member has not caught up yet"),
     ]

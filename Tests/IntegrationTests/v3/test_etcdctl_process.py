@@ -176,6 +176,39 @@ def test_command_ends_without_one_of_its_keepers(member, fault):
 
 
 @both
+def test_signals_of_users_are_ignored(ctl, member):
+    with started(lock(ctl, member, "sh", "-c", "echo started; sleep 2")) as process:
+        process.stdout.readline()
+        for number in (signal.SIGUSR1, signal.SIGUSR2, signal.SIGALRM):
+            process.send_signal(number)
+        assert process.wait(60) == 0
+
+
+def test_success_survives_a_failed_release(start):
+    """Otherwise a script would run the job again."""
+    lone = start()
+    words = [*CTL, "--endpoints", lone.client, "lock", "--ttl=8", "job", "--",
+             "sh", "-c", f"kill -STOP {lone.process.pid}; sleep 1"]
+    try:
+        result = subprocess.run(words, capture_output=True, timeout=60)
+    finally:
+        lone.resume()
+    assert result.returncode == 0 and b"cannot release the lock" in result.stderr, result
+
+
+def test_inherited_children_survive_the_supervisor(member):
+    words = lock(CTL, member, "sh", "-c", "echo $PPID; exec sleep 600")
+    with started(["sh", "-c", 'sleep 600 & echo $!; exec "$@"', "-", *words]) as process:
+        helper, supervisor = (int(process.stdout.readline()) for _ in range(2))
+        try:
+            os.kill(supervisor, signal.SIGKILL)
+            assert process.wait(60) != 0 and is_running(helper)
+        finally:
+            if is_running(helper):
+                os.kill(helper, signal.SIGKILL)
+
+
+@both
 def test_longest_lease(ctl, member):
     words = [*ctl, "--endpoints", member.client, "--command-timeout=99999h"]
     subprocess.run([*words, "put", "a", "1"], check=True, timeout=60)
