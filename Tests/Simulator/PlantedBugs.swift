@@ -79,11 +79,22 @@ extension SimulatedCluster {
     /// The SYNC request of the v2 API, five seconds ahead.
     func hurry(_ input: inout ConsensusInput) {
         guard case .propose(let proposal) = input, case .normal(let data) = proposal.payload,
-            case .v2(var request)? = try? EntryPayload.decode(data), request.method == .expireKeys
+            let payload = try? EntryPayload.decode(data)
         else { return }
-        request.time += 5_000_000_000
         var bytes: [UInt8] = []
-        request.encode(into: &bytes)
+        switch payload {
+        case .v2(var request) where request.method == .expireKeys:
+            request.time += 5_000_000_000
+            request.encode(into: &bytes)
+        case .internalRequest(var wrapped):
+            // The form before the cluster version names a release.
+            guard case .v2(var request) = wrapped.kind, request.method == .expireKeys
+            else { return }
+            request.time += 5_000_000_000
+            wrapped.kind = .v2(request)
+            wrapped.encode(into: &bytes)
+        default: return
+        }
         input = .propose(
             Proposal(
                 id: proposal.id, payload: .normal(Bytes(bytes)), expires: proposal.expires))
