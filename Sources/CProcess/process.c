@@ -237,6 +237,9 @@ static _Noreturn void supervise(const char *path, char *const *arguments, char *
         poll(events, is_ending ? 1 : 2, rest < 0 ? 0 : rest > INT_MAX ? INT_MAX : (int)rest);
         struct signalfd_siginfo received;
         while (read(events[0].fd, &received, sizeof received) > 0) {}
+        // Before the wait: if this process was stopped, the program may have ended too late.
+        bool is_cancelled = !is_ending && !receive_deadlines(&deadline);
+        if (!is_ending) is_overdue = now_milliseconds() >= deadline;
         int status;
         pid_t ended;
         while ((ended = waitpid(-1, &status, WNOHANG | __WALL)) > 0) {
@@ -247,8 +250,6 @@ static _Noreturn void supervise(const char *path, char *const *arguments, char *
         // A program that handles SIGTERM may exit with 0 although it has not done its work.
         if (is_interrupted && program == 0 && result == 0) result = -ECANCELED;
         if (ended < 0) report(is_overdue ? -ETIMEDOUT : result);
-        bool is_cancelled = !is_ending && !receive_deadlines(&deadline);
-        if (!is_ending && program != 0) is_overdue = now_milliseconds() >= deadline;
         if (!is_ending && (is_cancelled || is_overdue)) {
             is_ending = true;
             is_interrupted = program != 0;

@@ -98,6 +98,8 @@ enum ChildProcess {
             await Waiter.status(of: child)
         } onCancel: {
             shutdown(channel, Int32(SHUT_WR))
+            // A supervisor that has been stopped could not end the command.
+            if graceMilliseconds >= 0 { kill(child, SIGCONT) }
         }
         extensions.cancel()
         await extensions.value

@@ -179,7 +179,7 @@ def test_requests(member):
         for terminal, pattern in terminals:
             terminal.wait_for(pattern)
         # Ends by itself: the member does not respond.
-        Terminal("diagnose", "--endpoints", member.client).wait_for(f"examining the cluster: {TIME}").finish(1)
+        Terminal("diagnose", "--dial-timeout", "4s", "--endpoints", member.client).wait_for(f"examining the cluster: {TIME}").finish(1)
     for terminal, _ in terminals:
         assert not re.search(r": \d+s", terminal.finish())
 

@@ -175,6 +175,19 @@ def test_command_ends_without_one_of_its_keepers(member, fault):
                 os.kill(worker, signal.SIGKILL)
 
 
+def test_stopped_supervisor(member):
+    """etcdctl wakes it when the lock is lost."""
+    with started(lock(CTL, member, "sh", "-c", "echo $$ $PPID $ETCD_LOCK_KEY; exec sleep 600")) as process:
+        worker, supervisor, key = process.stdout.readline().split()
+        os.kill(int(supervisor), signal.SIGSTOP)
+        try:
+            run([*CTL, "--endpoints", member.client, "del", key], check=True)
+            assert process.wait(30) != 0 and not is_running(worker)
+        finally:
+            if is_running(supervisor):
+                os.kill(int(supervisor), signal.SIGCONT)
+
+
 @both
 def test_signals_of_users_are_ignored(ctl, member):
     with started(lock(ctl, member, "sh", "-c", "echo started; sleep 2")) as process:
