@@ -83,6 +83,7 @@ def test_watch_outlasts_a_long_restart(start, closing):
         return all(watch.lines()[2::3] == list(values) for watch in watches)
     eventually(lambda: printed("before"), PATIENCE, "the first event")
     member.terminate()
+    # The length of the outage is the fault: the proxy used to end the watch after five seconds.
     time.sleep(8)
     member.start().wait_ready()
     closing(Client(member.client)).put("k", "after")

@@ -189,19 +189,23 @@ def test_stopped_supervisor(member):
 
 
 @both
-def test_signals_of_users_are_ignored(ctl, member):
-    with started(lock(ctl, member, "sh", "-c", "echo started; sleep 2")) as process:
+def test_signals_of_users_are_ignored(ctl, member, tmp_path):
+    os.mkfifo(tmp_path / "end")
+    with started(lock(ctl, member, "sh", "-c", f"exec 3<>{tmp_path}/end; echo started; read x <&3")) as process:
         process.stdout.readline()
         for number in (signal.SIGUSR1, signal.SIGUSR2, signal.SIGALRM):
             process.send_signal(number)
+        with open(tmp_path / "end", "r+b", buffering=0) as end:
+            end.write(b"\n")
         assert process.wait(60) == 0
 
 
 def test_success_survives_a_failed_release(start):
     """Otherwise a script would run the job again."""
     lone = start()
-    words = [*CTL, "--endpoints", lone.client, "lock", "--ttl=8", "job", "--",
-             "sh", "-c", f"kill -STOP {lone.process.pid}; sleep 1"]
+    pid = lone.process.pid
+    stop = f"kill -STOP {pid}; while grep -L stopped /proc/{pid}/task/*/status | grep -q .; do :; done"
+    words = [*CTL, "--endpoints", lone.client, "lock", "--ttl=8", "job", "--", "sh", "-c", stop]
     try:
         result = subprocess.run(words, capture_output=True, timeout=60)
     finally:
