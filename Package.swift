@@ -18,28 +18,34 @@ let settings: [SwiftSetting] = [
     .unsafeFlags(["-cross-module-optimization"], .when(configuration: .release)),
 ]
 
-let profile = Context.packageDirectory + "/scripts/profile"
+/// Whether the portable program is built (scripts/build.sh). It contains all its libraries, so that
+/// it runs on every Linux of its architecture and in every container.
+let isPortable = Context.environment["ETCD_SWIFT_PORTABLE"] != nil
 
-/// Links the program with everything inside: no interpreter and no library of the host, so that it
-/// runs on every Linux of its architecture and in every container.
-let portable: [LinkerSetting] = [
+let staticLinking: [LinkerSetting] = [
     // What Foundation's static library needs; the compiler names the dynamic one's needs only.
-    .linkedLibrary("_FoundationCollections", .when(configuration: .release)),
-    .linkedLibrary("_FoundationCShims", .when(configuration: .release)),
-    .unsafeFlags(
-        [
-            "-static-executable", "-use-ld=lld", "-Xclang-linker", "-static-pie",
-            // The C library starts threads by the system call clone3, and by clone if that fails
-            // with ENOSYS. Docker before 20.10.10 lets it fail with EPERM. `revoke` is a function
-            // of the C library that does nothing but fail with ENOSYS.
-            "-Xlinker", "--defsym=__clone3=revoke",
-            // 2 MB less for the addresses that the program corrects when it starts.
-            "-Xlinker", "--pack-dyn-relocs=relr",
-            // 5 MB less resident: the functions that members run are adjacent (scripts/profile.sh).
-            "-Xlinker", "--symbol-ordering-file=\(profile)/functions.txt",
-            "-Xlinker", "--no-warn-symbol-ordering", "-Xlinker", "--script=\(profile)/helpers.ld",
-        ], .when(configuration: .release)),
+    .linkedLibrary("_FoundationCollections"), .linkedLibrary("_FoundationCShims"),
+    .unsafeFlags([
+        "-static-executable", "-Xclang-linker", "-static-pie",
+        // The C library starts threads by the system call clone3, and by clone if that fails with
+        // ENOSYS. Docker before 20.10.10 lets it fail with EPERM. `revoke` is a function of the C
+        // library that does nothing but fail with ENOSYS.
+        "-Xlinker", "--defsym=__clone3=revoke",
+        // 2 MB less for the addresses that the program corrects when it starts.
+        "-Xlinker", "--pack-dyn-relocs=relr",
+    ]),
 ]
+
+/// BoringSSL's check of the key usage, whose callers get a function of ours instead
+/// (EtcdNet/CertificateSignature.swift). The last definition only makes the link fail if another
+/// release of swift-nio-ssl has no function of this name; gold, the default linker, cannot do that.
+let keyUsageCheck =
+    "_ZN4bssl13CNIOBoringSSL24ssl_cert_check_key_usageEPK6cbs_stNS0_15ssl_key_usage_tE"
+let keyUsageReplacement = LinkerSetting.unsafeFlags([
+    "-use-ld=lld", "-Xlinker", "--wrap=\(keyUsageCheck)",
+    "-Xlinker", "--defsym=__wrap_\(keyUsageCheck)=etcd_accept_any_key_usage",
+    "-Xlinker", "--defsym=etcd_replaced_key_usage_check=__real_\(keyUsageCheck)",
+])
 
 /// - Parameter isSmall: whether the size of the code matters more than its speed.
 func module(
@@ -75,10 +81,6 @@ let tls: [Target.Dependency] = [
     .product(name: "SwiftASN1", package: "swift-asn1"),
     .product(name: "Crypto", package: "swift-crypto"),
 ]
-/// A function of the TLS library whose place one of ours takes
-/// (EtcdNet/CertificateSignature.swift).
-let keyUsageCheck =
-    "_ZN4bssl13CNIOBoringSSL24ssl_cert_check_key_usageEPK6cbs_stNS0_15ssl_key_usage_tE"
 let nioTesting = Target.Dependency.product(name: "NIOEmbedded", package: "swift-nio")
 let logging = Target.Dependency.product(name: "Logging", package: "swift-log")
 
@@ -88,7 +90,8 @@ let package = Package(
     dependencies: [
         .package(url: "https://github.com/apple/swift-collections", from: "1.6.0"),
         .package(url: "https://github.com/apple/swift-nio", from: "2.101.2"),
-        .package(url: "https://github.com/apple/swift-nio-ssl", from: "2.37.6"),
+        // One release exactly, because we replace a private function of its BoringSSL.
+        .package(url: "https://github.com/apple/swift-nio-ssl", exact: "2.37.6"),
         .package(url: "https://github.com/apple/swift-certificates", from: "1.21.1"),
         .package(url: "https://github.com/apple/swift-asn1", from: "1.7.4"),
         .package(url: "https://github.com/apple/swift-log", from: "1.16.2"),
@@ -111,7 +114,10 @@ let package = Package(
                 "RuntimeCore", "CCrashReport", "CLinux",
                 .product(name: "SystemPackage", package: "swift-system"),
             ]),
-        // Level 2: etcd's bytes.
+        // Level 2: etcd's bytes; systemd.
+        .target(
+            name: "Systemd", dependencies: ["RuntimePosix"] + (isPortable ? [] : ["CSystemd"]),
+            swiftSettings: settings + (isPortable ? [.define("PORTABLE")] : [])),
         module("EtcdProto", ["Protobuf", "Raft", "RuntimeCore"]),
         module("EtcdBackend", ["Bolt", "RuntimeCore"]),
         // Level 3: the stores.
@@ -145,9 +151,7 @@ let package = Package(
         module(
             "EtcdNet",
             ["RuntimeCore", "RuntimePosix", "CNGHTTP2", "CResolver", deque, webSocket] + nio + tls,
-            linkerSettings: [
-                .unsafeFlags(["-Xlinker", "--defsym=\(keyUsageCheck)=etcd_accept_any_key_usage"])
-            ]),
+            linkerSettings: [keyUsageReplacement]),
         module("EtcdConfig", ["RuntimeCore", "CYAML"], isSmall: true),
         // Level 5: peers; where replies meet the requests that wait.
         module(
@@ -212,7 +216,7 @@ let package = Package(
                 "EtcdGRPCProxy", "EtcdHTTP", "EtcdProxy",
                 "EtcdMVCC", "EtcdMembership", "EtcdNet", "EtcdProto", "EtcdServer", "EtcdTransport",
                 "EtcdV2Store", "EtcdWAL", "Protobuf", "Raft", "RuntimeCore", "RuntimePosix",
-                logging,
+                "Systemd", logging,
                 .product(name: "UnixSignals", package: "swift-service-lifecycle"),
             ] + nio, isSmall: true),
         // Level 7: the tools for data at rest.
@@ -244,14 +248,14 @@ let package = Package(
         .executableTarget(
             name: "etcd-swift",
             dependencies: [
-                "CAllocator", "CProcess", "EtcdConfig", "EtcdCtl", "EtcdDaemon", "EtcdDiagnosis",
-                "EtcdDiscovery", "EtcdTools", "RuntimePosix",
-            ],
-            swiftSettings: settings, linkerSettings: portable),
+                "CProcess", "EtcdConfig", "EtcdCtl", "EtcdDaemon", "EtcdDiagnosis", "EtcdDiscovery",
+                "EtcdTools", "RuntimePosix",
+            ] + (isPortable ? ["CAllocator"] : []),
+            swiftSettings: settings, linkerSettings: isPortable ? staticLinking : []),
         // Linux, and Debian's C libraries.
         .target(
             name: "CAllocator", publicHeadersPath: ".",
-            linkerSettings: [.linkedLibrary("jemalloc_pic", .when(configuration: .release))]),
+            linkerSettings: isPortable ? [.linkedLibrary("jemalloc_pic")] : []),
         // The build id connects the record of a crash with the file of symbols.
         .target(
             name: "CCrashReport", linkerSettings: [.unsafeFlags(["-Xlinker", "--build-id=sha1"])]),
@@ -262,6 +266,8 @@ let package = Package(
         .systemLibrary(name: "CCrypt", pkgConfig: "libcrypt", providers: [.apt(["libcrypt-dev"])]),
         .systemLibrary(
             name: "CNGHTTP2", pkgConfig: "libnghttp2", providers: [.apt(["libnghttp2-dev"])]),
+        .systemLibrary(
+            name: "CSystemd", pkgConfig: "libsystemd", providers: [.apt(["libsystemd-dev"])]),
         .systemLibrary(name: "CYAML", pkgConfig: "yaml-0.1", providers: [.apt(["libyaml-dev"])]),
         .systemLibrary(name: "CZlib", pkgConfig: "zlib", providers: [.apt(["zlib1g-dev"])]),
         // Test support.
@@ -305,7 +311,7 @@ let package = Package(
             [
                 "EtcdConfig", "EtcdDaemon", "EtcdFrontEnd", "EtcdMVCC", "EtcdMembership",
                 "EtcdNet", "EtcdProto", "EtcdServer", "EtcdTransport", "EtcdWAL", "Raft",
-                "RuntimeCore", "RuntimePosix", "Simulator",
+                "RuntimeCore", "RuntimePosix", "Simulator", "Systemd",
                 nioTesting, logging,
             ] + nio),
         tests("RaftTests", ["Raft", "RuntimeCore", "Scenario"], exclude: ["testdata"]),

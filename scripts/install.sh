@@ -1,22 +1,50 @@
 #!/bin/bash
-# Installs Debian packages that are missing. Usage: scripts/install.sh PACKAGE...
+# Installs system packages that are missing, by apt or dnf.
+# Usage: scripts/install.sh [--build] [PACKAGE]...
+# --build stands for the libraries that `swift build` needs. All other names are those of Debian.
 set -euo pipefail
-missing=()
-for package in "$@"; do
-    dpkg-query -W -f='${Status}' "$package" 2>/dev/null | grep -q "install ok installed" \
-        || missing+=("$package")
-done
-[ ${#missing[@]} -eq 0 ] && exit 0
-as_root=()
-[ "$(id -u)" -eq 0 ] || as_root=(sudo)
-echo "installing ${missing[*]}"
-"${as_root[@]}" apt-get update -qq
-DEBIAN_FRONTEND=noninteractive "${as_root[@]}" apt-get install -y -qq --no-install-recommends \
-    "${missing[@]}" >/dev/null
-# The tests start these programs themselves, so no service of a new package may keep running.
-for package in "${missing[@]}"; do
-    if [ -x "/etc/init.d/$package" ]; then
-        { "${as_root[@]}" invoke-rc.d "$package" stop && "${as_root[@]}" update-rc.d "$package" disable; } \
+debian=(libcrypt-dev libnghttp2-dev libsystemd-dev libyaml-dev pkg-config zlib1g-dev)
+redhat=(libxcrypt-devel libnghttp2-devel systemd-devel libyaml-devel pkgconf-pkg-config zlib-devel)
+if [ "${1:-}" = --build ]; then shift; else debian=() redhat=(); fi
+
+as_root() { if [ "$EUID" -eq 0 ]; then "$@"; else sudo "$@"; fi; }
+has() { command -v "$1" >/dev/null; }
+
+install_by_apt() {
+    local missing=() package
+    for package; do
+        [[ $(dpkg-query -W -f='${Status}' "$package" 2>/dev/null) == "install ok installed" ]] ||
+            missing+=("$package")
+    done
+    [ ${#missing[@]} -gt 0 ] || return 0
+    echo "installing ${missing[*]}"
+    as_root apt-get update -qq
+    as_root env DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends \
+        "${missing[@]}" >/dev/null
+    # The tests start these programs themselves, so no service of a new package may keep running.
+    for package in "${missing[@]}"; do
+        [ -x "/etc/init.d/$package" ] || continue
+        { as_root invoke-rc.d "$package" stop && as_root update-rc.d "$package" disable; } \
             >/dev/null 2>&1 || echo "could not stop and disable the service $package" >&2
-    fi
-done
+    done
+}
+
+if has apt-get; then
+    install_by_apt "${debian[@]}" "$@"
+elif [ $# -gt 0 ]; then
+    echo "this command needs Debian or Ubuntu, with these packages: $*" >&2
+    exit 1
+elif has pkg-config && pkg-config --exists libcrypt libnghttp2 libsystemd yaml-0.1 zlib; then
+    exit 0
+elif has dnf; then
+    echo "installing ${redhat[*]}"
+    as_root dnf install -y -q "${redhat[@]}" || {
+        echo "on CentOS Stream, RHEL and their relatives, some of these packages are in a" \
+            "repository that must be enabled first: dnf config-manager --set-enabled crb" >&2
+        exit 1
+    }
+else
+    echo "neither apt-get nor dnf is installed; install the equivalents of these packages of" \
+        "Debian, and try again: ${debian[*]}" >&2
+    exit 1
+fi

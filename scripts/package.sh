@@ -1,7 +1,7 @@
 #!/bin/bash
 # Builds a package of the program, its unit, settings, manual page and completions.
 # Usage: scripts/package.sh tarball|deb|rpm|image|tree
-#   ETCD_SWIFT_BINARY    a built program to pack; without it scripts/build.sh builds one
+#   ETCD_SWIFT_BINARY    a program of scripts/build.sh, which is packed as it is; built without it
 #   ETCD_SWIFT_PACKAGES  where packages go; .build/packages without it
 #   PACKAGE_REVISION     the packaging's own number behind the version; 1 without it
 #   PACKAGE_FAST=1       for tests: compresses quickly instead of tightly
@@ -54,7 +54,7 @@ if [ ! -e "$symbols" ]; then
     mkdir -p "$output/symbols"
     form=zlib
     [ -z "${PACKAGE_FAST:-}" ] || form=none
-    objcopy --only-keep-debug --compress-debug-sections=$form "$ETCD_SWIFT_BINARY" "$symbols.$$"
+    objcopy --compress-debug-sections=$form "$ETCD_SWIFT_BINARY.debug" "$symbols.$$"
     mv "$symbols.$$" "$symbols"
 fi
 
@@ -63,7 +63,7 @@ work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 tree=$work/package/dist
 mkdir -p "$tree"/{completions/{bash,zsh,fish},doc,examples}
-strip --strip-unneeded -o "$tree/etcd-swift" "$ETCD_SWIFT_BINARY"
+cp "$ETCD_SWIFT_BINARY" "$tree/etcd-swift"
 "$ETCD_SWIFT_BINARY" man >"$tree/etcd-swift.1"
 "$ETCD_SWIFT_BINARY" completion bash >"$tree/completions/bash/etcd-swift"
 "$ETCD_SWIFT_BINARY" completion zsh >"$tree/completions/zsh/_etcd-swift"

@@ -1,4 +1,4 @@
-// The options of jemalloc, which replaces malloc in the release program (jemalloc(3), "Tuning"). The
+// The options of jemalloc, which replaces malloc in the portable program (jemalloc(3), "Tuning"). The
 // variable MALLOC_CONF overrides them.
 const char *malloc_conf =
     // Threads have caches of their own. Further arenas took 5 MB, and saved no CPU time.

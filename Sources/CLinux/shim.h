@@ -17,9 +17,4 @@ int statx(int directory, const char *path, int flags, unsigned int mask, void *s
 int pthread_setname_np(unsigned long thread, const char *name);
 // For one database of nsswitch.conf(5), such as "hosts"; -1 if `sources` cannot be read.
 int __nss_configure_lookup(const char *database, const char *sources);
-
-// Defined by the linker: the read-only part of the program, which needs no relocations.
-extern const char __executable_start, etext;
-static inline const void *program_text_start(void) { return &__executable_start; }
-static inline const void *program_text_end(void) { return &etext; }
 #endif

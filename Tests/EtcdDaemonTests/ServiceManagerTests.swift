@@ -8,6 +8,7 @@ import TestSupport
 import Testing
 
 @testable import EtcdDaemon
+@testable import Systemd
 
 /// A unix datagram socket in a temporary directory.
 private struct DatagramReceiver {
@@ -37,24 +38,77 @@ private struct DatagramReceiver {
     func close() { Glibc.close(descriptor) }
 }
 
+/// The two implementations of systemd's protocols, which must behave alike.
+enum SystemdImplementation: CaseIterable, Codable {
+    case library, builtIn
+
+    /// Sets the variables of this process, and returns the implementation. Call it only in an exit
+    /// test, which has a process of its own.
+    func with(_ variables: [String: String]) -> any SystemdInterface {
+        for (name, value) in variables { setenv(name, value, 1) }
+        return self == .library ? LibSystemd() : BuiltInSystemd()
+    }
+}
+
 @Suite("systemd")
 struct ServiceManagerTests {
-    @Test("systemd is notified of readiness and receives keep-alives")
-    func keepAlives() async throws {
-        let receiver = try DatagramReceiver()
-        defer { receiver.close() }
-        var variables = ["NOTIFY_SOCKET": receiver.path, "WATCHDOG_USEC": "2000"]
-        let systemd = ServiceManager { variables[$0] }
-        systemd.ready(status: "serving")
-        #expect(receiver.receive() == "READY=1\nSTATUS=serving")
-        let sending = Task { await systemd.sendKeepAlives() }
-        for _ in 0..<2 { try await waitUntil { receiver.receive() == "WATCHDOG=1" } }
-        sending.cancel()
-        await sending.value
+    @Test(
+        "systemd is notified of readiness and receives keep-alives",
+        arguments: SystemdImplementation.allCases)
+    func keepAlives(_ implementation: SystemdImplementation) async {
+        await #expect(processExitsWith: .success) {
+            [implementation = implementation as SystemdImplementation] in
+            let receiver = try DatagramReceiver()
+            defer { receiver.close() }
+            let systemd = ServiceManager(
+                implementation.with(["NOTIFY_SOCKET": receiver.path, "WATCHDOG_USEC": "2000"]))
+            systemd.ready(status: "serving")
+            #expect(receiver.receive() == "READY=1\nSTATUS=serving")
+            let sending = Task { await systemd.sendKeepAlives() }
+            for _ in 0..<2 { try await waitUntil { receiver.receive() == "WATCHDOG=1" } }
+            sending.cancel()
+        }
+    }
 
-        // The watchdog of another process, such as the parent.
-        variables["WATCHDOG_PID"] = "1"
-        await ServiceManager { variables[$0] }.sendKeepAlives()
+    @Test("only a valid watchdog of this process counts", arguments: SystemdImplementation.allCases)
+    func watchdog(_ implementation: SystemdImplementation) async {
+        await #expect(processExitsWith: .success) {
+            [implementation = implementation as SystemdImplementation] in
+            func timeout(_ microseconds: String, pid: pid_t) -> UInt64? {
+                implementation.with(["WATCHDOG_USEC": microseconds, "WATCHDOG_PID": "\(pid)"])
+                    .watchdogMicroseconds
+            }
+            #expect(timeout("2000", pid: getpid()) == 2_000)
+            #expect(timeout("2000", pid: getppid()) == nil)
+            for invalid in ["0", "-1", "soon", ""] {
+                #expect(timeout(invalid, pid: getpid()) == nil)
+            }
+        }
+    }
+
+    @Test("sockets for this process are taken once", arguments: SystemdImplementation.allCases)
+    func sockets(_ implementation: SystemdImplementation) async {
+        await #expect(processExitsWith: .success) {
+            [implementation = implementation as SystemdImplementation] in
+            // The test library may use these descriptors; any open ones will do.
+            while dup(0) < 4 {}
+            func names(_ variables: [String: String]) -> [String] {
+                let own = ["LISTEN_PID": "\(getpid())", "LISTEN_FDS": "2"]
+                let systemd = implementation.with(own.merging(variables) { $1 })
+                let sockets = systemd.takeSockets()
+                #expect(sockets.isEmpty || sockets.map(\.descriptor) == [3, 4])
+                #expect(sockets.allSatisfy { fcntl($0.descriptor, F_GETFD) == FD_CLOEXEC })
+                #expect(getenv("LISTEN_FDS") == nil && systemd.takeSockets().isEmpty)
+                return sockets.map(\.name)
+            }
+            #expect(names(["LISTEN_FDNAMES": "client:peer"]) == ["client", "peer"])
+            #expect(names([:]) == ["unknown", "unknown"])
+            #expect(names(["LISTEN_FDNAMES": "client"]).isEmpty)
+            #expect(names(["LISTEN_PID": "\(getppid())"]).isEmpty)
+            for invalid in ["-1", "many", "60000", "2147483647"] {
+                #expect(names(["LISTEN_FDS": invalid]).isEmpty)
+            }
+        }
     }
 
     @Test("the journal receives priority and text, including line breaks")

@@ -14,7 +14,7 @@ import Testing
         let loop = EmbeddedEventLoop()
         let log = RecordedLog()
         let progress = StartProgress(
-            loop: loop, systemd: ServiceManager { _ in nil }, logger: log.logger)
+            loop: loop, systemd: ServiceManager(), logger: log.logger)
         // Other tests of this process may read files as well, which adds to the progress.
         progress.during("reading", of: 1 << 50) {
             loop.advanceTime(by: .seconds(9))

@@ -23,20 +23,6 @@ struct HostTests {
         #expect(NameService.sources(configuration) == sources)
     }
 
-    /// Resident pages of files, among them the program.
-    private func residentFilePages() throws -> Int {
-        let file = try PosixFileSystem().open("/proc/self/statm", .read, permissions: 0)
-        let text = String(decoding: try file.read(at: 0, count: 200), as: UTF8.self)
-        return try #require(Int(text.split(separator: " ")[2]))
-    }
-
-    @Test("code that only the start needed leaves the memory")
-    func programText() throws {
-        let before = try residentFilePages()
-        ProgramText.unmap()
-        #expect(try residentFilePages() < before)
-    }
-
     @Test("the memory is limited by the machine and by control groups of both versions")
     func memory() {
         #expect(

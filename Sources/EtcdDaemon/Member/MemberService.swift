@@ -343,7 +343,6 @@ final class MemberService: Sendable {
             status: "serving as \(config.name) (\(parts.members.localID)) "
                 + "of \(parts.members.list.count) members")
         if systemd.isPresent { logger.info("successfully notified init daemon") }
-        ProgramText.unmap()
     }
 
     /// The first signal requests a graceful shutdown; a second one exits immediately.

@@ -5,6 +5,7 @@
 import EtcdConfig
 import EtcdNet
 import Logging
+import Systemd
 
 struct ReservedPorts: Sendable {
     struct Port: Sendable {
@@ -25,7 +26,7 @@ struct ReservedPorts: Sendable {
     /// - Parameter servesPeers: false for a proxy.
     init(
         _ config: ServerConfig, servesPeers: Bool = true,
-        inherited: [ServiceManager.InheritedSocket], logger: Logger
+        inherited: [InheritedSocket], logger: Logger
     ) throws(ListenError) {
         for socket in inherited where !["client", "peer", "metrics"].contains(socket.name) {
             logger.warning(
@@ -46,7 +47,7 @@ struct ReservedPorts: Sendable {
     }
 
     private mutating func bind(
-        _ urls: [ConfigURL], _ kind: String, _ inherited: [ServiceManager.InheritedSocket]
+        _ urls: [ConfigURL], _ kind: String, _ inherited: [InheritedSocket]
     ) throws(ListenError) -> [Port] {
         let given = inherited.filter { $0.name == kind }
         if !given.isEmpty {

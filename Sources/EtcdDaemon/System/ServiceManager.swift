@@ -1,71 +1,40 @@
-//  systemd's protocols for services: sd_notify(3), sd_watchdog_enabled(3), sd_listen_fds(3).
-//  libsystemd is not linked, because the program also runs on hosts without it.
+//  What a member or a proxy tells systemd, and when.
 
 import Glibc
 import Logging
-import RuntimePosix
+import Systemd
 import UnixSignals
 
-/// The interface to systemd. Without systemd, calls have no effect.
+/// Reports the state of the service to systemd. Without systemd, calls have no effect.
 struct ServiceManager: Sendable {
-    /// An inherited socket with the name from its unit.
-    struct InheritedSocket: Sendable {
-        let name: String
-        let descriptor: Int32
-    }
-
-    /// The sockets of `LISTEN_FDS`.
+    /// The sockets of socket activation. Only the first instance of a process has them.
     let inheritedSockets: [InheritedSocket]
-    private let notifySocket: String?
-    /// The interval of keep-alives: half of the watchdog's timeout.
-    private let keepAliveMicroseconds: UInt64?
+    /// Whether a service manager expects notifications.
+    let isPresent = getenv("NOTIFY_SOCKET") != nil
+    private let systemd: any SystemdInterface
 
-    /// Removes the variables of `LISTEN_FDS` from the environment, so that child processes do not
-    /// inherit them; only the first instance has the sockets.
-    ///
-    /// - Parameter variable: returns the value of an environment variable.
-    init(variable: (String) -> String? = { name in getenv(name).map { String(cString: $0) } }) {
-        /// Whether a variable contains the id of this process.
-        func isMeant(by name: String, orMissing: Bool) -> Bool {
-            variable(name).map { Int32($0) == getpid() } ?? orMissing
-        }
-        notifySocket = variable("NOTIFY_SOCKET")
-        let timeout = variable("WATCHDOG_USEC").flatMap { UInt64($0) } ?? 0
-        keepAliveMicroseconds =
-            timeout > 1 && isMeant(by: "WATCHDOG_PID", orMissing: true) ? timeout / 2 : nil
-        let count = variable("LISTEN_FDS").flatMap { Int32($0) } ?? 0
-        let names = (variable("LISTEN_FDNAMES") ?? "")
-            .split(separator: ":", omittingEmptySubsequences: false)
-        // The first one has number 3 by definition.
-        inheritedSockets = (0..<(isMeant(by: "LISTEN_PID", orMissing: false) ? max(0, count) : 0))
-            .map { position in
-                _ = fcntl(3 + position, F_SETFD, FD_CLOEXEC)
-                let name = position < names.count ? String(names[Int(position)]) : ""
-                return InheritedSocket(name: name, descriptor: 3 + position)
-            }
-        for name in ["LISTEN_PID", "LISTEN_FDS", "LISTEN_FDNAMES"] { unsetenv(name) }
+    init(_ systemd: any SystemdInterface = systemdInterface) {
+        self.systemd = systemd
+        inheritedSockets = systemd.takeSockets()
     }
 
-    /// Whether a service manager expects notifications.
-    var isPresent: Bool { notifySocket != nil }
-
-    func ready(status: String) { notify("READY=1\nSTATUS=\(status)") }
-    func status(_ text: String) { notify("STATUS=\(text)") }
+    func ready(status: String) { systemd.notify("READY=1\nSTATUS=\(status)") }
+    func status(_ text: String) { systemd.notify("STATUS=\(text)") }
     /// Extends the start timeout by this many seconds, while the start depends on other members.
     func starting(status: String, moreSeconds: Int) {
-        notify("EXTEND_TIMEOUT_USEC=\(moreSeconds)000000\nSTATUS=\(status)")
+        systemd.notify("EXTEND_TIMEOUT_USEC=\(moreSeconds)000000\nSTATUS=\(status)")
     }
-    func stopping() { notify("STOPPING=1\nSTATUS=Stopping") }
+    func stopping() { systemd.notify("STOPPING=1\nSTATUS=Stopping") }
 
     /// Sends keep-alives to systemd's watchdog until the task is cancelled. Without them, systemd
     /// restarts the program.
     ///
     /// - Parameter isAlive: returns whether to send one; called twice per watchdog timeout.
     func sendKeepAlives(while isAlive: () -> Bool = { true }) async {
-        guard let keepAliveMicroseconds else { return }
+        guard let timeout = systemd.watchdogMicroseconds else { return }
         while !Task.isCancelled {
-            if isAlive() { notify("WATCHDOG=1") }
-            try? await Task.sleep(for: .microseconds(keepAliveMicroseconds))
+            if isAlive() { systemd.notify("WATCHDOG=1") }
+            try? await Task.sleep(for: .microseconds(timeout / 2))
         }
     }
 
@@ -86,10 +55,5 @@ struct ServiceManager: Sendable {
             reload()
         }
         stopping()
-    }
-
-    private func notify(_ state: String) {
-        guard let notifySocket else { return }
-        _ = UnixDatagram.send(Array(state.utf8), to: notifySocket)
     }
 }

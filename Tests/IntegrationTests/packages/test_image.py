@@ -12,6 +12,7 @@ import pytest
 import compose
 import harness
 import image_engine
+from test_packages import checksum
 import tutorial
 
 pytestmark = pytest.mark.skipif(
@@ -81,6 +82,10 @@ def docker(image, network, closing):
 
 def user(container):
     return int(re.search(r"^Uid:\t(\d+)", container.status(), re.M)[1])
+
+
+def test_program_of_the_image_is_the_tested_one(image):
+    assert checksum(image.root / "usr/local/bin/etcd-swift") == checksum(harness.OURS)
 
 
 def test_three_members(docker, network, tmp_path):

@@ -1,6 +1,7 @@
 """The packages: built once, then installed, configured by the settings file alone, started by their
 unit, upgraded, removed and purged in a Debian system of its own."""
 
+import hashlib
 import json
 import os
 import re
@@ -92,6 +93,20 @@ def test_contents(deb):
     # Debian's etcd-client and etcd-server install beside it.
     assert not [f for f in files if re.fullmatch(r"/usr/bin/etcd(ctl|utl)?", f)]
     assert not [f for f in files if f.startswith("/home") or f.startswith("/usr/local")]
+
+
+def checksum(path):
+    with open(path, "rb") as file:
+        return hashlib.file_digest(file, "sha256").hexdigest()
+
+
+@pytest.mark.parametrize("kind, unpack, program", [
+    ("deb", 'dpkg-deb -x "$0" .', "usr/bin/etcd-swift"),
+    ("rpm", 'rpm --root "$PWD" --nodeps --noscripts --nosignature -i "$0"', "usr/bin/etcd-swift"),
+    ("tarball", 'tar xzf "$0" --strip-components=1', "etcd")], ids=["deb", "rpm", "tarball"])
+def test_packed_program_is_the_tested_one(kind, unpack, program, tmp_path, tmp_path_factory):
+    subprocess.run(["sh", "-c", unpack, build(kind, tmp_path_factory)], cwd=tmp_path, check=True)
+    assert checksum(tmp_path / program) == checksum(harness.OURS)
 
 
 def test_symbols(deb, start, tmp_path):

@@ -27,7 +27,7 @@ import rawhttp
 
 REFERENCE = "/usr/bin/etcd"
 ROOT = pathlib.Path(__file__).resolve().parents[3]
-OURS = os.environ.get("ETCD_SWIFT_BINARY", str(ROOT / ".build/release/etcd-swift"))
+OURS = os.environ.get("ETCD_SWIFT_BINARY", str(ROOT / ".build/portable/etcd-swift"))
 # Generous: everything here shares two slow cores with whatever else runs.
 READY_SECONDS = 40.0
 LOG_TAIL_LINES = 40

@@ -1,0 +1,2 @@
+// libsystemd: notifications, the watchdog and socket activation.
+#include <systemd/sd-daemon.h>
