@@ -1,7 +1,6 @@
 //  The smallest program that embeds a replica: the only member of its cluster, without sockets, on
 //  one thread. `EmbeddedReplica DIRECTORY` counts its starts in a key and prints their number.
 
-import EtcdBackend
 import EtcdMembership
 import EtcdProto
 import EtcdServer
@@ -15,16 +14,13 @@ import TestSupport
 @main
 final class EmbeddedReplica {
     private let handler: RequestHandler
-    /// Receive the requests of `handler`.
-    private let consensusPort = RecordingPort<ConsensusInput>()
-    private let applyPort = RecordingPort<ApplyInput>()
+    private let mailboxes = RoleMailboxes()
+    private let router: RoleRouter
+    private let events = RecordingPort<ReplicaEvent>()
     private let replies = Replies()
     private var consensus: ConsensusRole
     private var apply: ApplyRole
     private var log: LogRole
-    private var consensusInputs: [ConsensusInput] = []
-    private var applyInputs: [ApplyInput] = []
-    private var logInputs: [LogInput] = []
 
     static func main() throws {
         let replica = try EmbeddedReplica(directory: CommandLine.arguments.last!)
@@ -59,9 +55,15 @@ final class EmbeddedReplica {
         consensus = replica.makeConsensusRole(
             Replica.ConsensusStart(opened), random: RandomSource(seed: SystemEntropy.seed()))
         apply = replica.makeApplyRole(v3: v3State)
-        log = replica.makeLogRole(wal: opened.wal, snapshotter: opened.snapshotter)
+        router = RoleRouter(
+            mailboxes: mailboxes,
+            listeners: RoleRouter.Listeners(
+                send: { _ in }, background: ImmediatePool(), syncs: ImmediatePool(),
+                peers: { _ in }, event: { [events] in _ = events.post($0) }))
+        log = replica.makeLogRole(
+            wal: opened.wal, snapshotter: opened.snapshotter, onWritten: router.releaseReplies)
         handler = replica.makeRequestHandler(
-            consensus: consensusPort, apply: applyPort,
+            consensus: mailboxes.consensusPort, apply: mailboxes.applyPort,
             pools: BlockingWorkPools(ImmediatePool()), connectivity: NoPeers())
     }
 
@@ -80,8 +82,8 @@ final class EmbeddedReplica {
     }
 
     func close() throws {
-        applyInputs.append(.stop)
-        logInputs.append(.close)
+        mailboxes.apply.postReserved(.stop)
+        mailboxes.log.postReserved(.close)
         try runRoles()
     }
 
@@ -97,59 +99,26 @@ final class EmbeddedReplica {
         }
     }
 
-    /// Runs each role once, and passes its outputs to the others. With other members, the replies
-    /// of the apply role would have to wait for the log (Ordering.md, *commit index before
-    /// replies*).
+    /// Runs each role once, and passes its outputs to the others.
     private func runRoles() throws {
-        consensusInputs += consensusPort.takeAll()
-        for output in run(&consensus, &consensusInputs) {
-            switch output {
-            case .append(let request): logInputs.append(.append(request))
-            case .apply(let entries): applyInputs.append(.entries(entries))
-            case .confState(let state): applyInputs.append(.confState(state))
-            case .readConfirmed(let index, let ids):
-                applyInputs.append(.readConfirmed(index: index, ids: ids))
-            case .failed(let ids, let error): applyInputs.append(.failed(ids, error))
-            // For other members, or from them.
-            case .send, .snapshotWanted, .restore: break
-            }
-        }
-        applyInputs += applyPort.takeAll()
-        for output in run(&apply, &applyInputs) {
-            switch output {
-            case .reply(let port, let replies): port.deliver(replies)
-            case .consensus(let input): consensusInputs.append(input)
-            case .log(let input): logInputs.append(input)
-            case .background(let work): applyInputs.append(work())
-            case .syncDatabase(let sync):
-                sync.run()
-                applyInputs.append(.databaseSynced(sync))
-            case .event(.failed(let reason)): throw ServerError.other(reason)
-            case .event, .peers: break
-            }
-        }
-        for output in run(&log, &logInputs) {
-            switch output {
-            case .persisted(let number): consensusInputs.append(.persisted(number))
-            case .snapshotSaved(let metadata): consensusInputs.append(.snapshotSaved(metadata))
-            case .storageFull(let reason): consensusInputs.append(.storageFull(reason != nil))
-            case .failed(let reason): throw ServerError.storageFailed(reason)
-            case .closed: break
-            }
-        }
+        router.route(run(&consensus, mailboxes.consensus))
+        router.route(run(&apply, mailboxes.apply))
+        router.route(run(&log, mailboxes.log))
+        for case .failed(let reason) in events.takeAll() { throw ServerError.other(reason) }
         // `RuntimePosix/RoleThread.swift` sleeps until a message arrives or the time `wakeAt`.
-        if consensusInputs.isEmpty, applyInputs.isEmpty, logInputs.isEmpty { usleep(1_000) }
+        if mailboxes.consensus.isEmpty, mailboxes.apply.isEmpty { usleep(1_000) }
     }
 }
 
 /// Runs a role if it has inputs or the time `wakeAt` has passed, and returns its outputs.
-private func run<R: Role & ~Copyable>(_ role: inout R, _ inputs: inout [R.Input]) -> [R.Output] {
+private func run<R: Role & ~Copyable>(_ role: inout R, _ mailbox: Mailbox<R.Input>) -> [R.Output] {
     let now = SystemClock().now()
+    var inputs: [R.Input] = []
     var outputs: [R.Output] = []
+    mailbox.drain(into: &inputs)
     if !inputs.isEmpty || role.wakeAt.map({ $0 <= now.monotonic }) ?? false {
         role.run(inputs, now: now, outputs: &outputs)
     }
-    inputs = []
     return outputs
 }
 

@@ -1,5 +1,6 @@
 //  Mailboxes, and the threads that run roles.
 
+import EtcdServer
 import RuntimeCore
 import RuntimePosix
 import Synchronization

@@ -81,9 +81,8 @@ struct RoleWiringTests {
         let loops = EventLoops(count: 1)
         let wiring = RoleWiring(
             replica: replica, mailboxes: mailboxes, opened: opened, database: database,
-            clock: SystemClock(), seed: 1,
-            listeners: RoleWiring.Listeners(
-                loops: loops,
+            clock: SystemClock(), seed: 1, loops: loops,
+            listeners: RoleRouter.Listeners(
                 send: { messages in
                     let responses = messages.compactMap { Self.response(to: $0) }
                     if !responses.isEmpty {

@@ -199,9 +199,8 @@ final class MemberService: Sendable {
         let wiring = RoleWiring(
             replica: replica, mailboxes: mailboxes, opened: opened, database: database,
             clock: clock, seed: SystemEntropy.seed(),
-            connectivity: TransportConnectivity(transport: transport),
-            listeners: RoleWiring.Listeners(
-                loops: loops,
+            connectivity: TransportConnectivity(transport: transport), loops: loops,
+            listeners: RoleRouter.Listeners(
                 send: { MemberService.send($0, by: transport, databases: replica.databases) },
                 background: parts.scans, syncs: parts.syncs,
                 peers: { change in
