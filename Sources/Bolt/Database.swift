@@ -92,7 +92,11 @@ package final class Database {
                 // If a process was killed, its last meta page may exist only in the system's cache.
                 // Without a sync, pages that it has freed could be overwritten before that meta
                 // page is durable.
-                if !options.isReadOnly { try file.sync() }
+                // If the sync of that page has failed, it will never be durable.
+                if !options.isReadOnly {
+                    try file.sync()
+                    file.discardCache(count: metaCacheBytes)
+                }
             }
             return try open(file, path: path, options: options)
         } catch {
@@ -100,6 +104,9 @@ package final class Database {
             throw error
         }
     }
+
+    /// Includes both meta pages, and the whole of the largest unit in which Linux caches them.
+    private static let metaCacheBytes = 2 << 20
 
     private static func open(_ file: any File, path: String, options: BoltOptions)
         throws(BoltError) -> Database

@@ -230,7 +230,7 @@ extension WAL {
         try copy.sync()
         try place.fileSystem.syncDirectory(place.path)
         try segment.file.truncate(to: offset)
-        try segment.file.sync()
+        try segment.sync()
     }
 
     /// Makes the last segment durable, and allocates the rest of it.
@@ -240,7 +240,7 @@ extension WAL {
         let file = segment.file
         var size = try file.size()
         // The data that was read may exist only in the system's cache.
-        try file.sync()
+        try segment.sync()
         if size < segmentBytes {
             do throws(FileError) {
                 try file.preallocate(to: segmentBytes)

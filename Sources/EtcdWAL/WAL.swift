@@ -117,7 +117,7 @@ package final class WAL {
             return
         }
         // Only commit indexes can be unsynced here, and they may be lost.
-        if hasUnsynced { _ = try? tail.segment.file.sync() }
+        if hasUnsynced { _ = try? tail.segment.sync() }
         nextSegment.discard(in: directory)
         failure = WALError(.unusable, "\(directory.path) is closed")
         closeFiles()
@@ -148,7 +148,7 @@ package final class WAL {
     package func sync() throws(WALError) {
         guard hasUnsynced else { return }
         do throws(FileError) {
-            try tail.segment.file.sync()
+            try tail.segment.sync()
         } catch {
             throw fail(error, tail.segment.path)
         }

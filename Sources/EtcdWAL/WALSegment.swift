@@ -67,6 +67,17 @@ struct HeldSegment {
     let name: SegmentName
     let path: String
     let file: any File
+
+    /// Makes the file durable. If that fails, drops it from the system's cache: the next start would
+    /// otherwise find records there that the disk does not have, and acknowledge them.
+    func sync() throws(FileError) {
+        do throws(FileError) {
+            try file.sync()
+        } catch {
+            file.discardCache(count: .max)
+            throw error
+        }
+    }
 }
 
 /// The directory of a log.

@@ -178,6 +178,11 @@ private final class PosixFile: File {
         if fdatasync(descriptor.rawValue) != 0 { throw lastError("fdatasync", path) }
     }
 
+    func discardCache(count: Int) {
+        // Fails only for files that have no cache, such as pipes.
+        _ = posix_fadvise(descriptor.rawValue, 0, count, POSIX_FADV_DONTNEED)
+    }
+
     func startWriting(from offset: Int, count: Int) {
         // An error has no consequence: callers sync later.
         _ = sync_file_range(descriptor.rawValue, offset, count, 2)

@@ -57,6 +57,22 @@ import Testing
         #expect(contents(of: database.readTransactions.pin())["key"]?.count == 2_001)
     }
 
+    @Test("after the sync of a meta page has failed, the next start reads only what is durable")
+    func metaPageOnlyInCache() throws {
+        let disk = SimulatedDisk()
+        disk.failsLikeLinux = true
+        let transaction = try FaultTests.database(disk).beginWrite()
+        transaction.put("key", key: "a", value: "2")
+        disk.reject([.sync], after: 1, with: .inputOutput)
+        #expect(throws: BoltError.self) { try transaction.commit() }
+        disk.intercept = nil
+        disk.endProcess()
+        let started = contents(of: try Database.open(path: Self.path, in: disk).readTransactions.pin())
+        disk.losePower()
+        let durable = contents(of: try Database.open(path: Self.path, in: disk).readTransactions.pin())
+        #expect(started == durable)
+    }
+
     @Test("a late sync that fails is reported, and later commits fail", arguments: 0..<2)
     func lateSync(syncs: Int) throws {
         let disk = SimulatedDisk()

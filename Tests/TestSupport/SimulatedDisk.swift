@@ -76,9 +76,9 @@ package final class SimulatedDisk: FileSystem, @unchecked Sendable {
         case rename(source: String, destination: String)
     }
 
-    private var entries: [String: Node] = ["/": .directory]
-    private var durableEntries: [String: Node] = ["/": .directory]
-    private var namings: [Naming] = []
+    var entries: [String: Node] = ["/": .directory]
+    var durableEntries: [String: Node] = ["/": .directory]
+    var namings: [Naming] = []
     private(set) var generation = 0
 
     /// The maximum size of all files together. A full disk rejects operations that extend a file.
@@ -93,6 +93,12 @@ package final class SimulatedDisk: FileSystem, @unchecked Sendable {
     /// Called before each operation, which fails if this returns an error. A write that fails
     /// stores its first half.
     package var intercept: ((DiskOperation) -> FileError.Kind?)?
+    /// Called with the path before each read of a file, which fails if this returns an error.
+    package var interceptRead: ((String) -> FileError.Kind?)?
+    /// Whether the operations that `intercept` rejects fail as on Linux. A write then ends at the
+    /// boundary of a sector. After a sync, the writes that it was to store stay readable until
+    /// `discardCache`, but no later sync stores them.
+    package var failsLikeLinux = false
 
     /// - Parameter files: durable content by path, in the root directory.
     package init(_ files: [String: [UInt8]] = [:]) {
@@ -100,7 +106,12 @@ package final class SimulatedDisk: FileSystem, @unchecked Sendable {
     }
 
     /// Copies content, names and unsynced changes. No file of the copy is open.
-    package init(copying other: SimulatedDisk) {
+    package init(copying other: SimulatedDisk) { restore(from: other) }
+
+    /// Replaces content, names and unsynced changes by copies of another disk's. Open files become
+    /// invalid.
+    package func restore(from other: SimulatedDisk) {
+        generation += 1
         var copies: [ObjectIdentifier: Inode] = [:]
         func copy(_ node: Node) -> Node {
             guard case .file(let inode) = node else { return node }
@@ -181,7 +192,7 @@ package final class SimulatedDisk: FileSystem, @unchecked Sendable {
     /// Ends the process that uses the disk: its open files become invalid, unsynced data stays.
     package func endProcess() {
         generation += 1
-        for case .file(let inode) in entries.values { inode.isLocked = false }
+        for case .file(let inode) in entries.values { (inode.isLocked, inode.mappings) = (false, []) }
     }
 
     /// Loses all unsynced data.
@@ -191,7 +202,9 @@ package final class SimulatedDisk: FileSystem, @unchecked Sendable {
     }
 
     /// Loses power. Open files become invalid, and only durable data is certain to survive.
-    package func crash(_ mode: CrashMode, random: inout RandomSource) {
+    ///
+    /// - Parameter sparing: a directory whose files may be torn, but get no garbage.
+    package func crash(_ mode: CrashMode, sparing: String? = nil, random: inout RandomSource) {
         generation += 1
         if mode != .drop {
             // A journal preserves the order of names: some prefix of the changes survives.
@@ -203,7 +216,8 @@ package final class SimulatedDisk: FileSystem, @unchecked Sendable {
         durableEntries = entries
         for path in entries.keys.sorted() {
             guard case .file(let inode) = entries[path]! else { continue }
-            crash(inode, mode, random: &random)
+            let isSpared = mode == .corrupt && sparing.map(path.hasPrefix) ?? false
+            crash(inode, isSpared ? .tear : mode, random: &random)
         }
     }
 
@@ -281,7 +295,9 @@ package final class SimulatedDisk: FileSystem, @unchecked Sendable {
             try check(
                 DiskOperation(kind: .write, path: path, offset: offset, count: bytes.count))
         } catch {
-            store(Array(bytes.prefix(bytes.count / 2)), to: inode, at: offset)
+            var stored = bytes.count / 2
+            if failsLikeLinux { stored -= min(stored, (offset + stored) % Self.sectorBytes) }
+            store(Array(bytes.prefix(stored)), to: inode, at: offset)
             throw error
         }
         guard bytes.count <= writableBytes else {
@@ -335,7 +351,13 @@ package final class SimulatedDisk: FileSystem, @unchecked Sendable {
     }
 
     func sync(_ inode: Inode, path: String) throws(FileError) {
-        try check(DiskOperation(kind: .sync, path: path))
+        do throws(FileError) {
+            try check(DiskOperation(kind: .sync, path: path))
+        } catch {
+            // The journal of the file system still records the size.
+            if failsLikeLinux { inode.unsynced = [.resize(inode.current.count)] }
+            throw error
+        }
         if let left = syncsBeforeFailure {
             syncsBeforeFailure = left > 0 ? left - 1 : nil
             if left == 0 {
@@ -345,8 +367,23 @@ package final class SimulatedDisk: FileSystem, @unchecked Sendable {
             }
         }
         if liesAboutSync { return }
-        inode.durable = inode.current
-        inode.unsynced = []
+        apply(exchange(&inode.unsynced, with: []), to: &inode.durable)
+    }
+
+    /// Forgets the writes that a failed sync has lost. Pages that are mapped stay, as on Linux.
+    func discardCache(of inode: Inode) {
+        guard failsLikeLinux, inode.mappings.allSatisfy({ $0.mapping == nil }) else { return }
+        inode.current = inode.durable
+        apply(inode.unsynced, to: &inode.current)
+    }
+
+    private func apply(_ changes: [Change], to image: inout [UInt8]) {
+        for change in changes {
+            switch change {
+            case .resize(let size): resize(&image, to: size)
+            case .write(let offset, let bytes): write(bytes, at: offset, in: &image)
+            }
+        }
     }
 
     private func write(_ bytes: [UInt8], at offset: Int, in image: inout [UInt8]) {
@@ -359,136 +396,6 @@ package final class SimulatedDisk: FileSystem, @unchecked Sendable {
             image.removeLast(image.count - size)
         } else {
             image += [UInt8](repeating: 0, count: size - image.count)
-        }
-    }
-
-    // MARK: names
-
-    /// The working directory is the root.
-    private static func parent(of path: String) -> String {
-        let parent = parentPath(of: path)
-        return parent == "." ? "/" : parent
-    }
-
-    private func change(_ naming: Naming) {
-        apply(naming, to: &entries)
-        if case .rename(let source, let destination) = naming {
-            // Unsynced names below a directory are renamed with it.
-            for position in namings.indices {
-                namings[position] = moved(namings[position], from: source, to: destination)
-            }
-        }
-        namings.append(naming)
-    }
-
-    private func moved(_ naming: Naming, from source: String, to destination: String) -> Naming {
-        func moved(_ path: String) -> String {
-            path.hasPrefix(source + "/") ? destination + path.dropFirst(source.count) : path
-        }
-        switch naming {
-        case .link(let path, let node): return .link(path: moved(path), node)
-        case .unlink(let path): return .unlink(path: moved(path))
-        case .rename(let old, let new): return .rename(source: moved(old), destination: moved(new))
-        }
-    }
-
-    private func apply(_ naming: Naming, to names: inout [String: Node]) {
-        switch naming {
-        case .link(let path, let node):
-            names[path] = node
-        case .unlink(let path):
-            names[path] = nil
-        case .rename(let source, let destination):
-            guard let node = names.removeValue(forKey: source) else { return }
-            names[destination] = node
-            for path in names.keys where path.hasPrefix(source + "/") {
-                names[destination + path.dropFirst(source.count)] = names.removeValue(forKey: path)
-            }
-        }
-    }
-
-    private func touches(_ naming: Naming, _ directory: String) -> Bool {
-        switch naming {
-        case .link(let path, _), .unlink(let path): SimulatedDisk.parent(of: path) == directory
-        case .rename(let source, let destination):
-            SimulatedDisk.parent(of: source) == directory
-                || SimulatedDisk.parent(of: destination) == directory
-        }
-    }
-
-    private func missing(_ path: String, _ operation: String) -> FileError {
-        FileError(
-            kind: .notFound, operation: operation, path: path,
-            reason: "No such file or directory")
-    }
-
-    // MARK: FileSystem
-
-    package func open(_ path: String, _ mode: FileOpenMode, permissions: UInt32) throws(FileError)
-        -> any File
-    {
-        if mode != .read { try check(DiskOperation(kind: .open, path: path)) }
-        let inode: Inode
-        switch (entries[path], mode) {
-        case (.file(let found)?, _):
-            inode = found
-            if case .replace = mode { try resize(inode, to: 0, path: path) }
-        case (.directory?, _):
-            throw FileError(
-                kind: .isDirectory, operation: "open", path: path, reason: "Is a directory")
-        case (nil, .read), (nil, .readWrite):
-            throw missing(path, "open")
-        case (nil, _):
-            guard case .directory? = entries[SimulatedDisk.parent(of: path)] else {
-                throw missing(path, "open")
-            }
-            inode = Inode(permissions: permissions)
-            change(.link(path: path, .file(inode)))
-        }
-        return SimulatedFile(path: path, inode: inode, disk: self, generation: generation)
-    }
-
-    package func createDirectory(_ path: String, permissions: UInt32) throws(FileError) {
-        if case .directory? = entries[path] { return }
-        let parent = SimulatedDisk.parent(of: path)
-        if parent != "/" { try createDirectory(parent, permissions: permissions) }
-        change(.link(path: path, .directory))
-    }
-
-    package func list(_ path: String) throws(FileError) -> [String] {
-        guard case .directory? = entries[path] else { throw missing(path, "readdir") }
-        return entries.keys.filter { $0 != "/" && SimulatedDisk.parent(of: $0) == path }
-            .map { String($0.dropFirst(path == "/" ? 1 : path.count + 1)) }.sorted()
-    }
-
-    package func rename(_ source: String, to destination: String) throws(FileError) {
-        try check(DiskOperation(kind: .rename, path: source))
-        guard entries[source] != nil else { throw missing(source, "rename") }
-        change(.rename(source: source, destination: destination))
-    }
-
-    package func remove(_ path: String) throws(FileError) {
-        guard entries[path] != nil else { throw missing(path, "unlink") }
-        change(.unlink(path: path))
-    }
-
-    package func syncDirectory(_ path: String) throws(FileError) {
-        let path = path == "." ? "/" : path
-        try check(DiskOperation(kind: .syncDirectory, path: path))
-        guard case .directory? = entries[path] else { throw missing(path, "fsync") }
-        if liesAboutSync { return }
-        let touching = namings.filter { touches($0, path) }
-        for naming in touching { apply(naming, to: &durableEntries) }
-        namings.removeAll { touches($0, path) }
-    }
-
-    package func info(_ path: String) throws(FileError) -> FileInfo? {
-        switch entries[path] {
-        case nil: nil
-        case .directory?: FileInfo(size: 0, isDirectory: true, permissions: 0o700)
-        case .file(let inode)?:
-            FileInfo(
-                size: inode.current.count, isDirectory: false, permissions: inode.permissions)
         }
     }
 }

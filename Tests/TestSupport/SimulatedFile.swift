@@ -33,6 +33,10 @@ final class SimulatedFile: File {
 
     func read(at offset: Int, count: Int) throws(FileError) -> [UInt8] {
         try checkAlive("pread")
+        if let kind = disk.interceptRead?(path) {
+            throw FileError(
+                kind: kind, operation: "pread", path: path, reason: "rejected by the test")
+        }
         let start = min(offset, inode.current.count)
         return Array(inode.current[start..<min(start + count, inode.current.count)])
     }
@@ -46,6 +50,8 @@ final class SimulatedFile: File {
         try checkAlive("fdatasync")
         try disk.sync(inode, path: path)
     }
+
+    func discardCache(count: Int) { disk.discardCache(of: inode) }
 
     func truncate(to size: Int) throws(FileError) {
         try checkAlive("ftruncate")
