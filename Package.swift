@@ -363,7 +363,7 @@ let package = Package(
         tests(
             "EtcdGRPCTests",
             [
-                "EtcdFrontEnd", "EtcdGRPC", "EtcdNet", "EtcdProto", "EtcdServer",
+                "EtcdFrontEnd", "EtcdGRPC", "EtcdMVCC", "EtcdNet", "EtcdProto", "EtcdServer",
                 "HTTPTestSupport", "LoneMember", "Protobuf", "Raft", "RuntimeCore", "Simulator",
                 nioTesting,
             ] + nio),

@@ -87,7 +87,10 @@ final class RecipeWatch: ReplyReceiver {
             }
             guard let handle, let delivery = handle.outbox.take(max: 1).first else { return }
             waiting = recipeEvents(of: delivery)[...]
-            if handle.outbox.takeWantsDrainNotice() { _ = handle.drained() }
+            if handle.outbox.takeWantsDrainNotice(), !handle.drained() {
+                // Without this notification, the hub would never send the remaining events.
+                waiting.append(.ended(ServerError.tooManyRequests.text))
+            }
         }
     }
 

@@ -1,0 +1,37 @@
+//  The watcher of locks and elections, when the member is overloaded.
+
+import EtcdFrontEnd
+import EtcdProto
+import EtcdServer
+import NIOEmbedded
+import RuntimeCore
+import Simulator
+import TestSupport
+import Testing
+
+@testable import EtcdGRPC
+@testable import EtcdMVCC
+
+@Suite("Watchers of recipes")
+struct RecipeWatchTests {
+    @Test("a watcher that cannot tell the hub of its room ends, instead of waiting forever")
+    func fullMailbox() throws {
+        let fixture = ReplicaFixture()
+        let loop = EmbeddedEventLoop()
+        var reasons: [String] = []
+        let watch = try RecipeWatch.start(
+            WatchCreateRequest(key: Bytes("lock/")), handler: fixture.handler,
+            dispatcher: ReplyDispatchers([loop], firstNumber: 0).dispatcher(of: loop)
+        ) { event in
+            if case .ended(let reason) = event { reasons.append(reason) }
+        }.get()
+        guard case .watch(.open(let outbox, let address))? = fixture.apply.takeAll().first else {
+            Issue.record("the watcher has opened no stream")
+            return
+        }
+        while outbox.hasRoomOrWillNotify() { outbox.append(.progress(id: 0, revision: 1)) }
+        fixture.apply.capacity = 0
+        watch.receive(.watchReady, token: address.token)
+        #expect(reasons == [ServerError.tooManyRequests.text])
+    }
+}
