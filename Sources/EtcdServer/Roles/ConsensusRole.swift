@@ -338,6 +338,10 @@ package struct ConsensusRole: Role, ~Copyable {
         while confChangeAwaited == nil, node.hasReady {
             dispatch(node.ready(), &outputs)
         }
+        // Without a `Ready`, a deposed leader would appear to lead in its successor's term.
+        if confChangeAwaited != nil {
+            status.publish(leader: node.leader, raftState: node.raftState)
+        }
         status.publish(term: node.term, committed: node.commit)
         // The messages of this run are sent after it ends, so that a vote for another member cannot
         // have an effect while this is still set.
