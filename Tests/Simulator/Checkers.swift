@@ -17,9 +17,7 @@ struct Checkers {
     private var committed: [LogIndex: Place] = [:]
     private(set) var highestCommitted: LogIndex = 0
 
-    init(minimumLeaseSeconds: Int64) {
-        oracle = KVOracle(minimumLeaseSeconds: minimumLeaseSeconds)
-    }
+    init(plan: SimulationPlan) { oracle = KVOracle(plan: plan) }
 
     /// At most one leader per term (thesis 3.2: election safety).
     mutating func observe(_ status: ReplicaStatus, of member: SimulatedMember) throws {

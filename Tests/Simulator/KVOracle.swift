@@ -47,9 +47,12 @@ struct KVOracle {
     private(set) var earliestEnds: [Int64: UInt64] = [:]
     private var hashes: [HashPlace: (hash: UInt32, member: Int)] = [:]
     private(set) var leasesExpired = 0
+    /// The duration of a second on the fastest clock, in nanoseconds of the run.
+    private let second: UInt64
 
-    init(minimumLeaseSeconds: Int64) {
-        model = KVModel(minimumLeaseSeconds: minimumLeaseSeconds)
+    init(plan: SimulationPlan) {
+        second = 1_000_000_000_000 / UInt64(1_000 + plan.clockDriftPerMille)
+        model = KVModel(minimumLeaseSeconds: plan.kv.minimumLeaseSeconds)
         marks = [Mark(revision: 1, compactRevision: -1, auth: AuthModel())]
     }
 
@@ -82,7 +85,7 @@ struct KVOracle {
         case (.leaseGrant(let grant), .leaseGrant(_, let seconds, _)):
             living[grant.id] = lives.count
             lives.append(Life(lease: grant.id, seconds: seconds, granted: index, ended: nil))
-            earliestEnds[grant.id] = now + UInt64(seconds) * 1_000_000_000
+            earliestEnds[grant.id] = now + UInt64(seconds) * second
         case (.leaseRevoke(let revoke), .leaseRevoke):
             lives[living.removeValue(forKey: revoke.id)!].ended = index
             earliestEnds[revoke.id] = nil
@@ -120,7 +123,7 @@ struct KVOracle {
     /// A client received a remaining TTL of `seconds`.
     mutating func renewed(_ lease: Int64, seconds: Int64, now: UInt64) {
         guard let known = earliestEnds[lease] else { return }
-        earliestEnds[lease] = max(known, now + UInt64(seconds) * 1_000_000_000)
+        earliestEnds[lease] = max(known, now + UInt64(seconds) * second)
     }
 
     /// Whether the lease exists and cannot have begun to expire.

@@ -68,7 +68,11 @@ struct KVClient {
     mutating func value(_ plan: KVPlan) -> Bytes {
         nextValue += 1
         let name = Array("c\(number)-\(nextValue)".utf8)
-        let padding = plan.valueBytesMax > name.count ? random.below(plan.valueBytesMax) : 0
+        var padding = plan.valueBytesMax > name.count ? random.below(plan.valueBytesMax) : 0
+        // Only a few, because they make a run slow. Some exceed the limit of a request.
+        if plan.writesLargeValues, nextValue < 30, random.oneIn(20) {
+            padding = Limits.requestBytesMax + 100 - random.below(random.oneIn(3) ? 200 : 3 << 19)
+        }
         return Bytes(name + [UInt8](repeating: UInt8(ascii: "."), count: padding))
     }
 
@@ -562,6 +566,7 @@ struct KVWorkload {
                 description: "index \(expected.index) was asked for after \(pending.floor.index) "
                     + "had been answered")
         }
+        asked(pending, cluster)?.responded(to: expected.index)
         floor.index = max(floor.index, expected.index)
         floor.revision = max(floor.revision, answer.revision ?? 0)
         note(answer)

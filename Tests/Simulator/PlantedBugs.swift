@@ -9,16 +9,6 @@ import RuntimeCore
 import TestSupport
 
 extension SimulatedCluster {
-    /// The write is lost, but its completion arrives.
-    func acknowledge(
-        _ inputs: [LogInput], _ member: SimulatedMember, _ process: SimulatedMember.Process
-    ) throws {
-        guard random.oneIn(4) else { return }
-        for case .append(let request) in inputs where request.snapshot == nil {
-            member.disk.liesAboutSync = true
-        }
-    }
-
     /// The inputs that the apply role of `member` receives.
     func sabotage(_ inputs: inout [ApplyInput], of member: SimulatedMember, at moment: ClockReading)
         -> ClockReading
@@ -76,8 +66,24 @@ extension SimulatedCluster {
         _ = keys.restore(Snapshot(metadata: metadata, data: Bytes(keys.save()))) { _ in }
     }
 
+    /// The outputs of the apply role of `member`.
+    func sabotage(
+        _ outputs: inout [ApplyOutput], of member: SimulatedMember,
+        _ process: SimulatedMember.Process
+    ) {
+        for position in outputs.indices {
+            switch outputs[position] {
+            case .consensus(var input) where plan.mutation == .expiresEarly:
+                hurry(&input)
+                outputs[position] = .consensus(input)
+            case .syncDatabase: sabotageFile(of: member, process)
+            default: break
+            }
+        }
+    }
+
     /// The SYNC request of the v2 API, five seconds ahead.
-    func hurry(_ input: inout ConsensusInput) {
+    private func hurry(_ input: inout ConsensusInput) {
         guard case .propose(let proposal) = input, case .normal(let data) = proposal.payload,
             let payload = try? EntryPayload.decode(data)
         else { return }
@@ -101,7 +107,7 @@ extension SimulatedCluster {
     }
 
     /// The database file after a commit whose pages are written, but not its meta page.
-    func sabotageFile(of member: SimulatedMember, _ process: SimulatedMember.Process) {
+    private func sabotageFile(of member: SimulatedMember, _ process: SimulatedMember.Process) {
         guard plan.mutation == .truncatesEarly else { return }
         member.disk.truncateEarly(
             SimulatedMember.directory.database, to: process.v3State.backend.views.sizeBytes)

@@ -25,6 +25,7 @@ enum SimulationEvent {
     case kvClient(Int)
     case watcher(Int)
     case fault
+    case interruption
     case versionCheck
     case releaseChange
     case restart(Int)
@@ -35,10 +36,6 @@ enum SimulationEvent {
 package struct Violation: Error, CustomStringConvertible {
     package let description: String
 }
-
-/// A crash left garbage, and no sector shows that a write was torn. The member must reject such a
-/// log, because it looks like damage to acknowledged entries; the run ends there.
-struct SpoiledLog: Error {}
 
 final class SimulatedCluster {
     let plan: SimulationPlan
@@ -54,51 +51,54 @@ final class SimulatedCluster {
     var cancelsDowngrades = false
     /// When a member last wrote v2 requests in the form that etcd from 3.6 on cannot read.
     var lastOldForm = VirtualTime.origin
+    /// Whether the faults have ended for good.
+    private(set) var isHealed = false
+    var occurrences = OccurrenceCounts()
     private(set) var steps = 0
 
     init(plan: SimulationPlan, random: RandomSource, isVerbose: Bool) throws {
         self.plan = plan
         self.random = random
         trace = Trace(isVerbose: isVerbose)
-        checkers = Checkers(minimumLeaseSeconds: plan.kv.minimumLeaseSeconds)
+        checkers = Checkers(plan: plan)
         let initialMembers = ClusterFormation.initialMembers(
             (0..<plan.memberCount).map { ("m\($0)", SimulatedCluster.url($0)) }, token: "sim")
         clusterID = EtcdMembership.clusterID(of: initialMembers.map(\.id))
         network = SimulatedNetwork(random: self.random.split())
+        trace.add(time.now, nil, plan.summary)
         for number in 0..<plan.memberCount {
             let founder = initialMembers.first { $0.name == "m\(number)" }!
-            let member = makeMember(
-                number, id: founder.id, release: plan.releases.founder(number))
-            try member.create(
-                clusterID: clusterID, initialMembers: initialMembers, known: initialMembers)
-            members.append(member)
+            try addMember(
+                id: founder.id, initialMembers: initialMembers,
+                release: plan.releases.founder(number))
         }
-        trace.add(time.now, nil, plan.summary)
+        agenda.plan(.interruption, at: time.now + 1_000_000_000)
         if plan.releases.kind != .undecided { agenda.plan(.versionCheck, at: time.now) }
     }
 
     static func url(_ number: Int) -> String { "http://m\(number):2380" }
 
-    private func makeMember(_ number: Int, id: MemberID, release: Release) -> SimulatedMember {
-        let skew = plan.clockSkewMilliseconds
-        let offset = skew == 0 ? 0 : (random.below(2 * skew) - skew) * 1_000_000
-        return SimulatedMember(
-            number: number, id: id, release: release,
-            clock: SimulatedClock(time: time, wallOffset: Int64(offset)), plan: plan,
-            random: random.split())
-    }
-
-    /// Adds a member with an empty disk to the running cluster.
-    func addMember(id: MemberID, known: [Member], release: Release = .newest) throws {
-        let member = makeMember(members.count, id: id, release: release)
-        try member.create(clusterID: clusterID, initialMembers: [], known: known)
+    /// Adds a member with an empty disk, and starts it.
+    ///
+    /// - Parameter initialMembers: of a new cluster; empty if the member joins the running one.
+    func addMember(id: MemberID, initialMembers: [Member] = [], release: Release = .newest) throws {
+        let (skew, drift) = (plan.clockSkewMilliseconds, plan.clockDriftPerMille)
+        let clock = SimulatedClock(
+            time: time, wallOffset: Int64(random.below(2 * skew + 1) - skew) * 1_000_000,
+            driftPerMille: random.below(2 * drift + 1) - drift)
+        if drift > 0 { occurrences[.driftingClock] += 1 }
+        let member = SimulatedMember(
+            number: members.count, id: id,
+            origin: SimulatedMember.Origin(clusterID: clusterID, initialMembers: initialMembers),
+            release: release, time: time, clock: clock, plan: plan, random: random.split())
         members.append(member)
-        let program = plan.releases.kind == .mixed ? ", \(release)" : ""
-        trace.add(time.now, member.number, "joins as \(id)\(program)")
+        trace.add(time.now, member.number, "is \(id), \(release)")
+        try start(member)
     }
 
     func member(_ id: MemberID) -> SimulatedMember? { members.first { $0.id == id } }
-    var running: [SimulatedMember] { members.filter(\.isRunning) }
+    /// The members that run and are not paused.
+    var running: [SimulatedMember] { members.filter(\.isResponsive) }
 
     // MARK: scheduling
 
@@ -106,24 +106,43 @@ final class SimulatedCluster {
     /// `end`.
     func step(until end: UInt64, onEvent: (SimulationEvent) throws -> Void) throws -> Bool {
         steps += 1
-        let now = Instant(nanoseconds: time.now)
         var choices: [(SimulatedMember, SimulatedMember.RoleName)] = []
+        var next = agenda.nextTime ?? .max
         for member in members {
-            for role in member.runnable(now) { choices.append((member, role)) }
+            for role in SimulatedMember.RoleName.allCases {
+                guard let ready = member.readyAt(role) else { continue }
+                if ready <= time.now { choices.append((member, role)) }
+                next = min(next, ready)
+            }
         }
-        if !choices.isEmpty {
+        if choices.isEmpty {
+            guard next <= end else { return false }
+            time.advance(to: max(next, time.now))
+        } else {
             let (member, role) = choices[random.below(choices.count)]
             try run(role, of: member)
             // Work takes time as well, so that the clocks of a busy cluster advance.
             time.advance(to: time.now + UInt64(random.below(20_000)))
-            while let event = agenda.due(time.now) { try handle(event, onEvent) }
-            return true
         }
-        let wakes = members.compactMap(\.nextWake) + [agenda.nextTime].compactMap { $0 }
-        guard let next = wakes.min(), next <= end else { return false }
-        time.advance(to: max(next, time.now))
         while let event = agenda.due(time.now) { try handle(event, onEvent) }
         return true
+    }
+
+    /// Returns the process of a member that an event is for, if it can handle the event now. If the
+    /// process is paused, plans the event again.
+    ///
+    /// - Parameter incarnation: the start that the event belongs to; `nil` for any.
+    func process(of number: Int, incarnation: Int? = nil, for event: SimulationEvent)
+        -> SimulatedMember.Process?
+    {
+        guard let process = members[number].process,
+            incarnation ?? process.incarnation == process.incarnation
+        else { return nil }
+        if process.pausedUntil <= time.now { return process }
+        // Clients may be served before the process has read what peers have sent during its pause.
+        let delay = if case .deliver = event { UInt64(plan.latencyMicrosecondsMax) * 1_000 } else { UInt64(0) }
+        agenda.plan(event, at: process.pausedUntil + delay)
+        return nil
     }
 
     private func handle(_ event: SimulationEvent, _ onEvent: (SimulationEvent) throws -> Void)
@@ -131,21 +150,27 @@ final class SimulatedCluster {
     {
         switch event {
         case .deliver(let to, let from, let bytes, let database):
-            try deliver(bytes, database, from: from, to: to)
-        case .background(let number, let process, let work):
-            guard members[number].process?.incarnation == process else { return }
+            guard let target = member(to), let process = process(of: target.number, for: event)
+            else { return }
+            try deliver(bytes, database, from: from, to: target, process)
+        case .background(let number, let incarnation, let work):
+            guard let process = process(of: number, incarnation: incarnation, for: event)
+            else { return }
             work()
+            try dispatch(from: members[number], process)
         case .snapshotOutcome(let number, let peer, let succeeded):
-            _ = members[number].process?.consensusMailbox.post(
+            process(of: number, for: event)?.mailboxes.consensus.postReserved(
                 .snapshotSent(peer, succeeded: succeeded))
-        case .logOutputs(let number, let process, let outputs):
-            let member = members[number]
-            guard let current = member.process, current.incarnation == process else {
-                return
-            }
-            try route(outputs, of: member, current)
+        case .logOutputs(let number, let incarnation, let outputs):
+            guard let process = process(of: number, incarnation: incarnation, for: event)
+            else { return }
+            observe(outputs, of: members[number])
+            process.router.route(outputs)
+            try dispatch(from: members[number], process)
+        case .interruption:
+            interrupt()
         case .restart(let number):
-            try restart(members[number])
+            try start(members[number])
         case .diskHasRoom(let number):
             members[number].disk.capacity = Int.max
             trace.add(time.now, number, "disk has room again")
@@ -159,58 +184,69 @@ final class SimulatedCluster {
 
     private func run(_ role: SimulatedMember.RoleName, of member: SimulatedMember) throws {
         guard let process = member.process else { return }
-        let moment = member.clock.now()
         switch role {
-        case .consensus:
-            var outputs: [ConsensusOutput] = []
-            var inputs = process.consensusMailbox.take(part(process.consensusMailbox.count))
-            translate(&inputs, of: member)
-            process.consensus.run(inputs, now: moment, outputs: &outputs)
-            try route(outputs, of: member, process)
-            try checkers.observe(process.replica.status, of: member)
-        case .log:
-            var outputs: [LogOutput] = []
-            let inputs = process.logMailbox.take(part(process.logMailbox.count))
-            if plan.mutation == .acknowledgesBeforeDurable {
-                try acknowledge(inputs, member, process)
-            }
-            process.log.run(inputs, now: moment, outputs: &outputs)
-            let delay = 1_000 * UInt64(1 + random.below(plan.diskMicrosecondsMax))
-            process.logBusyUntil = time.now + delay
-            agenda.plan(
-                .logOutputs(member: member.number, process: process.incarnation, outputs),
-                at: time.now + delay)
-        case .apply:
-            var outputs: [ApplyOutput] = []
-            var inputs = process.applyMailbox.take(part(process.applyMailbox.count))
-            for input in inputs {
-                if case .entries(let entries) = input {
-                    try checkers.applied(entries, by: member, now: time.now)
-                }
-            }
-            let takesSnapshot = inputs.contains { if case .restore = $0 { true } else { false } }
-            let moment = sabotage(&inputs, of: member, at: moment)
-            let received = try interpret(&inputs, by: member)
-            process.apply.run(inputs, now: moment, outputs: &outputs)
-            if let received { process.replaceUnknownBucket(by: received) }
-            if takesSnapshot { sabotage(process.v2State, of: member) }
-            try route(outputs, of: member, process)
-            try checkApplied(by: member, process, takesSnapshot: takesSnapshot)
+        case .consensus: try runConsensus(of: member, process)
+        case .log: runLog(of: member, process)
+        case .apply: try runApply(of: member, process)
         }
-        for work in process.background.take() { planWork(work, of: member, process) }
+        try dispatch(from: member, process)
     }
 
-    private func planWork(
-        _ work: @escaping @Sendable () -> Void, of member: SimulatedMember,
-        _ process: SimulatedMember.Process
-    ) {
+    private func runConsensus(of member: SimulatedMember, _ process: SimulatedMember.Process)
+        throws
+    {
+        var inputs = somePrefix(of: process.mailboxes.consensus)
+        var outputs: [ConsensusOutput] = []
+        translate(&inputs, of: member)
+        process.consensus.run(inputs, now: member.clock.now(), outputs: &outputs)
+        observe(outputs, of: member)
+        process.router.route(outputs)
+        try checkers.observe(process.replica.status, of: member)
+    }
+
+    private func runLog(of member: SimulatedMember, _ process: SimulatedMember.Process) {
+        var inputs: [LogInput] = []
+        var outputs: [LogOutput] = []
+        process.mailboxes.log.drain(into: &inputs)
+        process.log.run(inputs, now: member.clock.now(), outputs: &outputs)
+        let end = time.now + diskLatency()
+        process.block(.log, until: end)
         agenda.plan(
-            .background(member: member.number, process: process.incarnation, work),
-            at: time.now + 1_000 * UInt64(1 + random.below(plan.diskMicrosecondsMax)))
+            .logOutputs(member: member.number, process: process.incarnation, outputs), at: end)
     }
 
-    /// The number of messages that a role receives at a time.
-    private func part(_ count: Int) -> Int { count == 0 ? 0 : 1 + random.below(count) }
+    private func runApply(of member: SimulatedMember, _ process: SimulatedMember.Process) throws {
+        var inputs = somePrefix(of: process.mailboxes.apply)
+        var outputs: [ApplyOutput] = []
+        for case .entries(let entries) in inputs {
+            occurrences[.largeValue] += entries.count {
+                $0.data.count >= 1 << 20 && $0.index > checkers.highestCommitted
+            }
+            try checkers.applied(entries, by: member, now: time.now)
+        }
+        let takesSnapshot = inputs.contains { if case .restore = $0 { true } else { false } }
+        let moment = sabotage(&inputs, of: member, at: member.clock.now())
+        let received = try interpret(&inputs, by: member)
+        process.apply.run(inputs, now: moment, outputs: &outputs)
+        if member.diskFaults.crashImage != nil { return }
+        if let received { process.replaceUnknownBucket(by: received) }
+        if takesSnapshot { sabotage(process.v2State, of: member) }
+        sabotage(&outputs, of: member, process)
+        process.router.route(try outputs.map { try member.release.translate($0) })
+        try dispatch(from: member, process)
+        try checkApplied(by: member, process, takesSnapshot: takesSnapshot)
+    }
+
+    /// Takes a random part of the messages, as if the others had arrived later.
+    private func somePrefix<Input>(of mailbox: Mailbox<Input>) -> [Input] {
+        var inputs: [Input] = []
+        mailbox.drain(into: &inputs, limit: 1 + random.below(max(1, mailbox.count)))
+        return inputs
+    }
+
+    private func diskLatency() -> UInt64 {
+        1_000 * UInt64(1 + random.below(plan.diskMicrosecondsMax))
+    }
 
     /// Checks the state that was just applied.
     private func checkApplied(
@@ -235,94 +271,64 @@ final class SimulatedCluster {
         }
     }
 
-    // MARK: routing
+    // MARK: outputs
 
-    private func route(
-        _ outputs: [ConsensusOutput], of member: SimulatedMember,
-        _ process: SimulatedMember.Process
-    ) throws {
-        for output in outputs {
-            switch output {
-            case .append(let request):
-                member.willWrite(request)
-                _ = process.logMailbox.post(.append(request))
-            case .send(let messages): for message in messages { send(message, from: member) }
-            case .apply(let entries): _ = process.applyMailbox.post(.entries(entries))
-            case .restore(let snapshot):
-                trace.add(time.now, member.number, "takes snapshot \(snapshot.metadata.index)")
-                member.diskSnapshot = snapshot.metadata.index
-                _ = process.applyMailbox.post(.restore(snapshot))
-            case .confState(let state): _ = process.applyMailbox.post(.confState(state))
-            case .snapshotWanted(let peer): _ = process.applyMailbox.post(.snapshotWanted(peer))
-            case .readConfirmed(let index, let ids):
-                _ = process.applyMailbox.post(.readConfirmed(index: index, ids: ids))
-            case .failed(let ids, let error):
-                _ = process.applyMailbox.post(.failed(ids, error))
-            }
+    private func observe(_ outputs: [ConsensusOutput], of member: SimulatedMember) {
+        for case .append(let request) in outputs { member.willWrite(request) }
+        for case .restore(let snapshot) in outputs {
+            trace.add(time.now, member.number, "takes snapshot \(snapshot.metadata.index)")
+            occurrences[.receivedSnapshot] += 1
+            member.diskSnapshot = snapshot.metadata.index
         }
     }
 
-    private func route(
-        _ outputs: [LogOutput], of member: SimulatedMember, _ process: SimulatedMember.Process
-    ) throws {
+    private func observe(_ outputs: [LogOutput], of member: SimulatedMember) {
         for output in outputs {
             switch output {
-            case .persisted(let number):
-                member.wrote(upTo: number)
-                _ = process.consensusMailbox.post(.persisted(number))
-            case .snapshotSaved(let metadata):
-                member.diskSnapshot = metadata.index
-                _ = process.consensusMailbox.post(.snapshotSaved(metadata))
+            case .persisted(let number): member.wrote(upTo: number)
+            case .snapshotSaved(let metadata): member.diskSnapshot = metadata.index
             case .storageFull(let reason):
                 trace.add(time.now, member.number, reason == nil ? "disk usable" : "disk full")
-                _ = process.consensusMailbox.post(.storageFull(reason != nil))
-            case .failed(let reason):
-                // A failed disk stops the member; its files remain.
-                trace.add(time.now, member.number, "log failed: \(reason)")
-                stop(member)
-            case .closed: break
+                if reason != nil { occurrences[.fullLog] += 1 }
+            case .failed, .closed: break
             }
         }
     }
 
-    private func route(
-        _ outputs: [ApplyOutput], of member: SimulatedMember, _ process: SimulatedMember.Process
+    /// Carries out what a process has passed to its listeners, unless it has crashed on the way.
+    func dispatch(from member: SimulatedMember, _ process: SimulatedMember.Process) throws {
+        guard member.process === process else { return }
+        if member.diskFaults.crashImage != nil { return crashAtDisk(member) }
+        for rejection in process.rejections.takeAll() { occurrences[rejection] += 1 }
+        for message in process.sent.takeAll().joined() { send(message, from: member) }
+        for work in process.background.take() {
+            agenda.plan(
+                .background(member: member.number, process: process.incarnation, work),
+                at: time.now + diskLatency())
+        }
+        for event in process.events.takeAll() where member.process === process {
+            try handle(event, of: member, process)
+        }
+    }
+
+    private func handle(
+        _ event: ReplicaEvent, of member: SimulatedMember, _ process: SimulatedMember.Process
     ) throws {
-        for output in outputs {
-            switch try member.release.translate(output) {
-            case .reply(let port, let replies): port.deliver(replies)
-            case .consensus(var input):
-                if plan.mutation == .expiresEarly { hurry(&input) }
-                _ = process.consensusMailbox.post(input)
-            case .log(let input): _ = process.logMailbox.post(input)
-            case .peers: break
-            case .event(.removed):
-                trace.add(time.now, member.number, "removed; stops")
-                member.isRetired = true
-                stop(member)
-            case .event(.published): process.isPublished = true
-            case .event(.failed(let reason)):
+        switch event {
+        case .published: process.isPublished = true
+        case .termStarted: break
+        case .removed:
+            trace.add(time.now, member.number, "removed; stops")
+            member.isRetired = true
+            member.kill()
+        case .failed(let reason):
+            guard member.diskFaults.hasFailed else {
                 throw Violation(description: "m\(member.number) cannot continue: \(reason)")
-            case .event: break
-            case .syncDatabase(let sync):
-                sabotageFile(of: member, process)
-                let mailbox = process.applyMailbox
-                planWork(
-                    {
-                        sync.run()
-                        _ = mailbox.post(.databaseSynced(sync))
-                    }, of: member, process)
-            case .background(let work):
-                let mailbox = process.applyMailbox
-                planWork({ _ = mailbox.post(work()) }, of: member, process)
             }
-        }
-    }
-
-    private func stop(_ member: SimulatedMember) {
-        member.crash(.drop)
-        if !member.isRetired {
-            agenda.plan(.restart(member.number), at: time.now + 1_000_000_000)
+            trace.add(time.now, member.number, "stops: \(reason)")
+            occurrences[.stopAfterError] += 1
+            member.kill()
+            planRestart(of: member)
         }
     }
 
@@ -341,13 +347,14 @@ final class SimulatedCluster {
             let arrival = network.arrival(
                 from: member.id, to: message.to, at: time.now + delay, isLost: isLost)
         else {
+            occurrences[.lostMessage] += 1
             // The transport notices some losses, but not all.
             if isSnapshot {
                 agenda.plan(
                     .snapshotOutcome(at: member.number, peer: message.to, succeeded: false),
                     at: time.now + 5_000_000_000)
             } else if random.oneIn(2) {
-                _ = member.process?.consensusMailbox.post(.peerUnreachable(message.to))
+                _ = member.process?.mailboxes.consensus.post(.peerUnreachable(message.to))
             }
             return
         }
@@ -371,10 +378,10 @@ final class SimulatedCluster {
         return isWhole ? Bytes(bytes) : nil
     }
 
-    private func deliver(_ bytes: Bytes, _ database: Bytes?, from: MemberID, to: MemberID)
-        throws
-    {
-        guard let target = member(to), let process = target.process else { return }
+    private func deliver(
+        _ bytes: Bytes, _ database: Bytes?, from: MemberID, to target: SimulatedMember,
+        _ process: SimulatedMember.Process
+    ) throws {
         // The checks of the transport before a message is delivered.
         if process.replica.members.isRemoved(from) { return }
         let message: Message
@@ -387,90 +394,80 @@ final class SimulatedCluster {
             // Durable before the message is delivered; a full disk rejects it.
             let path = DatabaseRecords.receivedPath(
                 snapshot.metadata.index, in: SimulatedMember.directory.snapshots)
-            do {
-                try target.disk.replaceAtomically(
-                    path, temporary: path + ".tmp", with: database.array, permissions: 0o600)
-            } catch {
-                return
-            }
+            let stored: Void? = try? target.disk.replaceAtomically(
+                path, temporary: path + ".tmp", with: database.array, permissions: 0o600)
+            if target.diskFaults.crashImage != nil { return crashAtDisk(target) }
+            if stored == nil { return }
         }
-        process.connectivity.set(from, Instant(nanoseconds: VirtualTime.origin))
+        process.connectivity.set(from, Instant(nanoseconds: 0))
         if let sender = member(from) { process.connectivity.note(sender) }
-        _ = process.consensusMailbox.post(.messages([message]))
+        if !process.mailboxes.consensus.post(.messages([message])) {
+            occurrences[.droppedMessage] += 1
+        }
     }
 
-    // MARK: faults
+    // MARK: crashes and starts
 
+    /// Kills the process of a member, or cuts the power of its machine, between two runs of roles.
     func crash(_ member: SimulatedMember, restartAfter nanoseconds: UInt64) throws {
-        trace.add(time.now, member.number, "crashes")
         if let process = member.process {
             try checkers.oracle.checkState(of: process, member: member.number, "before a crash")
         }
-        member.crash(plan.crashMode)
+        end(member, "between two runs")
         agenda.plan(.restart(member.number), at: time.now + nanoseconds)
     }
 
-    /// A start that fails is a violation, unless the state of the disk requires it.
-    private func explain(_ error: BootstrapError, of member: SimulatedMember) throws {
-        if member.disk.capacity != Int.max, error.description.contains("No space") {
-            trace.add(time.now, member.number, "cannot start while its disk is full")
-            agenda.plan(.restart(member.number), at: time.now + 1_000_000_000)
-        } else if plan.crashMode == .corrupt, error.description.contains("is damaged") {
-            throw SpoiledLog()
-        } else {
-            throw Violation(description: "m\(member.number) cannot restart: \(error)")
-        }
+    private func crashAtDisk(_ member: SimulatedMember) {
+        end(member, "at an operation of its disk")
+        planRestart(of: member)
     }
 
-    func restart(_ member: SimulatedMember) throws {
+    private func end(_ member: SimulatedMember, _ moment: String) {
+        let isKill = random.oneIn(3)
+        trace.add(time.now, member.number, "\(isKill ? "is killed" : "loses power") \(moment)")
+        occurrences[isKill ? .kill : .powerLoss] += 1
+        if isKill { member.kill() } else { member.losePower() }
+    }
+
+    private func planRestart(of member: SimulatedMember) {
+        let pause = UInt64(1 + random.below(1_000)) * 1_000_000
+        agenda.plan(.restart(member.number), at: time.now + pause)
+    }
+
+    /// Starts a member that is down. A start that fails is a violation, unless the disk is full or
+    /// has reported an error.
+    func start(_ member: SimulatedMember) throws {
         guard !member.isRunning, !member.isRetired else { return }
         member.disk.liesAboutSync = plan.mutation == .syncDoesNothing && member.number == 0
+        if random.oneIn(4) { planDiskFault(of: member, inStart: true) }
         do {
-            try member.restart()
+            if try member.start() { occurrences[.tornLog] += 1 }
         } catch {
-            try explain(error, of: member)
-            return
+            let isFull = member.disk.capacity != .max && error.description.contains("No space")
+            guard isFull || member.diskFaults.hasFailed else {
+                throw Violation(description: "m\(member.number) cannot start: \(error)")
+            }
+            trace.add(time.now, member.number, "cannot start: \(error)")
+            member.kill()
+            return planRestart(of: member)
         }
-        trace.add(time.now, member.number, "restarts")
+        if member.diskFaults.crashImage != nil {
+            occurrences[.crashInStart] += 1
+            return crashAtDisk(member)
+        }
+        trace.add(time.now, member.number, "starts")
         try checkers.restarted(member)
     }
-}
 
-/// The working links, and the delivery times of messages.
-struct SimulatedNetwork {
-    private struct Link: Hashable {
-        let from: MemberID
-        let to: MemberID
-    }
-
-    private var random: RandomSource
-    private var cut: Set<Link> = []
-    /// Streams keep their order.
-    private var lastArrival: [Link: UInt64] = [:]
-
-    init(random: RandomSource) { self.random = random }
-
-    /// `nil` if the message is lost.
-    mutating func arrival(from: MemberID, to: MemberID, at time: UInt64, isLost: Bool) -> UInt64? {
-        let link = Link(from: from, to: to)
-        if isLost || cut.contains(link) { return nil }
-        // Messages of the pipeline can overtake the stream.
-        if random.oneIn(10) { return time }
-        let arrival = max(time, lastArrival[link] ?? 0)
-        lastArrival[link] = arrival
-        return arrival
-    }
-
-    mutating func cutBoth(_ a: MemberID, _ b: MemberID) {
-        cut.insert(Link(from: a, to: b))
-        cut.insert(Link(from: b, to: a))
-    }
-
-    mutating func cutOneWay(from: MemberID, to: MemberID) { cut.insert(Link(from: from, to: to)) }
-    mutating func heal() { cut.removeAll() }
-
-    /// Whether requests and responses between the members can arrive.
-    func connects(_ a: MemberID, _ b: MemberID) -> Bool {
-        !cut.contains(Link(from: a, to: b)) && !cut.contains(Link(from: b, to: a))
+    /// Ends all faults, and starts the members that are down. Pauses end by themselves.
+    func heal() throws {
+        trace.add(time.now, nil, "everything heals")
+        isHealed = true
+        network.heal()
+        for member in members {
+            member.disk.capacity = .max
+            member.diskFaults.cancel()
+            try start(member)
+        }
     }
 }

@@ -10,24 +10,15 @@ package import RuntimeCore
 import Synchronization
 import TestSupport
 
-/// A mailbox emptied by the scheduler. Sendable because request handlers use it as a port; the run
-/// has one thread.
-final class SimulatedMailbox<Message: Sendable>: Port {
-    private let waiting = Mutex<[Message]>([])
+/// The way of clients into a mailbox, which counts what does not fit.
+struct CountingPort<Message: Sendable>: Port {
+    let port: any Port<Message>
+    let rejections: RecordingPort<Occurrence>
 
     func post(_ message: Message) -> Bool {
-        waiting.withLock { $0.append(message) }
-        return true
-    }
-
-    var count: Int { waiting.withLock { $0.count } }
-
-    func take(_ number: Int) -> [Message] {
-        waiting.withLock { waiting in
-            let taken = Array(waiting.prefix(number))
-            waiting.removeFirst(taken.count)
-            return taken
-        }
+        if port.post(message) { return true }
+        _ = rejections.post(.rejectedRequest)
+        return false
     }
 }
 
@@ -79,9 +70,11 @@ final class SimulatedMember {
         var index: LogIndex = 0
         var lastTerm: Term = 0
         var term: Term = 0
+        /// The member's vote in that term.
+        var vote = MemberID.none
     }
 
-    enum RoleName: CaseIterable {
+    enum RoleName: Int, CaseIterable {
         case consensus, log, apply
     }
 
@@ -96,16 +89,22 @@ final class SimulatedMember {
         /// Writes requested from the log role, until their completion.
         var unwritten: [UInt64: Promise] = [:]
         let handler: RequestHandler
-        let consensusMailbox: SimulatedMailbox<ConsensusInput>
-        let logMailbox = SimulatedMailbox<LogInput>()
-        let applyMailbox = SimulatedMailbox<ApplyInput>()
+        let mailboxes: RoleMailboxes
+        let router: RoleRouter
+        /// What the router has passed to its listeners, until the scheduler takes it.
+        let sent = RecordingPort<[Message]>()
+        let events = RecordingPort<ReplicaEvent>()
+        let rejections = RecordingPort<Occurrence>()
         let background = SimulatedBackground()
         let connectivity = SimulatedConnectivity()
         var consensus: ConsensusRole
         var log: LogRole
         var apply: ApplyRole
-        /// The outputs of the log role are delayed by the latency of the disk.
-        var logBusyUntil: UInt64 = 0
+        /// By role, the time of the run before which it cannot run: it is paused, or waits for the
+        /// disk.
+        private(set) var blockedUntil: [UInt64] = [0, 0, 0]
+        /// The time of the run before which the whole process does nothing.
+        private(set) var pausedUntil: UInt64 = 0
         /// The last state of the v2 keys in the trace.
         var tracedV2Keys = "writable"
         /// Whether clients know this start of the member.
@@ -115,30 +114,57 @@ final class SimulatedMember {
 
         init(
             incarnation: Int, replica: Replica, opened: OpenedLog, database: V3State,
-            random: RandomSource
+            mailboxes: RoleMailboxes, diskFaults: DiskFaults, random: RandomSource
         ) {
             self.incarnation = incarnation
             self.replica = replica
+            self.mailboxes = mailboxes
             v3State = database
             logEnd = max(
                 opened.entries.last?.index ?? LogIndex(0), opened.snapshotMetadata.index)
-            consensusMailbox = SimulatedMailbox()
+            router = RoleRouter(
+                mailboxes: mailboxes,
+                listeners: RoleRouter.Listeners(
+                    send: { [sent] in _ = sent.post($0) }, background: background,
+                    syncs: background, peers: { _ in },
+                    event: { [events] in _ = events.post($0) }))
             handler = replica.makeRequestHandler(
-                consensus: consensusMailbox, apply: applyMailbox,
-                pools: BlockingWorkPools(background),
-                connectivity: connectivity)
+                consensus: CountingPort(port: mailboxes.consensusPort, rejections: rejections),
+                apply: CountingPort(port: mailboxes.applyPort, rejections: rejections),
+                pools: BlockingWorkPools(background), connectivity: connectivity)
             consensus = replica.makeConsensusRole(
                 Replica.ConsensusStart(opened), random: random)
-            log = replica.makeLogRole(wal: opened.wal, snapshotter: opened.snapshotter)
+            log = replica.makeLogRole(wal: opened.wal, snapshotter: opened.snapshotter) {
+                [router] in if diskFaults.crashImage == nil { router.releaseReplies() }
+            }
             apply = replica.makeApplyRole(v3: database, peers: connectivity)
         }
+
+        func block(_ role: RoleName, until end: UInt64) {
+            blockedUntil[role.rawValue] = max(blockedUntil[role.rawValue], end)
+        }
+
+        func pause(until end: UInt64) {
+            pausedUntil = end
+            for role in RoleName.allCases { block(role, until: end) }
+        }
+    }
+
+    /// What the first start of a member is told.
+    struct Origin {
+        let clusterID: UInt64
+        /// Empty if the member joins a running cluster.
+        var initialMembers: [Member] = []
     }
 
     static let directory = DataDirectory(root: "/data", walDirectory: "")
 
     let number: Int
     let id: MemberID
+    let origin: Origin
     let disk = SimulatedDisk()
+    let diskFaults: DiskFaults
+    let time: VirtualTime
     let clock: SimulatedClock
     let plan: SimulationPlan
     /// The program of the next start, or of the running process.
@@ -154,33 +180,34 @@ final class SimulatedMember {
     var isRetired = false
     /// Its removal was requested.
     var isLeaving = false
+    /// The last entry whose response this member has sent since its disk last lost or rejected a
+    /// write (Ordering.md, *commit index before replies*).
+    private var respondedUpTo: LogIndex = 0
 
     init(
-        number: Int, id: MemberID, release: Release, clock: SimulatedClock, plan: SimulationPlan,
-        random: RandomSource
+        number: Int, id: MemberID, origin: Origin, release: Release, time: VirtualTime,
+        clock: SimulatedClock, plan: SimulationPlan, random: RandomSource
     ) {
         self.number = number
         self.id = id
+        self.origin = origin
         self.release = release
+        self.time = time
         self.clock = clock
         self.plan = plan
         self.random = random
+        diskFaults = DiskFaults(of: disk)
     }
 
     var isRunning: Bool { process != nil }
+    /// Whether the member runs and is not paused.
+    var isResponsive: Bool { process.map { $0.pausedUntil <= time.now } ?? false }
 
-    /// First start, as an initial member of the cluster or to join it (`initialMembers` empty).
-    func create(clusterID: UInt64, initialMembers: [Member], known: [Member]) throws(BootstrapError)
-    {
-        let opened = try Bootstrap.create(
-            SimulatedMember.directory, in: disk, localID: id, clusterID: clusterID,
-            initialMembers: initialMembers, segmentBytes: plan.segmentBytes)
-        try start(opened, cluster: Cluster(), v2State: V2State())
-    }
-
-    func restart() throws(BootstrapError) {
-        var opened = try Bootstrap.open(
-            SimulatedMember.directory, in: disk, segmentBytes: plan.segmentBytes)
+    /// Starts a process, which creates the member's files if there is no log yet.
+    ///
+    /// - Returns: whether the end of the log was torn.
+    func start() throws(BootstrapError) -> Bool {
+        var opened = try openLog()
         if plan.mutation == .forgetsVote {
             opened.hardState = HardState(
                 term: opened.entries.last?.term ?? 0, vote: .none,
@@ -192,6 +219,17 @@ final class SimulatedMember {
         let v2State = V2State()
         let cluster = try Bootstrap.restoreState(of: opened, into: v2State)
         try start(opened, cluster: cluster, v2State: v2State)
+        return opened.tear != nil
+    }
+
+    private func openLog() throws(BootstrapError) -> OpenedLog {
+        let directory = SimulatedMember.directory
+        if try Bootstrap.hasLog(directory, in: disk) {
+            return try Bootstrap.open(directory, in: disk, segmentBytes: plan.segmentBytes)
+        }
+        return try Bootstrap.create(
+            directory, in: disk, localID: id, clusterID: origin.clusterID,
+            initialMembers: origin.initialMembers, segmentBytes: plan.segmentBytes)
     }
 
     private func start(_ opened: OpenedLog, cluster: Cluster, v2State: V2State)
@@ -220,6 +258,7 @@ final class SimulatedMember {
         starts += 1
         process = Process(
             incarnation: starts, replica: replica, opened: opened, database: database,
+            mailboxes: RoleMailboxes(capacity: plan.mailboxCapacity), diskFaults: diskFaults,
             random: random.split())
         if let hidden { try keepUnknownBucket(hidden) }
     }
@@ -231,7 +270,7 @@ final class SimulatedMember {
         let lastTerm = request.entries.last?.term ?? request.snapshot?.metadata.term
         process?.unwritten[request.number] = Promise(
             index: last ?? LogIndex(0), lastTerm: lastTerm ?? Term(0),
-            term: request.hardState?.term ?? Term(0))
+            term: request.hardState?.term ?? Term(0), vote: request.hardState?.vote ?? .none)
     }
 
     /// The writes up to this number were acknowledged.
@@ -247,7 +286,15 @@ final class SimulatedMember {
         if written.index > 0 {
             (promise.index, promise.lastTerm) = (written.index, written.lastTerm)
         }
-        promise.term = max(promise.term, written.term)
+        if written.term >= promise.term { (promise.term, promise.vote) = (written.term, written.vote) }
+    }
+
+    /// A client has received the response to the entry at `index`.
+    func responded(to index: LogIndex) {
+        // Replies do not wait for a disk that rejects writes.
+        if !plan.diskFills, !plan.interruptions.diskErrors {
+            respondedUpTo = max(respondedUpTo, index)
+        }
     }
 
     private func checkPromise(_ opened: OpenedLog) throws(BootstrapError) {
@@ -261,6 +308,16 @@ final class SimulatedMember {
                 description: "its log ends at \(last) of term \(lastTerm) in term "
                     + "\(opened.hardState.term), but it had promised \(promise.index) of term "
                     + "\(promise.lastTerm) in term \(promise.term)")
+        }
+        let state = opened.hardState
+        if state.term == promise.term, promise.vote != .none, state.vote != promise.vote {
+            throw BootstrapError(
+                description: "its log lacks its vote for \(promise.vote) in term \(promise.term)")
+        }
+        if state.commit < respondedUpTo {
+            throw BootstrapError(
+                description: "its log is committed up to \(state.commit), but it had responded "
+                    + "to entry \(respondedUpTo)")
         }
     }
 
@@ -280,50 +337,45 @@ final class SimulatedMember {
 
     /// Ends the process as the daemon does: everything that the roles have received is written.
     func stop() {
+        diskFaults.cancel()
         guard let process else { return }
         var replies: [ApplyOutput] = []
         process.apply.run([.stop], now: clock.now(), outputs: &replies)
+        var inputs: [LogInput] = []
         var written: [LogOutput] = []
-        process.log.run(
-            process.logMailbox.take(process.logMailbox.count) + [.close], now: clock.now(),
-            outputs: &written)
-        self.process = nil
+        process.mailboxes.log.drain(into: &inputs)
+        process.log.run(inputs + [.close], now: clock.now(), outputs: &written)
+        kill()
+    }
+
+    /// Ends the process at once. What it has written stays readable, and may still be lost.
+    func kill() {
+        process = nil
+        diskFaults.processEnded()
         disk.endProcess()
     }
 
     /// Ends the process at once, and loses unsynced data.
-    func crash(_ mode: CrashMode) {
-        process = nil
-        disk.crash(mode, random: &random)
+    func losePower() {
+        kill()
+        respondedUpTo = 0
+        // Garbage in the log cannot be told from damage to acknowledged entries, and is no effect
+        // of a mere crash: segments are filled with zeros before they are used.
+        disk.crash(plan.crashMode, sparing: SimulatedMember.directory.log, random: &random)
     }
 
     // MARK: scheduling
 
-    /// Roles with pending work.
-    func runnable(_ now: Instant) -> [RoleName] {
-        guard let process else { return [] }
-        func isDue(_ wake: Instant?) -> Bool { wake.map { $0 <= now } ?? false }
-        var names: [RoleName] = []
-        if process.consensusMailbox.count > 0 || isDue(process.consensus.wakeAt) {
-            names.append(.consensus)
-        }
-        if process.logBusyUntil <= now.nanoseconds,
-            process.logMailbox.count > 0 || isDue(process.log.wakeAt)
-        {
-            names.append(.log)
-        }
-        if process.applyMailbox.count > 0 || isDue(process.apply.wakeAt) {
-            names.append(.apply)
-        }
-        return names
-    }
-
-    /// The earliest `wakeAt` of the roles.
-    var nextWake: UInt64? {
+    /// The time of the run from which on a role has work and can do it; `nil` if it has none.
+    func readyAt(_ role: RoleName) -> UInt64? {
         guard let process else { return nil }
-        var wakes = [process.consensus.wakeAt, process.apply.wakeAt].compactMap { $0?.nanoseconds }
-        if let log = process.log.wakeAt { wakes.append(max(log.nanoseconds, process.logBusyUntil)) }
-        if process.logMailbox.count > 0 { wakes.append(process.logBusyUntil) }
-        return wakes.min()
+        let (hasMail, wake) =
+            switch role {
+            case .consensus: (!process.mailboxes.consensus.isEmpty, process.consensus.wakeAt)
+            case .log: (!process.mailboxes.log.isEmpty, process.log.wakeAt)
+            case .apply: (!process.mailboxes.apply.isEmpty, process.apply.wakeAt)
+            }
+        let due = hasMail ? 0 : wake.map(clock.time(of:))
+        return due.map { max($0, process.blockedUntil[role.rawValue]) }
     }
 }

@@ -26,10 +26,15 @@ final class SimulatedClock: Clock {
 
     private let time: VirtualTime
     private let wallOffset: Atomic<Int64>
+    /// The nanoseconds that the monotonic clock counts in a microsecond of the run.
+    private let rate: UInt64
 
-    init(time: VirtualTime, wallOffset: Int64) {
+    /// - Parameter driftPerMille: how much too fast the monotonic clock runs, or too slow if
+    ///   negative.
+    init(time: VirtualTime, wallOffset: Int64, driftPerMille: Int) {
         self.time = time
         self.wallOffset = Atomic(wallOffset)
+        rate = UInt64(1_000 + driftPerMille)
     }
 
     func jump(by nanoseconds: Int64) {
@@ -38,10 +43,15 @@ final class SimulatedClock: Clock {
 
     func now() -> ClockReading {
         ClockReading(
-            monotonic: Instant(nanoseconds: time.now),
+            monotonic: Instant(nanoseconds: time.now * rate / 1_000),
             wall: WallTime(
                 unixNanoseconds: SimulatedClock.epoch + Int64(time.now - VirtualTime.origin)
                     + wallOffset.load(ordering: .relaxed)))
+    }
+
+    /// The time of the run at which the monotonic clock reaches an instant.
+    func time(of instant: Instant) -> UInt64 {
+        (min(instant.nanoseconds, .max / 2_000) * 1_000 + rate - 1) / rate
     }
 }
 

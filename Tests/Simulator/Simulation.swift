@@ -22,6 +22,7 @@ package struct SimulationOutcome: Sendable {
     package let releaseChanges: Int
     package let committed: UInt64
     package let steps: Int
+    package let occurrences: OccurrenceCounts
     package let tail: [String]
 }
 
@@ -41,27 +42,27 @@ package struct Simulation {
     private let admin = SimulatedReplyPort(number: 999)
     private var joining: Member?
 
-    private init(seed: UInt64, mutation: Mutation?, isVerbose: Bool) throws {
+    private init(seed: UInt64, mutation: Mutation?, bug: FoundBug?, isVerbose: Bool) throws {
         self.seed = seed
         random = RandomSource(seed: seed)
-        plan = SimulationPlan.draw(&random, mutation: mutation)
+        plan = SimulationPlan.draw(&random, mutation: mutation, bug: bug)
         cluster = try SimulatedCluster(plan: plan, random: random.split(), isVerbose: isVerbose)
         workload = Workload(plan: plan, random: &random)
         kv = KVWorkload(plan: plan, random: &random)
         watching = WatchWorkload(plan: plan, random: &random)
-        // From a separate generator, so that old seeds keep their meaning.
-        var aside = random
-        releases = ReleaseChanges(plan: plan, random: &aside)
+        releases = ReleaseChanges(plan: plan, random: &random)
     }
 
     /// Runs a seed to its end. Errors are part of the result.
-    package static func run(seed: UInt64, mutation: Mutation? = nil, isVerbose: Bool = false)
-        -> SimulationOutcome
-    {
+    ///
+    /// - Parameter bug: a bug whose plan replaces parts of the one that the seed selects.
+    package static func run(
+        seed: UInt64, mutation: Mutation? = nil, bug: FoundBug? = nil, isVerbose: Bool = false
+    ) -> SimulationOutcome {
         var violation: String?
         var simulation: Simulation?
         do {
-            simulation = try Simulation(seed: seed, mutation: mutation, isVerbose: isVerbose)
+            simulation = try Simulation(seed: seed, mutation: mutation, bug: bug, isVerbose: isVerbose)
             try simulation!.run()
         } catch {
             violation = "\(error)"
@@ -75,7 +76,12 @@ package struct Simulation {
             leasesExpired: cluster?.checkers.oracle.leasesExpired ?? 0,
             releaseChanges: simulation?.releases.count ?? 0,
             committed: cluster?.checkers.highestCommitted.rawValue ?? 0,
-            steps: cluster?.steps ?? 0, tail: cluster?.trace.tail ?? [])
+            steps: cluster?.steps ?? 0, occurrences: simulation?.occurrences ?? OccurrenceCounts(),
+            tail: cluster?.trace.tail ?? [])
+    }
+
+    private var occurrences: OccurrenceCounts {
+        cluster.members.reduce(into: cluster.occurrences) { $0 += $1.diskFaults.occurrences }
     }
 
     /// Events and responses.
@@ -96,14 +102,10 @@ package struct Simulation {
         for client in watching.clients.indices { planClient(.watcher(client), pauseMax: 300) }
         cluster.agenda.plan(.fault, at: cluster.time.now + 2_000_000_000)
         if plan.releases.kind == .mixed { planReleaseChange() }
-        do {
-            while cluster.time.now < end, try step(until: end) {}
-            try heal()
-            if plan.releases.kind == .mixed { try unifyReleases() }
-            try settle()
-        } catch is SpoiledLog {
-            cluster.trace.add(cluster.time.now, nil, "a spoiled log was refused")
-        }
+        while cluster.time.now < end, try step(until: end) {}
+        try heal()
+        if plan.releases.kind == .mixed { try unifyReleases() }
+        try settle()
         try workload.checkLinearizable()
         try kv.checkLinearizable()
     }
@@ -258,7 +260,7 @@ package struct Simulation {
             if case .members(let members) = reply.reply, let added = joining,
                 members.contains(where: { $0.id == added.id })
             {
-                try cluster.addMember(id: added.id, known: members)
+                try cluster.addMember(id: added.id)
                 joining = nil
             }
         }
@@ -267,16 +269,11 @@ package struct Simulation {
     // MARK: final checks
 
     private mutating func heal() throws {
-        cluster.trace.add(cluster.time.now, nil, "everything heals")
-        cluster.network.heal()
+        try cluster.heal()
         // An addition without a response may be committed: its member must start, or the cluster
         // could wait for a quorum without end.
-        for member in cluster.members {
-            member.disk.capacity = Int.max
-            try cluster.restart(member)
-        }
         if let added = joining, cluster.member(added.id) == nil {
-            try cluster.addMember(id: added.id, known: [])
+            try cluster.addMember(id: added.id)
         }
     }
 
@@ -287,13 +284,17 @@ package struct Simulation {
         try wait(until: limit, "not settled: ") { $0.isSettled }
         if plan.releases.kind != .undecided { try writeLast(limit) }
         try readLast(limit)
-        // A learner rejects watches.
-        watching.settle(
-            at: participants.filter { $0.process!.replica.members.local?.isLearner != true })
-        try wait(until: limit, "leases or watches do not end: ") {
-            let model = $0.cluster.checkers.oracle.model
-            return $0.isSettled && model.leases.isEmpty && $0.watching.isSettled(model)
-        }
+        repeat {
+            // A learner rejects watches. A full mailbox ends a stream, which is then opened again.
+            watching.settle(
+                at: participants.filter { $0.process!.replica.members.local?.isLearner != true })
+            let start = cluster.time.now
+            try wait(until: limit, "leases or watches do not end: ") {
+                let model = $0.cluster.checkers.oracle.model
+                return $0.isSettled && model.leases.isEmpty && $0.watching.isSettled(model)
+                    || $0.watching.lacksStream && $0.cluster.time.now > start
+            }
+        } while watching.lacksStream
         try compareStates()
     }
 
@@ -355,6 +356,7 @@ package struct Simulation {
 
     var isSettled: Bool {
         if workload.hasPending || kv.hasPending { return false }
+        guard cluster.members.allSatisfy({ $0.isResponsive || $0.isRetired }) else { return false }
         let members = participants
         if members.contains(where: { $0.process!.v3State.store.hasCompaction }) { return false }
         let statuses = members.map { $0.process!.replica.status }

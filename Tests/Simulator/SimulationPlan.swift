@@ -1,15 +1,13 @@
 //  The meaning of a seed: the size of the cluster, and the faults of the run with their
 //  frequencies.
 
-package import RuntimeCore
+import RuntimeCore
 package import TestSupport
 
 /// An injected bug that a checker must find.
 package enum Mutation: String, Sendable, CaseIterable {
     /// Syncs of the disk have no effect.
     case syncDoesNothing
-    /// Consensus is notified of a durable write too early.
-    case acknowledgesBeforeDurable
     /// Linearizable reads return the local state at once.
     case readsWithoutBarrier
     /// The SYNC requests that end TTLs are five seconds ahead.
@@ -62,6 +60,8 @@ package struct KVPlan: Sendable {
     package var registers: Int
     package var keys: Int
     package var valueBytesMax: Int
+    /// Some values are as large as a request may be.
+    package var writesLargeValues = false
     package var pauseMilliseconds: Int
     package var transacts: Bool
     package var deletes: Bool
@@ -113,7 +113,7 @@ package struct KVPlan: Sendable {
             + "\(compactionBatch) defragment=\(defragments) shrink=\(shrinks) "
             + "index=\(indexChangesMin)/\(indexSaveMilliseconds)ms "
             + "local=\(readsLocally) old=\(readsOldRevisions) slow=\(slowReaders) auth=\(usesAuth) "
-            + "commit=\(commitMilliseconds)ms/\(commitOperations)"
+            + "commit=\(commitMilliseconds)ms/\(commitOperations) large=\(writesLargeValues)"
     }
 }
 
@@ -135,6 +135,11 @@ package struct SimulationPlan: Sendable {
     package var crashMode: CrashMode
     package var clockSkewMilliseconds: Int
     package var clockJumps: Bool
+    /// How much the monotonic clocks run too fast or too slow, at most.
+    package var clockDriftPerMille = 0
+    package var interruptions = InterruptionPlan()
+    /// `nil` for the capacities of the daemon, which no run reaches.
+    package var mailboxCapacity: Int?
     package var diskFills: Bool
     package var changesMembership: Bool
     /// New members have no vote until they are promoted.
@@ -148,7 +153,9 @@ package struct SimulationPlan: Sendable {
     package var restartsQuickly = false
     package var mutation: Mutation?
 
-    package static func draw(_ random: inout RandomSource, mutation: Mutation?) -> SimulationPlan {
+    static func draw(_ random: inout RandomSource, mutation: Mutation?, bug: FoundBug?)
+        -> SimulationPlan
+    {
         let latencies = [200, 2_000, 20_000, 80_000]
         var plan = SimulationPlan(
             memberCount: [1, 3, 3, 3, 5][random.below(5)],
@@ -177,19 +184,27 @@ package struct SimulationPlan: Sendable {
         case 1: break
         default: plan.clientCount = 0
         }
-        // From a separate generator, so that old seeds keep their meaning.
-        var aside = random
-        plan.kv.usesAuth = aside.below(3) == 2
-        plan.releases = ReleasePlan.draw(&aside)
+        plan.kv.usesAuth = random.oneIn(3)
+        plan.releases = ReleasePlan.draw(&random)
+        if mutation == nil { plan.drawRareOptions(&random) } else { plan.provoke(&random) }
+        bug?.shape(&plan)
         if plan.releases.kind == .mixed { plan.mixReleases() }
-        plan.kv.shrinks = mutation == nil && aside.oneIn(2)
-        plan.addsLearners = mutation == nil && aside.oneIn(2)
-        if mutation == nil, aside.oneIn(2) {
-            plan.kv.indexChangesMin = 1 + aside.below(30)
-            plan.kv.indexSaveMilliseconds = aside.oneIn(2) ? 300 : 3_000
-        }
-        if mutation != nil { plan.provoke(&aside) }
         return plan
+    }
+
+    /// Draws what runs with an injected bug do without, so that only that bug can fail them.
+    private mutating func drawRareOptions(_ random: inout RandomSource) {
+        kv.shrinks = random.oneIn(2)
+        kv.writesLargeValues = random.oneIn(12)
+        addsLearners = random.oneIn(2)
+        if random.oneIn(2) {
+            kv.indexChangesMin = 1 + random.below(30)
+            kv.indexSaveMilliseconds = random.oneIn(2) ? 300 : 3_000
+        }
+        clockDriftPerMille = [0, 0, 1, 50][random.below(4)]
+        interruptions = InterruptionPlan.draw(&random)
+        // A watch stream must be able to open with all its watches.
+        if random.oneIn(6) { mailboxCapacity = 5 + random.below(6) }
     }
 
     /// Leaves changes of the membership to `ReleaseChanges`, and time for several of them.
@@ -216,7 +231,7 @@ package struct SimulationPlan: Sendable {
         kv.watchers = max(kv.watchers, 2)
         kv.usesAuth = mutation == .keepsRevokedRights
         switch mutation {
-        case .syncDoesNothing?, .acknowledgesBeforeDurable?: crashMode = .drop
+        case .syncDoesNothing?: crashMode = .drop
         case .forgetsVote?:
             // Two candidates of one term, and a voter that restarts between their requests.
             crashMode = .drop
@@ -228,7 +243,6 @@ package struct SimulationPlan: Sendable {
             releases = ReleasePlan.drawMixed(&random)
             snapshotCount = 10
             catchUpEntries = 0
-            mixReleases()
         default: provokeKV()
         }
     }
@@ -272,7 +286,8 @@ package struct SimulationPlan: Sendable {
             + "crashes=\(crashes)/\(crashMode) skew=\(clockSkewMilliseconds)ms "
             + "jumps=\(clockJumps) full=\(diskFills) membership=\(changesMembership)"
             + "\(addsLearners ? "/learners" : "") "
-            + "transfer=\(transfersLeadership) ttl=\(usesTTL) " + kv.summary
-            + releases.summary
+            + "transfer=\(transfersLeadership) ttl=\(usesTTL) drift=\(clockDriftPerMille) "
+            + "mailbox=\(mailboxCapacity ?? 0) " + kv.summary + releases.summary
+            + interruptions.summary
     }
 }

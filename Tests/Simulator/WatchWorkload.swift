@@ -91,7 +91,7 @@ struct WatchWorkload {
         switch clients[number].random.below(12) {
         case 0, 1: addWatch(number, stream, cluster)
         case 2: cancelWatch(number, stream)
-        case 3: _ = stream.handle.requestProgress()
+        case 3: if !stream.handle.requestProgress() { leave(number) }
         case 4: if clients[number].random.oneIn(3) { leave(number) }
         case 5 where plan.kv.slowReaders: changePace(number, cluster.time.now)
         default: if clients[number].watches.isEmpty { addWatch(number, stream, cluster) }
@@ -123,11 +123,14 @@ struct WatchWorkload {
             handle: handle, member: member.number, process: process.incarnation)
         for position in clients[number].watches.indices {
             clients[number].watches[position].stage = .requested
-            _ = handle.create(clients[number].watches[position].request)
+            guard handle.create(clients[number].watches[position].request) else {
+                return leave(number)
+            }
             counts.resumed += 1
         }
     }
 
+    /// Closes the stream, as the daemon also does if a request meets a full mailbox.
     private mutating func leave(_ number: Int) {
         clients[number].stream?.handle.close()
         lose(number)
@@ -164,7 +167,7 @@ struct WatchWorkload {
             wantsProgress: random.oneIn(3), next: next)
         clients[number].random = random
         clients[number].watches.append(watch)
-        _ = stream.handle.create(watch.request)
+        if !stream.handle.create(watch.request) { leave(number) }
     }
 
     private mutating func cancelWatch(_ number: Int, _ stream: WatchClient.Stream) {
@@ -172,7 +175,7 @@ struct WatchWorkload {
         let position = clients[number].random.below(clients[number].watches.count)
         guard case .created = clients[number].watches[position].stage else { return }
         clients[number].watches[position].stage = .cancelling
-        _ = stream.handle.cancel(clients[number].watches[position].id)
+        if !stream.handle.cancel(clients[number].watches[position].id) { leave(number) }
     }
 
     // MARK: deliveries
@@ -222,8 +225,8 @@ struct WatchWorkload {
                 try take(delivery, number, stream, cluster, &kv)
             }
             if stream.handle.outbox.takeWantsDrainNotice() {
-                _ = stream.handle.drained()
                 counts.drained += 1
+                guard stream.handle.drained() else { return leave(number) }
             }
             if batch.count < max {
                 clients[number].hasNews = false
@@ -331,7 +334,7 @@ struct WatchWorkload {
 
     // MARK: final checks
 
-    /// From now on all clients read at once, at one of `members`.
+    /// Lets all clients read at once, at one of `members`.
     mutating func settle(at members: [SimulatedMember]) {
         for number in clients.indices {
             clients[number].pace = .eager
@@ -343,6 +346,9 @@ struct WatchWorkload {
             }
         }
     }
+
+    /// Whether a client has watches, but no stream.
+    var lacksStream: Bool { clients.contains { $0.stream == nil && !$0.watches.isEmpty } }
 
     /// Whether every watch has received all events.
     func isSettled(_ model: KVModel) -> Bool {

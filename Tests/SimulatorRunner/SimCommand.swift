@@ -1,136 +1,141 @@
-//  Runs seeds: `etcd-sim --seeds 500`, `etcd-sim --seed 17 --verbose`.
+//  Runs the simulator: `etcd-sim --seeds 500`, `etcd-sim --seed 17 --verbose`.
 
 import Glibc
 import Simulator
-import Synchronization
 
 /// The command's options. Numbers are checked, and unknown options rejected.
 struct SimOptions {
+    static let usage = """
+        usage: etcd-sim [--seed N | --seeds COUNT [--first N]] [--workers N] [--verbose]
+                        [--until-violation]
+                        [--bug NAME | --found-bugs | --mutation NAME | --mutations]
+          --bug, --found-bugs      runs the seeds with the plan of a found bug, or of each one
+          --mutation, --mutations  plants a bug; or each one, which one of the seeds must find
+        found bugs: \(FoundBug.allCases.map(\.rawValue).joined(separator: " "))
+        mutations: \(Mutation.allCases.map(\.rawValue).joined(separator: " "))
+        """
+
     var first: UInt64 = 1
     var count: UInt64 = 100
     var workers = 2
     var isVerbose = false
+    var endsAtViolation = false
+    /// `nil` stands for the plan that the seed selects.
+    var bugs: [FoundBug?] = [nil]
     var mutation: Mutation?
+    var triesMutations = false
 
     init?(_ arguments: [String]) {
-        var iterator = arguments.makeIterator()
-        while let argument = iterator.next() {
-            switch argument {
-            case "--seed":
-                guard let value = iterator.next().flatMap({ UInt64($0) }) else { return nil }
+        var rest = arguments[...]
+        func number() -> UInt64? { rest.popFirst().flatMap { UInt32($0) }.map(UInt64.init) }
+        while let option = rest.popFirst() {
+            switch option {
+            case "--seed", "--first":
+                guard let value = number() else { return nil }
                 first = value
-                count = 1
+                if option == "--seed" { count = 1 }
             case "--seeds":
-                guard let value = iterator.next().flatMap({ UInt64($0) }) else { return nil }
+                guard let value = number() else { return nil }
                 count = value
-            case "--first":
-                guard let value = iterator.next().flatMap({ UInt64($0) }) else { return nil }
-                first = value
             case "--workers":
-                guard let value = iterator.next().flatMap({ Int($0) }), value > 0 else {
-                    return nil
-                }
-                workers = value
+                guard let value = number(), value > 0 else { return nil }
+                workers = Int(value)
+            case "--bug":
+                guard let value = rest.popFirst().flatMap(FoundBug.init) else { return nil }
+                bugs = [value]
             case "--mutation":
-                guard let value = iterator.next().flatMap({ Mutation(rawValue: $0) }) else {
-                    return nil
-                }
+                guard let value = rest.popFirst().flatMap(Mutation.init) else { return nil }
                 mutation = value
+            case "--found-bugs": bugs = FoundBug.allCases
+            case "--mutations": triesMutations = true
+            case "--until-violation": endsAtViolation = true
             case "--verbose": isVerbose = true
             default: return nil
             }
         }
     }
-}
 
-/// Totals over all workers.
-struct SimTotals {
-    var next: UInt64
-    var ran = 0
-    var answered = 0
-    var expiries = 0
-    var watching = WatchCounts()
-    var leasesExpired = 0
-    var releaseChanges = 0
-    var committed: UInt64 = 0
-    var failures: [SimulationOutcome] = []
-    var digest: UInt64 = 0
+    var seeds: Range<UInt64> { first..<first + count }
 }
 
 @main
-struct SimCommand {
+enum SimCommand {
+    /// From this number of ordinary seeds on, every `Occurrence` must be among them.
+    private static let seedsWithEverything = 200
+
     static func main() async {
         guard let options = SimOptions(Array(CommandLine.arguments.dropFirst())) else {
-            print(
-                "usage: etcd-sim [--seed N | --seeds COUNT [--first N]] [--workers N] "
-                    + "[--mutation \(Mutation.allCases.map(\.rawValue).joined(separator: "|"))] "
-                    + "[--verbose]")
+            print(SimOptions.usage)
             exit(2)
         }
-        let totals = await run(options)
-        for failure in totals.failures.sorted(by: { $0.seed < $1.seed }).prefix(3) {
-            print("etcd-sim --seed \(failure.seed): \(failure.violation!)")
-            for line in failure.tail.suffix(60) { print("    \(line)") }
+        var hasPassed = true
+        if options.triesMutations {
+            hasPassed = await tryMutations(options)
+        } else {
+            for bug in options.bugs where await !runSeeds(options, bug) { hasPassed = false }
         }
-        let seeds = totals.failures.map(\.seed).sorted()
-        let watching = totals.watching
-        print(
-            "\(totals.ran) seeds, \(totals.answered) operations, \(totals.committed) entries, "
-                + "\(totals.expiries) TTLs and \(totals.leasesExpired) leases ended, "
-                + "\(watching.events) watch events (\(watching.resumed) watches resumed, "
-                + "\(watching.compacted) overtaken by compactions, \(watching.drained) outboxes "
-                + "were full), \(totals.releaseChanges) changes of releases, "
-                + "digest \(String(totals.digest, radix: 16))")
-        if !seeds.isEmpty { print("violations in seeds \(seeds)") }
-        print("\(totals.ran - seeds.count) passed, \(seeds.count) failed")
-        exit(seeds.isEmpty ? 0 : 1)
+        exit(hasPassed ? 0 : 1)
     }
 
-    private static func run(_ options: SimOptions) async -> SimTotals {
-        let shared = SharedTotals(first: options.first)
-        await withTaskGroup(of: Void.self) { group in
-            for _ in 0..<options.workers {
-                group.addTask {
-                    while let seed = shared.nextSeed(before: options.first + options.count) {
-                        let outcome = Simulation.run(
-                            seed: seed, mutation: options.mutation, isVerbose: options.isVerbose)
-                        shared.add(outcome)
-                    }
-                }
+    private static func runSeeds(_ options: SimOptions, _ bug: FoundBug?) async -> Bool {
+        var totals = SimTotals()
+        let command = "etcd-sim" + (bug.map { " --bug \($0)" } ?? "")
+        await forEach(options.seeds, workers: options.workers) { seed in
+            Simulation.run(
+                seed: seed, mutation: options.mutation, bug: bug, isVerbose: options.isVerbose)
+        } take: { outcome in
+            totals.add(outcome)
+            guard let violation = outcome.violation else { return }
+            print("\(command) --seed \(outcome.seed): \(violation.prefix(1_000))")
+            if totals.failed <= 3 { for line in outcome.tail.suffix(40) { print("    \(line)") } }
+            // A failed precondition in a later run must not take these lines with it.
+            fflush(nil)
+            if options.endsAtViolation { exit(1) }
+        }
+        print(bug.map { "\($0): " } ?? "", totals.summary, separator: "")
+        var missing: [Occurrence] = []
+        if bug == nil, options.mutation == nil {
+            print(Occurrence.allCases.map { "\(totals.occurrences[$0]) \($0.rawValue)" }.listed)
+            if totals.ran >= seedsWithEverything {
+                missing = Occurrence.allCases.filter { totals.occurrences[$0] == 0 }
             }
         }
-        return shared.totals
+        if !missing.isEmpty { print("these seeds have no", missing.map(\.rawValue).listed) }
+        print("\(totals.ran - totals.failed) passed, \(totals.failed) failed")
+        return totals.failed == 0 && missing.isEmpty
+    }
+
+    private static func tryMutations(_ options: SimOptions) async -> Bool {
+        var missed = 0
+        await forEach(Mutation.allCases, workers: options.workers) { mutation in
+            for seed in options.seeds {
+                let violation = Simulation.run(seed: seed, mutation: mutation).violation
+                if let violation { return (true, "\(mutation), seed \(seed): \(violation)") }
+            }
+            return (false, "\(mutation): no checker has noticed it")
+        } take: { isFound, text in
+            print(text.prefix(160))
+            if !isFound { missed += 1 }
+        }
+        print("\(Mutation.allCases.count - missed) passed, \(missed) failed")
+        return missed == 0
+    }
+
+    /// Runs `work` for each item, so many at a time, and passes the results to `take`.
+    private static func forEach<Item: Sendable, Outcome: Sendable>(
+        _ items: some Sequence<Item>, workers: Int, _ work: @escaping @Sendable (Item) -> Outcome,
+        take: (Outcome) -> Void
+    ) async {
+        await withTaskGroup(of: Outcome.self) { group in
+            for (position, item) in items.enumerated() {
+                if position >= workers, let outcome = await group.next() { take(outcome) }
+                group.addTask { work(item) }
+            }
+            for await outcome in group { take(outcome) }
+        }
     }
 }
 
-/// State shared by the workers.
-final class SharedTotals: Sendable {
-    private let content: Mutex<SimTotals>
-
-    init(first: UInt64) { content = Mutex(SimTotals(next: first)) }
-
-    func nextSeed(before end: UInt64) -> UInt64? {
-        content.withLock { totals in
-            guard totals.next < end else { return nil }
-            totals.next += 1
-            return totals.next - 1
-        }
-    }
-
-    func add(_ outcome: SimulationOutcome) {
-        content.withLock { totals in
-            totals.ran += 1
-            totals.answered += outcome.answered
-            totals.expiries += outcome.expiries
-            totals.leasesExpired += outcome.leasesExpired
-            totals.releaseChanges += outcome.releaseChanges
-            totals.watching += outcome.watching
-            totals.committed += outcome.committed
-            // Does not depend on the order in which workers finish.
-            totals.digest ^= outcome.digest
-            if outcome.violation != nil { totals.failures.append(outcome) }
-        }
-    }
-
-    var totals: SimTotals { content.withLock { $0 } }
+extension [String] {
+    fileprivate var listed: String { joined(separator: ", ") }
 }

@@ -56,8 +56,8 @@ extension SimulatedCluster {
         if let process = member.process {
             try checkers.oracle.checkState(
                 of: process, member: member.number, "before its release changes")
-            member.stop()
         }
+        member.stop()
         member.release = release
         agenda.plan(.restart(member.number), at: time.now + nanoseconds)
     }

@@ -98,17 +98,17 @@ struct ReleaseChanges {
             if case .members(let members) = reply.reply, let joining,
                 members.contains(where: { $0.id == joining.member.id })
             {
-                try start(joining.member, members, joining.release, cluster)
+                try start(joining.member, joining.release, cluster)
             }
         }
     }
 
-    private mutating func start(
-        _ member: Member, _ known: [Member], _ release: Release, _ cluster: SimulatedCluster
-    ) throws {
+    private mutating func start(_ member: Member, _ release: Release, _ cluster: SimulatedCluster)
+        throws
+    {
         joining = nil
         count += 1
-        try cluster.addMember(id: member.id, known: known, release: release)
+        try cluster.addMember(id: member.id, release: release)
     }
 
     // MARK: versions
@@ -131,7 +131,7 @@ struct ReleaseChanges {
     mutating func finish(in cluster: SimulatedCluster) throws {
         cluster.cancelsDowngrades = true
         if let joining, cluster.member(joining.member.id) == nil {
-            try start(joining.member, [], .newest, cluster)
+            try start(joining.member, .newest, cluster)
         }
         for member in cluster.members where !member.isRetired && member.release != .newest {
             try replace(member, by: .newest, cluster)

@@ -1,5 +1,4 @@
-//  The releases of a run's members. Drawn from a generator of its own, so that the other parts of a
-//  seed's plan do not depend on it.
+//  The releases of a run's members.
 
 import RuntimeCore
 

@@ -1,0 +1,50 @@
+//  The plans that have found bugs in production code (Tests/README.md, "Track record").
+
+import TestSupport
+
+/// A bug that the simulator has found, with the part of the plan that it needs.
+///
+/// A seed alone cannot guard against the return of a bug: it leads to another run after nearly every
+/// change of the program. So the options that matter are fixed here, and `etcd-sim --found-bugs`
+/// runs them with many seeds.
+package enum FoundBug: String, Sendable, CaseIterable {
+    /// A leader that had lost its last commit index sent a database that was ahead of its snapshot.
+    case databaseAheadOfSnapshot
+    /// A leader that had not applied a grant responded to a renewal that the lease did not exist.
+    case renewalBeforeGrant
+    /// In a cluster that was lowered to 3.5, a snapshot with v2 keys stopped a member of etcd 3.6,
+    /// and the keys were lost beside an etcd 3.7.
+    case v2KeysInLoweredCluster
+    /// After a failed sync, the next start relied on data that existed only in the system's cache.
+    case failedSync
+    /// A leader that was deposed while it waited for a membership change to be applied reported that
+    /// it led in the new term.
+    case deposedDuringMembershipChange
+
+    func shape(_ plan: inout SimulationPlan) {
+        plan.memberCount = 3
+        plan.kv.clients = max(plan.kv.clients, 3)
+        plan.releases = ReleasePlan(kind: .undecided)
+        switch self {
+        case .databaseAheadOfSnapshot:
+            (plan.crashes, plan.partitions, plan.crashMode) = (true, true, .drop)
+            (plan.snapshotCount, plan.catchUpEntries) = (10, 0)
+            plan.kv.commitMilliseconds = 10
+        case .renewalBeforeGrant:
+            (plan.kv.leases, plan.kv.pauseMilliseconds) = (true, 15)
+            (plan.transfersLeadership, plan.interruptions.pausesRoles) = (true, true)
+        case .v2KeysInLoweredCluster:
+            plan.releases = ReleasePlan(
+                kind: .mixed, firstMinor: 6, lowers: true, pauseMilliseconds: 500)
+            (plan.snapshotCount, plan.catchUpEntries) = (10, 0)
+            plan.partitions = true
+        case .failedSync:
+            (plan.crashes, plan.kv.commitMilliseconds) = (true, 10)
+            plan.interruptions = InterruptionPlan(
+                crashesAtDisk: true, diskErrors: true, intervalMilliseconds: 100)
+        case .deposedDuringMembershipChange:
+            (plan.changesMembership, plan.safetyMilliseconds) = (true, 20_000)
+            plan.interruptions = InterruptionPlan(pausesRoles: true, intervalMilliseconds: 300)
+        }
+    }
+}
