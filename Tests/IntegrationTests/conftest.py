@@ -1,5 +1,6 @@
 """What every test file shares: members are stopped after the test that forgot to, a failure shows
-the end of every running member's log, and tests that share servers run in one process."""
+the end of every running member's log, tests that share servers run in one process, and a skip needs a
+listed reason."""
 
 import os
 import subprocess
@@ -7,6 +8,7 @@ import subprocess
 import pytest
 
 import harness
+import skips
 
 
 def pytest_report_header():
@@ -40,9 +42,28 @@ def pytest_runtest_setup(item):
     harness.release = marker.args[0] if marker else None
 
 
+def without_unlisted_skip(report):
+    """Turns the report of an expected failure, or of a skip that is not allowed, into a failure."""
+    if not report.skipped:
+        return report
+    if hasattr(report, "wasxfail"):
+        del report.wasxfail
+    elif skips.is_allowed(reason := report.longrepr[2].removeprefix("Skipped: ")):
+        return report
+    else:
+        report.longrepr = f"skipped for a reason that support/skips.py does not allow here: {reason}"
+    report.outcome = "failed"
+    return report
+
+
 @pytest.hookimpl(wrapper=True)
+def pytest_make_collect_report():
+    return without_unlisted_skip((yield))
+
+
+@pytest.hookimpl(wrapper=True, tryfirst=True)
 def pytest_runtest_makereport(item, call):
-    report = yield
+    report = without_unlisted_skip((yield))
     if report.failed:
         for member in harness.running:
             if os.path.exists(member.log_path):

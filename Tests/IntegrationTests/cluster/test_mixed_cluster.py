@@ -130,8 +130,6 @@ def test_change_of_members(cluster):
                          ids=["from etcd to us", "from us to etcd"])
 def test_snapshot_transfer(sender, receiver):
     """A member that was down for longer than the log reaches back gets a snapshot."""
-    if sender == US and not harness.TESTING_REFERENCE:
-        pytest.skip("etcd 3.4 wants a bbolt file with the snapshot; this release has none to send")
     with harness.Cluster(3, [sender, sender, receiver], flags=["--snapshot-count", "100"]) as three:
         late = three.members[2]
         three.members[0].put("/before", "1")

@@ -47,10 +47,10 @@ def served(member, error):
     return None
 
 
-def cells():
+def cells(is_possible=lambda source, program: True):
     for source in GO + OURS:
         for program in GO + OURS:
-            if source is program:
+            if source is program or not is_possible(source, program):
                 continue
             missing = [str(release) for release in (source, program) if not release.available]
             yield pytest.param(
@@ -75,11 +75,11 @@ def lead(cluster, member):
     harness.eventually(move, 30, f"{member.name} leading")
 
 
-@matrix
+# etcd 3.6 and 3.7 stop the members of 3.4, which do not know their first entry.
+@pytest.mark.parametrize("source, program", list(cells(
+    lambda source, program: not (source is GO[0] and program in GO[2:]))))
 def test_member(source, program):
     """A member of `program` joins two of `source`, leads, follows and restarts."""
-    if source is GO[0] and program in GO[2:]:
-        pytest.skip("it stops the members of 3.4: they do not know its first entry")
     with source.cluster(2) as cluster, Writes(cluster) as writes:
         late = program.join(cluster, "late").start()
         if not served(late, error_of("member", source, program)):

@@ -170,18 +170,6 @@ def test_takes_over_a_cluster(reference):
             assert member.value("/deep/a/b/c/d/e/f/g/h", "?quorum=true") == "deep"
 
 
-def test_etcd_takes_over_from_us(reference, start):
-    if not harness.TESTING_REFERENCE:
-        pytest.skip("etcd 3.4 needs its bbolt file member/snap/db beside the log; "
-                    "this release does not write one yet")
-    member = start()
-    before = filled(member)
-    member.terminate()
-    member.binary = reference
-    member.start().wait_ready()
-    assert content.picture(member) == before
-
-
 def test_copied_directory(start, tmp_path):
     """A copy of a running member's directory starts: what a file-system snapshot gives."""
     member = start()

@@ -1,0 +1,31 @@
+"""The reasons for which a test may be skipped, as regular expressions. Any other skip is a failure
+(conftest.py). A missing package is no reason: scripts/test.sh installs them all."""
+
+import os
+import re
+
+import harness
+
+EVERYWHERE = [
+    # Releases of etcd that neither Debian nor PyPI has. ETCD_REFERENCE_3_7 and the like name them.
+    r"needs (the program of |our program and that of )?(etcd )?3\.[3678]( and 3\.[67])?",
+]
+
+# What a developer's machine may lack, but not that of CI.
+OUTSIDE_CI = [
+    r"needs root( and \w+)?|only root gives files to others|needs nft, and the permission to use it",
+    r"needs mount namespaces .*|cannot mount an overlay: .*",
+    r"systemd does not boot in systemd-nspawn here",
+    r"needs the permission to trace processes",
+    r"\S+ is taken, the tutorial needs it",
+    r"no IPv6 loopback here",
+    r"this machine writes core dumps elsewhere, or none",
+]
+
+
+def is_allowed(reason):
+    # With etcd in the place of our program, the tests of all that etcd lacks are skipped.
+    if harness.TESTING_REFERENCE:
+        return True
+    patterns = EVERYWHERE + ([] if os.environ.get("CI") == "true" else OUTSIDE_CI)
+    return any(re.fullmatch(pattern, reason, re.DOTALL) for pattern in patterns)
