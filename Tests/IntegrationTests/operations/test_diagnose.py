@@ -6,7 +6,6 @@ import email.utils
 import json
 import re
 import select
-import shutil
 import socket
 import socketserver
 import threading
@@ -18,6 +17,7 @@ import rawhttp
 import tls_certs
 import tls_member
 import v3_reference
+from fault_tools import strace
 from v3_client import Client, done
 
 pytestmark = pytest.mark.skipif(harness.TESTING_REFERENCE, reason="etcd has no such command")
@@ -262,15 +262,10 @@ def test_polling(member):
 # Faults of disks, certificates and contents
 
 
-@pytest.mark.skipif(not shutil.which("strace"), reason="needs strace")
 def test_slow_disk(closing):
     """Each sync takes 0.15 s longer."""
-    if harness.run(["strace", "-qq", "-e", "trace=none", "true"]).returncode:
-        pytest.skip("needs the permission to trace processes")
     member = closing(harness.Member("infra0"))
-    # With -D, the member is our child, and strace ends with it.
-    member.wrapper = ["strace", "-D", "-f", "-qq", "-o", "/dev/null", "-e", "trace=fdatasync",
-                      "-e", "inject=fdatasync:delay_exit=150000"]
+    member.wrapper = strace("-e", "trace=fdatasync", "-e", "inject=fdatasync:delay_exit=150000")
     member.start().wait_ready()
     for number in range(20):
         member.put("/key", str(number))

@@ -15,6 +15,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 import harness
+from fault_tools import strace
 from harness import eventually
 from test_backup import BUCKET, s3  # noqa: F401, a fixture
 from v3_client import Client
@@ -80,11 +81,7 @@ class Terminal:
 
 def slowly(milliseconds, calls="pread64,pwrite64"):
     """What delays each access to a file."""
-    if not shutil.which("strace") or harness.run(["strace", "-qq", "-e", "trace=none", "true"]).returncode:
-        pytest.skip("needs strace, and the permission to trace processes")
-    # With -D, the command is our child, and strace ends with it.
-    return ["strace", "-D", "-f", "-qq", "-o", "/dev/null", "-e", f"trace={calls}",
-            "-e", f"inject={calls}:delay_enter={milliseconds * 1000}"]
+    return strace("-e", f"trace={calls}", "-e", f"inject={calls}:delay_enter={milliseconds * 1000}")
 
 
 @contextlib.contextmanager

@@ -1,4 +1,4 @@
-"""What the tests of clients under faults share: etcdctl and the gRPC proxy as processes, a firewall
+"""What the tests under faults share: etcdctl and the gRPC proxy as processes, a firewall
 that cuts links on the loopback interface, nginx, and an observer with a client of its own."""
 
 import contextlib
@@ -42,6 +42,14 @@ def in_group(group):
     """Returns the words that run a program in this group, until the calling thread ends."""
     change = [f"--regid={group}", "--clear-groups"] if group else []
     return ["setpriv", *change, "--pdeathsig=KILL"]
+
+
+def strace(*options, output=os.devnull):
+    """Returns the words that run a program under strace, or skips the test. The program remains our
+    child, and strace ends with it."""
+    if harness.run(["strace", "-qq", "-e", "trace=none", "true"]).returncode:
+        pytest.skip("needs the permission to trace processes")
+    return ["strace", "-D", "-f", "-q", "-o", str(output), *options]
 
 
 def short_tokens(directory, seconds):
@@ -179,17 +187,24 @@ def reject(group, urls):
     return Cut(sending=f"{_connections(group, urls)} reject with tcp reset;")
 
 
-def disconnect(group, urls, more=""):
+def disconnect(group, urls):
     """Drops the packets between the processes of the group and these ports, in both directions."""
     return Cut(sending=f"{_connections(group, urls)} ct mark set {group};",
-               receiving=f"ct mark {group} drop; {more}")
+               receiving=f"ct mark {group} drop;")
 
 
-def partition(member, cluster):
-    """Drops all packets between a member of `cluster_of` and its peers. Clients still reach it."""
-    own = port(member.peer)
-    return disconnect(member.group, [other.peer for other in cluster.members],
-                      f"tcp dport {own} drop; tcp sport {own} drop;")
+def partition(member, cluster, peers=None, incoming=True, outgoing=True):
+    """Drops the packets between a member of `cluster_of` and its peers, or some of them. Clients
+    still reach it."""
+    peers = peers or [other for other in cluster.members if other is not member]
+    # A connection gets the mark of the member that has opened it.
+    marks = [f"{_connections(each.group, [other.peer for other in cluster.members])} "
+             f"ct mark set {each.group};" for each in [member, *peers]]
+    directions = [(peer, member) for peer in peers if incoming]
+    directions += [(member, peer) for peer in peers if outgoing]
+    return Cut(sending=" ".join(marks), receiving=" ".join(
+        f"ct mark {source.group} tcp dport {port(target.peer)} drop; "
+        f"ct mark {target.group} tcp sport {port(source.peer)} drop;" for source, target in directions))
 
 
 def drop_responses(member, condition=""):
@@ -197,12 +212,18 @@ def drop_responses(member, condition=""):
     return Cut(receiving=f"ip saddr 127.0.0.1 tcp sport {port(member.client)} {condition} drop;")
 
 
+def grouped(member):
+    """Lets a member run in a group of its own."""
+    member.group = new_group()
+    member.wrapper = in_group(member.group)
+    return member
+
+
 def cluster_of(size, flags=()):
     """Returns a cluster, not yet started, in which each member runs in a group of its own."""
     cluster = harness.Cluster(size, flags=flags)
     for member in cluster.members:
-        member.group = new_group()
-        member.wrapper = in_group(member.group)
+        grouped(member)
     return cluster
 
 
