@@ -136,8 +136,8 @@ class Stream:
 class Client:
     """One connection. `url` is http://host:port, or host:port."""
 
-    def __init__(self, url):
-        self.channel = grpc.insecure_channel(target_of(url), options=OPTIONS)
+    def __init__(self, url, options=()):
+        self.channel = grpc.insecure_channel(target_of(url), options=[*OPTIONS, *options])
 
     def __enter__(self):
         return self
