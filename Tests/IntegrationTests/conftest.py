@@ -40,6 +40,7 @@ def shared_by(item):
 def pytest_runtest_setup(item):
     marker = item.get_closest_marker("release")
     harness.release = marker.args[0] if marker else None
+    harness.slowness = 1 if item.get_closest_marker("timed") else 3
 
 
 def without_unlisted_skip(report):

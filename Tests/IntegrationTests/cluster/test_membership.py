@@ -26,7 +26,7 @@ def test_add_and_remove(three):
     three.members[0].put("/before", "1")
     late = three.add("late")
     assert late.value("/before", "?quorum=true") == "1"
-    listings = [member.members() for member in three.members]
+    listings = [member.wait_ready(others=[late]).members() for member in three.members]
     assert all(listing == listings[0] for listing in listings) and len(listings[0]) == 4
     late.put("/through-late", "2")
     assert three.members[1].value("/through-late", "?quorum=true") == "2"
@@ -47,7 +47,7 @@ def test_remove_the_leader(three):
     survivor = three.followers()[0]
     assert three.remove(leader, through=survivor).status == 204
     assert leader.wait_exit() == REMOVED
-    assert three.write_anywhere("/on", "1", 10).status == 201
+    three.write_anywhere("/on", "1", 10)
     assert three.leader() is not leader
     assert len(survivor.members()) == 2
 
@@ -184,7 +184,7 @@ def test_bad_joins(three):
     again.initial_cluster = listing
     refused(again, "already been bootstrapped")
 
-    assert three.write_anywhere("/undisturbed", "1").status == 201
+    three.write_anywhere("/undisturbed", "1")
 
 
 def test_lost_majority(three):

@@ -57,8 +57,8 @@ def test_members_agree(cluster):
             and all(m["clientURLs"] for m in listings[0])
     # The publication of the last one reaches the others a moment later.
     harness.eventually(agree, 10, "equal lists of members")
-    versions = {m.request("GET", "/version").json()["etcdcluster"] for m in cluster.members}
-    assert versions == {"3.4.0"}, "the lowest version decides"
+    harness.eventually(lambda: {m.cluster_version() for m in cluster.members} == {"3.4.0"}, 20,
+                       "the lowest version decides")
 
 
 @pytest.mark.parametrize("binary", [GO, US], ids=["etcd leads", "we lead"])
@@ -67,13 +67,13 @@ def test_either_leads(cluster, binary):
     prefix = f"/led/{os.path.basename(binary)}"
     check_everywhere(cluster, prefix)
     # What the leader's clock drives, seen by a watcher on every member.
-    watches = [Watch(member, prefix + "/brief", timeout=15) for member in cluster.members]
+    watches = [Watch(member, prefix + "/brief") for member in cluster.members]
     started = time.time()
-    cluster.members[0].put(prefix + "/brief", "1", ttl="1")
+    index = cluster.members[0].put(prefix + "/brief", "1", ttl="1").json()["node"]["modifiedIndex"]
     for watch in watches:
         assert watch.event()["action"] == "set"
         watch.wire.close()
-    with Watch(cluster.members[1], prefix + "/brief", timeout=15) as watch:
+    with Watch(cluster.members[1], prefix + "/brief", f"&waitIndex={index + 1}") as watch:
         assert watch.event()["action"] == "expire"
         assert time.time() >= started + 1
     assert binary == cluster.leader().binary

@@ -31,13 +31,14 @@ def functions(record):
 def test_record(start, tmp_path, name):
     path = tmp_path / "etcd.log"
     member = start(flags=["--log-outputs", str(path)])
+    threads = os.listdir(f"/proc/{member.pid}/task")
     member.signal(signal.Signals[name])
     assert member.wait_exit() == -signal.Signals[name]
     record = record_in(member.log())
     assert record == record_in(path.read_text())
     assert (record["level"], record["signal"]) == ("fatal", name)
     assert record["sender-pid"] == str(os.getpid())
-    assert record["thread"] and int(record["thread-id"]) >= member.pid
+    assert record["thread"] and str(record["thread-id"]) in threads
     assert f"Build ID: {record['build-id']}\n" in harness.run(["readelf", "-n", harness.OURS]).stdout
     assert f"etcd-swift Version: {record['version']}\n" in harness.run(
         [harness.OURS, "--version"]).stdout

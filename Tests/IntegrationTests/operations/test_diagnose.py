@@ -23,14 +23,19 @@ from v3_client import Client, done
 pytestmark = pytest.mark.skipif(harness.TESTING_REFERENCE, reason="etcd has no such command")
 
 
-def diagnose(*words):
+# Other tests can make these findings true.
+OF_LOAD = {"slow-disk", "slow-requests", "slow-network"}
+
+
+def diagnose(*words, ignored=OF_LOAD):
     """The findings by name."""
     result = harness.run([harness.OURS, "diagnose", "-w", "json", *words])
     report = json.loads(result.stdout)
     assert (result.returncode == 0) == report["healthy"], result
     severities = {finding["severity"] for finding in report["findings"]}
     assert report["healthy"] == ("problem" not in severities)
-    return {finding["name"]: finding for finding in report["findings"]}
+    return {finding["name"]: finding for finding in report["findings"]
+            if finding["name"] not in ignored}
 
 
 def carry_out(finding, member):
@@ -55,7 +60,9 @@ def member():
     made.close()
 
 
+@pytest.mark.timed
 def test_healthy(cluster):
+    """One slow sync of a member that has just started is a finding."""
     result = harness.run([harness.OURS, "diagnose", "--endpoints", cluster.members[0].client])
     assert (result.returncode, result.stdout, result.stderr) == (
         0, "the cluster is healthy: 3 members\n", "")
@@ -269,7 +276,7 @@ def test_slow_disk(closing):
     member.start().wait_ready()
     for number in range(20):
         member.put("/key", str(number))
-    assert "log syncs" in diagnose("--endpoints", member.client)["slow-disk"]["evidence"]
+    assert "log syncs" in diagnose("--endpoints", member.client, ignored=())["slow-disk"]["evidence"]
 
 
 def test_certificate(closing, tmp_path):

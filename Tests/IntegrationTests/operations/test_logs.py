@@ -6,7 +6,6 @@ import json
 import os
 import re
 import shutil
-import signal
 
 import pytest
 
@@ -122,7 +121,8 @@ def test_rotation_is_checked(flags, text):
 
 
 def test_level_at_run_time(start):
-    member = start()
+    # A slow put would be logged at every level.
+    member = start(flags=["--warning-unary-request-duration", "1h"])
 
     def set_level(body):
         return member.request("PUT", "/config/local/log", body=body.encode()).status
@@ -262,10 +262,10 @@ def test_healthcheck(start):
     variables = {"ETCD_LISTEN_CLIENT_URLS": member.client.replace("127.0.0.1", "0.0.0.0"),
                  "ETCD_ADVERTISE_CLIENT_URLS": member.client}
     assert harness.run([harness.OURS, "healthcheck"], environment=variables).returncode == 0
-    member.signal(signal.SIGSTOP)
+    member.pause()
     done = harness.run([harness.OURS, "healthcheck", "--timeout", "300ms", "--endpoints",
                         member.client])
-    member.signal(signal.SIGCONT)
+    member.resume()
     assert done.returncode == 1 and "is unhealthy" in done.stderr
     member.kill()
     done = harness.run([harness.OURS, "healthcheck", "--endpoints", member.client])

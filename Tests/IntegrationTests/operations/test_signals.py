@@ -239,6 +239,11 @@ def test_log_level_and_file(start, tmp_path):
         assert json.loads(line)["level"] not in ("debug", "info")
 
 
+def first_read(member, path):
+    """The value of the first quorum read that succeeds. One may be lost with a change of the term."""
+    return harness.eventually(lambda: member.value(path, "?quorum=true"), 30, "a quorum read")
+
+
 def test_paused_follower_is_not_missed():
     """SIGSTOP of one member (a hanging machine): the others serve; it catches up afterwards."""
     with harness.Cluster(3) as cluster:
@@ -250,7 +255,7 @@ def test_paused_follower_is_not_missed():
                 assert active.put("/paused", str(number)).status in (200, 201)
         finally:
             paused.resume()
-        assert paused.value("/paused", "?quorum=true") == "49"
+        assert first_read(paused, "/paused") == "49"
 
 
 def test_paused_leader_is_replaced():
@@ -268,7 +273,7 @@ def test_paused_leader_is_replaced():
             harness.eventually(write, 20, "a write after the leader hangs")
         finally:
             leader.resume()
-        assert leader.value("/stale", "?quorum=true") == "new"
+        assert first_read(leader, "/stale") == "new"
 
 
 def test_waits_end_with_the_member(start):

@@ -344,7 +344,7 @@ def test_a_write_whose_client_left_has_its_result(tmp_path):
         with Client(leader.client) as client:
             client.put("connected")
             follower.pause()
-            response = client.call("Txn", timeout=0.5, success=[op_put("written")],
+            response = client.call("Txn", timeout=2, success=[op_put("written")],
                                    failure=[op_put("not-written")])
             follower.resume()
             assert response.code == "DEADLINE_EXCEEDED"

@@ -534,7 +534,7 @@ def test_mixed_cluster_v3():
         revisions = {client.call("AuthStatus", metadata=root).authRevision for client in clients}
         assert len(revisions) == 1
         # A lease with keys ends although nobody is logged in.
-        lease = clients[1].call("LeaseGrant", TTL=1, metadata=root).ID
+        lease = clients[1].call("LeaseGrant", TTL=5, metadata=root).ID
         assert clients[1].call("Put", key="leased", lease=lease, metadata=root).ok
         harness.eventually(
             lambda: clients[2].call("Range", key="leased", metadata=root).count == 0, 20,

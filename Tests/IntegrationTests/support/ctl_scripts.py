@@ -143,7 +143,7 @@ def lock_and_elect(side, tool):
         harness.eventually(lambda: client.prefix("mutex/").count == 2, 10, "a waiter")
     outputs += [stop(holder)]
     outputs += tidy(read_lines(waiter, 1))
-    outputs += [waiter.wait(10)]
+    outputs += [waiter.wait(harness.READY_SECONDS)]
     waiter.stdout.close()
     leader = side.start(tool, "elect", "vote", "first")
     outputs += tidy(read_lines(leader, 2))
@@ -159,8 +159,9 @@ def keep_alive(side, tool):
     process = side.start(tool, "lease", "keep-alive", "LEASE0")
     outputs = side.tidy("".join(read_lines(process, 4)))
     side.run(tool, "lease", "revoke", "LEASE0")
-    outputs += side.tidy(process.stdout.read())
-    outputs += [process.wait(10)]
+    # The number of renewals until then depends on the machine.
+    outputs += [line for line in side.tidy(process.stdout.read()) if "keepalived" not in line]
+    outputs += [process.wait(harness.READY_SECONDS)]
     process.stdout.close()
     return outputs
 

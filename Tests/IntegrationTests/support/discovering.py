@@ -34,7 +34,7 @@ def form(members):
     for member in members:
         member.start()
     for member in members:
-        member.wait_ready()
+        member.wait_ready(others=members)
     names = sorted(m.name for m in members)
     for member in members:
         assert sorted(m["name"] for m in member.members()) == names

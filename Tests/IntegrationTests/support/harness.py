@@ -43,6 +43,9 @@ _libc = ctypes.CDLL(None, use_errno=True)
 running = []
 # The release of etcd as which our members run; None for the newest. Set by the marker `release`.
 release = None
+# Multiplies the limits of waits for what must happen. They are no assertions, except in tests that
+# are marked `timed`, for which conftest.py sets 1.
+slowness = 1
 
 
 def is_go(binary):
@@ -100,6 +103,7 @@ def locked(name):
 
 def eventually(check, seconds, what, pause=0.05):
     """Repeats `check` until it returns something true; errors of the network count as false."""
+    seconds *= slowness
     deadline = time.monotonic() + seconds
     last = None
     while True:
@@ -118,7 +122,7 @@ def eventually(check, seconds, what, pause=0.05):
 def settled(change):
     """A membership change, repeated while the cluster refuses it for health: members must have been
     connected for five seconds."""
-    for _ in range(60):
+    for _ in range(60 * slowness):
         answer = change()
         # The v2 API, and the gateway of the v3 API.
         if answer.status not in (500, 503):
@@ -201,8 +205,8 @@ class Member:
         running.append(self)
         return self
 
-    def wait_ready(self, seconds=READY_SECONDS):
-        """Healthy, and its client URL published to the members list."""
+    def wait_ready(self, seconds=READY_SECONDS, others=()):
+        """Healthy, and its client URL and those of `others` published to its list of members."""
         def ready():
             if self.process.poll() is not None:
                 raise AssertionError(f"{self.name} ended with {self.process.returncode} instead of "
@@ -213,12 +217,13 @@ class Member:
             # A member of ours serves clients only after it has published its URL.
             if self.has_v2 and self.request("GET", "/v2/members").status == 401:
                 return True
-            return any(m["name"] == self.name and m["clientURLs"] for m in self.members())
+            published = {m["name"] for m in self.members() if m["clientURLs"]}
+            return published >= {member.name for member in (self, *others)}
         eventually(ready, seconds, f"{self.name} ready")
         return self
 
     def wait_exit(self, seconds=READY_SECONDS):
-        code = self.process.wait(seconds)
+        code = self.process.wait(seconds * slowness)
         if self in running:
             running.remove(self)
         return code
@@ -375,7 +380,7 @@ class Cluster:
         for member in self.members:
             member.start()
         for member in self.members:
-            member.wait_ready()
+            member.wait_ready(others=self.members)
         return self
 
     def close(self):
@@ -458,7 +463,7 @@ def run(words, seconds=60, environment=None, check=False, data=None):
     """A command to its end; output as text."""
     merged = dict(os.environ)
     merged.update(environment or {})
-    return subprocess.run(words, timeout=seconds, env=merged, check=check, input=data,
+    return subprocess.run(words, timeout=seconds * slowness, env=merged, check=check, input=data,
                           capture_output=True, text=True)
 
 

@@ -5,7 +5,7 @@ import threading
 
 import rawhttp
 
-EVENT_SECONDS = 10.0
+EVENT_SECONDS = 30.0
 
 
 class Watch:

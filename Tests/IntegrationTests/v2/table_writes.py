@@ -205,12 +205,12 @@ TTL = [
     put("/t/once", {"value": "v", "ttl": "1"}),
     put("/t/tree", {"dir": "true", "ttl": "1"}),
     put("/t/tree/a/b", {"value": "v"}),
-    get("/t/once", after=2.2, note="gone by now"),
+    get("/t/once", after=4, note="gone by now"),
     get("/t/tree"),
     get("/t", "?recursive=true&sorted=true"),
     put("/t/after", {"value": "v"}, note="the index counts the expiries"),
     put("/t/zero", {"value": "v", "ttl": "0"}, strict="shape", note="ttl 0"),
-    put("/t/after", {"value": "v"}, after=1.2),
+    put("/t/after", {"value": "v"}, after=3),
     get("/t/zero"),
 ]
 

@@ -126,8 +126,10 @@ def test_length_and_chunked(member):
     data = (b"PUT /v2/keys/both HTTP/1.1\r\nHost: x\r\nContent-Length: 5\r\n"
             b"Transfer-Encoding: chunked\r\nContent-Type: application/x-www-form-urlencoded\r\n\r\n"
             b"7\r\nvalue=v\r\n0\r\n\r\n")
-    answer = rawhttp.exchange(member.address, data, 1)
-    assert status_of(answer) >= 400 or b'"value":"v"' in answer
+    with rawhttp.Wire(member.address) as wire:
+        wire.send(data)
+        answer = wire.response("PUT")
+    assert answer.status >= 400 or b'"value":"v"' in answer.body
 
 
 def test_huge_request_line(member):

@@ -83,9 +83,10 @@ def test_directories(client):
 
 
 def test_refresh_and_expiry(client):
-    client.write("/pyt/k", "1", ttl=1)
+    client.write("/pyt/k", "1", ttl=5)
+    client.write("/pyt/later", "1", ttl=5)
     client.refresh("/pyt/k", ttl=300)
-    time.sleep(1.7)
+    harness.eventually(lambda: "/pyt/later" not in client, 20, "the first deadline")
     assert client.read("/pyt/k").value == "1"
     client.refresh("/pyt/k", ttl=1)
 
@@ -166,13 +167,13 @@ def test_election(cluster):
         client = client_of(cluster.members[number])
         while True:
             try:
-                won = client.write(key, str(number), ttl=5, prevExist=False)
+                won = client.write(key, str(number), ttl=60, prevExist=False)
             except etcd.EtcdAlreadyExist:
                 current = client.read(key, quorum=True)
                 client.watch(key, index=current.modifiedIndex + 1, timeout=20)
                 continue
             terms.append(number)
-            index = client.write(key, str(number), ttl=5, prevIndex=won.modifiedIndex).modifiedIndex
+            index = client.write(key, str(number), ttl=60, prevIndex=won.modifiedIndex).modifiedIndex
             resign.wait(0.2)
             client.delete(key, prevIndex=index)
             return

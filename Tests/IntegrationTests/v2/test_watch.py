@@ -37,6 +37,13 @@ def same(twins, scenario):
     return ours
 
 
+def expire(member, path, **fields):
+    """Gives a node a short TTL without an event, so that watchers can be created before."""
+    refreshed = member.request("PUT", member.key(path), form={
+        "ttl": "1", "refresh": "true", "prevExist": "true", **fields})
+    assert refreshed.status == 200, refreshed
+
+
 def test_next_change(twins):
     def scenario(member):
         member.put("/next/k", "1")
@@ -82,8 +89,9 @@ def test_every_action(twins, change):
 
 def test_expire(twins):
     def scenario(member):
-        member.put("/expire/k", "1", ttl="1")
+        member.put("/expire/k", "1")
         with Watch(member, "/expire/k") as watch:
+            expire(member, "/expire/k")
             return events(watch, 1)
     (event,) = same(twins, scenario)
     assert b'"action":"expire"' in event and b'"prevNode"' in event
@@ -220,13 +228,13 @@ def test_removal_of_a_directory(twins, removal):
     path = f"/removal-{removal}"
 
     def scenario(member):
-        fields = {"ttl": "1"} if removal == "expire" else {}
-        member.request("PUT", member.key(path), form={"dir": "true", **fields})
         member.put(path + "/a/b", "1")
         with Watch(member, path + "/a/b") as inside, Watch(member, path + "/never") as missing, \
                 Watch(member, path, "&recursive=true") as above:
             if removal == "delete":
                 member.delete(path, "?recursive=true")
+            else:
+                expire(member, path, dir="true")
             got = events(inside, 1), events(above, 1)
             assert missing.silent(0.2)
             return got

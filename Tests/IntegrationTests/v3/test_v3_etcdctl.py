@@ -178,6 +178,12 @@ def settled(cluster):
     return cluster
 
 
+def catch_up(members):
+    """Returns when all have applied what is committed. The tools ask any of them."""
+    for member in members:
+        assert member.gateway("kv/range", key="eA==").status == 200
+
+
 def ids_of(cluster):
     """Words for the ids of members and cluster, in hex and decimal."""
     words = []
@@ -199,6 +205,7 @@ def cluster_run(binary, tool):
         side = Ctl(cluster.members, ids_of(cluster))
 
         def record(side, *words):
+            catch_up(cluster.members)
             code, out, errors = side.run(tool, *words)
             text = [re.sub(r'("?raft_?term"?|"RaftTerm") ?: ?\d+', "TERM", line, flags=re.I)
                     for line in out]
@@ -237,6 +244,7 @@ def member_changes(binary, tool):
         ids = {new: old for old, new in words if not old.isdigit()}
 
         def record(*command):
+            catch_up(side.members)
             code, out, errors = side.run(tool, *command)
             errors = [re.sub(r"CLIENT\d", "CLIENT", line) for line in errors]
             # The settings for the new member list all others, in the order of ids.

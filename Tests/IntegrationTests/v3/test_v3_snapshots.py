@@ -152,10 +152,10 @@ def test_either_leads(cluster):
             watches = [client.watch(f"led/{number}/", range_end=f"led/{number}0")
                        for client in clients]
             lease = 70_000 + number
-            clients[0].grant(2, lease)
+            clients[0].grant(5, lease)
             clients[1].put(f"led/{number}/brief", "1", lease=lease)
             with clients[2].stream("LeaseKeepAlive", {"ID": lease}) as alive:
-                assert alive.next().TTL == 2
+                assert alive.next().TTL == 5
             assert clients[1].call("LeaseTimeToLive", ID=lease, keys=True).keys == [
                 f"led/{number}/brief".encode()]
             for watch in watches:

@@ -296,10 +296,10 @@ def test_restart_keeps_everything(start, front):
 
 def test_lease_expires_not_early(client):
     began = time.monotonic()
-    lease = client.grant(2)
-    client.put("brief", "1", lease=lease.ID)
     with client.watch("brief") as watch:
-        assert events_of(watch, 1)[0].type == 1
+        lease = client.grant(4)
+        client.put("brief", "1", lease=lease.ID)
+        assert [event.type for event in events_of(watch, 2)] == [0, 1]
     assert time.monotonic() - began >= lease.TTL
     assert client.call("LeaseTimeToLive", ID=lease.ID).TTL == -1
 
@@ -315,13 +315,13 @@ def test_renewals_in_order(client):
 
 
 def test_keep_alive_extends(client):
-    lease = client.grant(2)
+    lease = client.grant(5)
     client.put("longer", "1", lease=lease.ID)
     began = time.monotonic()
     with client.stream("LeaseKeepAlive") as stream, client.watch("longer") as watch:
-        while time.monotonic() - began < 5:
+        while time.monotonic() - began < 8:
             stream.send({"ID": lease.ID})
-            assert stream.next().TTL == 2
+            assert stream.next().TTL == 5
             assert watch.silent(0.5), "the key went although its lease was kept alive"
         done(client.call("LeaseRevoke", ID=lease.ID))
         assert events_of(watch, 1)[0].type == 1
@@ -343,8 +343,8 @@ def test_leader_killed(cluster, front):
     leader = cluster.leader()
     follower, other = (m for m in cluster.members if m is not leader)
     with Client(front(follower).client) as near, Client(other.client) as far:
-        near.grant(12, 777)
         began = time.monotonic()
+        near.grant(12, 777)
         near.put("held", "1", lease=777)
         first = near.put("gap/0", "0").header.revision
         watch = near.watch("gap/", range_end="gap0")

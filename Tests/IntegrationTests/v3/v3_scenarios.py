@@ -3,12 +3,12 @@ the scenario against 127.0.0.1:PORT and prints what it saw, one JSON value a lin
 its own, because etcd3 needs the pure Python protobuf, which is chosen before the first import."""
 
 import asyncio
+import concurrent.futures
 import hashlib
 import io
 import json
 import os
 import sys
-import threading
 import time
 
 
@@ -25,6 +25,15 @@ def say(*values):
 def is_snapshot(image):
     """Whether the bytes end in the SHA-256 of what comes before."""
     return len(image) > 8192 and hashlib.sha256(image[:-32]).digest() == image[-32:]
+
+
+def watch_once(client):
+    """The libraries do not show when the watch has been created, so the key is written until then."""
+    with concurrent.futures.ThreadPoolExecutor() as threads:
+        event = threads.submit(client.watch_once, "once", timeout=30)
+        while not concurrent.futures.wait([event], 0.3).done:
+            client.put("once", "1")
+        return event.result()
 
 
 def play_etcd3(port):
@@ -57,10 +66,7 @@ def play_etcd3(port):
     events, cancel = client.watch_prefix("w", start_revision=seen[0].mod_revision)
     say("history", type(next(events)).__name__, type(next(events)).__name__)
     cancel()
-    late = threading.Timer(0.1, lambda: client.put("once", "1"))
-    late.start()
-    say("once", client.watch_once("once", timeout=10).value)
-    late.join()
+    say("once", watch_once(client).value)
     lease = client.lease(60)
     client.put("leased", "1", lease)
     say("lease", lease.granted_ttl, 50 < lease.remaining_ttl <= 60, lease.keys)
@@ -175,10 +181,7 @@ def play_etcd3gw(port):
     seen = [next(events), next(events)]
     say("watch", [(event.get("type", "PUT"), event["kv"].get("value")) for event in seen])
     cancel()
-    late = threading.Timer(0.3, lambda: client.put("once", "1"))
-    late.start()
-    say("once", client.watch_once("once", timeout=10)["kv"]["value"])
-    late.join()
+    say("once", watch_once(client)["kv"]["value"])
     lease = client.lease(60)
     client.put("leased", "1", lease)
     say("lease", 50 < lease.ttl() <= 60, lease.keys(), lease.refresh())
@@ -188,7 +191,7 @@ def play_etcd3gw(port):
     say("free", client.lock("lock", ttl=20).acquire())
     say("members", [member["name"] for member in client.members()])
     say("status", sorted(client.status())[:3])
-    brief = client.lease(1)
+    brief = client.lease(4)
     client.put("brief", "1", brief)
     deadline = time.monotonic() + 20
     while client.get("brief") and time.monotonic() < deadline:
