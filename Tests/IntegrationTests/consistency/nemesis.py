@@ -8,32 +8,35 @@ import time
 import fault_tools
 import harness
 
-SNAPSHOT_RECEIVED = "received and saved database snapshot"
-
 
 def prepare(member):
+    """Members of etcd run without the v2 API."""
     member.has_v2 = False
     return member
+
+
+def snapshots(*members):
+    return sum(member.log().count("received and saved database snapshot") for member in members)
 
 
 class Nemesis:
     def __init__(self, cluster, workload, seed):
         self.cluster, self.workload = cluster, workload
         self.random = random.Random(seed)
-        self.counts = collections.Counter()
+        self.counts = collections.Counter({"received snapshot": -snapshots(*cluster.members)})
+        # The term of the leader that was found last.
+        self.term = 0
         self.until, self.call = workload.until, workload.call
 
     def faults(self):
         """Returns every fault by name. Each is a function of the leader and the two followers."""
         return {
-            "isolate the leader": lambda leader, *_: self.suffer(self.cut(leader), leader),
-            "isolate a follower": lambda _, follower, __: self.suffer(self.cut(follower), follower),
-            "drop packets to the leader": lambda leader, *_: self.suffer(
-                self.cut(leader, outgoing=False), leader),
-            "drop packets from the leader": lambda leader, *_: self.suffer(
-                self.cut(leader, incoming=False), leader),
-            "cut one link of the leader": lambda leader, follower, _: self.suffer(
-                self.cut(follower, peers=[leader]), follower),
+            "isolate the leader": lambda leader, *_: self.partition(leader),
+            "isolate a follower": lambda _, follower, __: self.partition(follower),
+            "drop packets to the leader": lambda leader, *_: self.partition(leader, outgoing=False),
+            "drop packets from the leader": lambda leader, *_: self.partition(leader, incoming=False),
+            "cut one link of the leader": lambda leader, follower, _: self.partition(
+                follower, peers=[leader]),
             "stop the leader": lambda leader, *_: self.suffer(self.stopped(leader), leader),
             "stop a follower": lambda _, follower, __: self.suffer(self.stopped(follower), follower),
             "kill the leader": lambda leader, *_: self.suffer(self.killed(leader), leader),
@@ -57,20 +60,13 @@ class Nemesis:
             faults[name](leader, *followers)
             self.recover()
             self.counts[name] += 1
-        for member in self.cluster.members:
-            self.take_log(member)
+        self.counts["received snapshot"] += snapshots(*self.cluster.members)
 
     def recover(self):
         for member in self.cluster.members:
             assert member.alive(), f"{member.name} has ended with {member.process.returncode}"
             self.workload.write_through(member)
         self.linger(1)
-
-    def take_log(self, member):
-        """Counts the snapshots that the member has received since the last call."""
-        received = member.log().count(SNAPSHOT_RECEIVED)
-        self.counts["received snapshot"] += received - getattr(member, "snapshots", 0)
-        member.snapshots = received
 
     def linger(self, seconds):
         time.sleep(self.random.uniform(0, seconds))
@@ -83,6 +79,7 @@ class Nemesis:
             statuses = {member: self.status(member) for member in self.cluster.members}
             member = max(statuses, key=lambda each: (
                 statuses[each].raftTerm, statuses[each].leader == statuses[each].header.member_id))
+            self.term = statuses[member].raftTerm
             return statuses[member].leader == statuses[member].header.member_id and member
         return self.until(find, "a leader")
 
@@ -95,6 +92,16 @@ class Nemesis:
                 if member not in victims:
                     self.workload.write_through(member)
             self.linger(4)
+
+    def partition(self, member, **which):
+        """Fails if the firewall has no effect."""
+        @contextlib.contextmanager
+        def noticed():
+            with self.cut(member, **which):
+                yield
+                self.until(lambda: not (now := self.status(member)).leader or now.raftTerm > self.term,
+                           f"the loss of the leader on {member.name}")
+        self.suffer(noticed(), member)
 
     @contextlib.contextmanager
     def cut(self, member, **which):
@@ -170,7 +177,7 @@ class Nemesis:
         self.change(lambda listed: member.peer not in listed, "MemberRemove",
                     ID=self.status(member).header.member_id)
         self.cluster.members.remove(member)
-        self.take_log(member)
+        self.counts["received snapshot"] += snapshots(member)
         member.close()
 
     def add(self):

@@ -5,7 +5,8 @@ A round has every fault once, takes about a minute, and is checked at its end. N
 ETCD_SWIFT_CONSISTENCY_SECONDS (90). ETCD_SWIFT_CONSISTENCY_SEED repeats the faults of a run;
 `pytest -s` shows them.
 
-etcd 3.5.1 fails now and then: a leader that was stopped renews leases that have expired meanwhile."""
+etcd 3.5.1 fails some rounds: it renews leases that have already ended, and a watch that starts at the
+compacted revision misses its deletions."""
 
 import collections
 import os

@@ -361,5 +361,10 @@ class Workload(contextlib.ExitStack):
                 self.count("abandoned lock")
                 return
         self.stopping.wait(choose.uniform(0, 0.3))
-        self.history.requests.append(Request(Txn((Delete(key),)), time.monotonic()))
-        self.count("unlock", self.call(member, "Unlock", key=key).ok)
+        sent = time.monotonic()
+        self.history.requests.append(Request(Txn((Delete(key),)), sent))
+        if (answer := self.call(member, "Unlock", key=key)).ok:
+            # The response does not say whether the key existed, only that it is gone.
+            self.history.requests.append(Request(
+                Txn((Get(key),)), sent, time.monotonic(), Response(answer.header.revision, True, [[]])))
+            self.count("unlock")
