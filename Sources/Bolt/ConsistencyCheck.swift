@@ -44,16 +44,17 @@ struct ConsistencyCheck {
         guard let root = BucketRoot(value) else {
             return note(transaction.meta.rootPage, "the entry of bucket \(name) is cut off")
         }
+        let check: ElementCheck = { $0.isBucket ? "a bucket in bucket \(name)" : nil }
         switch root {
         case .page(let number):
-            checkTree(number) { $0.isBucket ? "a bucket in bucket \(name)" : nil }
+            checkTree(number, check)
         case .inline(let address, let count):
             guard let base = UnsafeRawPointer(bitPattern: address),
                 let page = Page(base, extent: count, identity: 0), page.isLeaf
             else {
                 return note(transaction.meta.rootPage, "inline bucket \(name) is invalid")
             }
-            checkLeaf(page, transaction.meta.rootPage, lower: nil, upper: nil) { _ in nil }
+            checkLeaf(page, transaction.meta.rootPage, lower: nil, upper: nil, check)
         }
     }
 

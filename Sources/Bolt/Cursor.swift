@@ -95,7 +95,8 @@ package struct Cursor: Sendable {
 
     private mutating func load() -> Bool {
         let base = UnsafeRawPointer(bitPattern: leafAddress)!
-        guard let element = Page(leaf: base, extent: leafExtent, count: leafCount).element(index)
+        guard let element = Page(leaf: base, extent: leafExtent, count: leafCount).element(index),
+            element.keyCount > 0, element.keyCount <= Format.keyBytesMax
         else { return fail(bucket.root.number) }
         keyAddress = UInt(bitPattern: element.address)
         keyCount = element.keyCount

@@ -174,7 +174,7 @@ package final class Database {
         }
         let first = try meta(at: 0)
         if let first {
-            guard let second = try meta(at: first.pageSize),
+            guard let second = try meta(at: first.pageSize), second.pageSize == first.pageSize,
                 second.transactionID > first.transactionID
             else { return first }
             return second

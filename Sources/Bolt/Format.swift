@@ -19,6 +19,8 @@ enum Format {
     static let version: UInt32 = 2
     /// The free list page number in a file without a stored free list.
     static let noFreeList = UInt64.max
+    /// A meta page with a higher id is invalid.
+    static let transactionIDMax: UInt64 = 1 << 62 - 1
     static let keyBytesMax = 32_768
     static let valueBytesMax = Int(Int32.max) - 1
     /// Pages 0 and 1 are meta pages; trees do not use them.
@@ -64,7 +66,8 @@ struct Meta: Sendable, Equatable {
         freeListPage = meta.word64(32)
         highWater = meta.word64(40)
         transactionID = meta.word64(48)
-        guard highWater > Format.firstTreePage, highWater < 1 << 44, transactionID < 1 << 62,
+        guard highWater > Format.firstTreePage, highWater < 1 << 44,
+            transactionID <= Format.transactionIDMax,
             rootPage >= Format.firstTreePage, rootPage < highWater
         else { return nil }
     }

@@ -89,6 +89,8 @@ final class Node {
                 children.append(Child(key: KeyReference(key), page: page.child(index), node: nil))
             }
         }
+        // Elements that overlap would not fit into a page of the same size.
+        guard pageBytes <= page.extent else { return nil }
     }
 
     /// Adds the elements of the next sibling.

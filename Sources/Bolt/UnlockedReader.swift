@@ -22,6 +22,10 @@ package struct UnlockedReader {
         defer { file.close() }
         let reader = UnlockedReader(file: file, meta: try Database.newestMeta(of: file, path: path))
         let root = reader.meta.rootPage
+        let fileBytes = try fileStep { () throws(FileError) in try file.size() }
+        guard Int(reader.meta.highWater) * reader.meta.pageSize <= fileBytes else {
+            throw reader.invalid(root)
+        }
         let buckets = try reader.contents(of: reader.page(root), number: root)
         // The pages of the latest state are never overwritten.
         guard try Database.newestMeta(of: file, path: path) == reader.meta else {

@@ -88,7 +88,7 @@ package final class WriteTransaction {
         }
     }
 
-    /// The bucket must exist.
+    /// The next `commit` fails if the bucket does not exist.
     package func writer(of bucket: Bytes) -> BucketWriter {
         precondition(phase == .open)
         return BucketWriter(transaction: self, tree: existing(bucket))
@@ -168,8 +168,8 @@ package final class WriteTransaction {
 
     private func existing(_ name: Bytes) -> Tree {
         if let tree = tree(name) { return tree }
-        // If the directory is damaged, ignore changes; the commit fails.
-        precondition(workspace.failure != nil, "no such bucket")
+        // A search misses a bucket if the directory is damaged, also if it is only out of order.
+        workspace.fail(meta.rootPage, "bucket \(name.text) is missing")
         return Tree(workspace, root: Node(isLeaf: true), sequence: 0)
     }
 
@@ -237,6 +237,9 @@ package final class WriteTransaction {
         // After the new roots were stored in the directory. It is small.
         staging.rebalance(directory)
         meta.rootPage = staging.spill(directory)
+        if meta.transactionID == Format.transactionIDMax {
+            workspace.fail(meta.transactionID % 2, "the transaction id is too large")
+        }
         if let failure = workspace.failure {
             rollback()
             throw failure
