@@ -91,7 +91,8 @@ struct SavedIndexTests {
                 "/file": header + head + part + IndexBlockEncoder.end(keys: 2, crc)
             ])
             let file = try disk.open("/file", .read, permissions: 0o600)
-            let keys = try? IndexFileReader.read(file, id: 1, without: RemovedRevisions()).keyCount
+            let saved = SavedIndex(id: 1, first: 3, last: 3, scheduled: -1, finished: -1)
+            let keys = try? IndexFileReader.read(file, saved, without: RemovedRevisions()).keyCount
             #expect(keys == (length == content.count ? 2 : nil))
         }
     }

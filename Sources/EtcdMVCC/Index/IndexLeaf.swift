@@ -380,3 +380,76 @@ struct IndexLeaf {
         return sum
     }
 }
+
+// MARK: checks of a saved leaf
+
+extension IndexLeaf {
+    /// Whether the entries are inside the leaf and apart from each other, and their states are
+    /// those that a store with main revisions up to `last` can have. The slots must end before the
+    /// entries. Does not access external keys.
+    func hasValidLayout(upTo last: Int64) -> Bool {
+        guard node.prefixLength <= Self.prefixBytesMax,
+            node.slotsStart == IndexNode.byteCount - Self.capacity(withPrefixOf: node.prefixLength)
+        else { return false }
+        // One bit for each byte of the leaf.
+        var taken = [UInt64](repeating: 0, count: IndexNode.byteCount / 64)
+        var bytes = node.droppedBytes
+        for slot in 0..<node.count {
+            guard let entry = checkedEntry(slot, upTo: last) else { return false }
+            for word in entry.lowerBound / 64...(entry.upperBound - 1) / 64 {
+                let part = entry.clamped(to: word * 64..<word * 64 + 64)
+                let bits = (UInt64.max >> (64 - part.count)) << (part.lowerBound % 64)
+                guard taken[word] & bits == 0 else { return false }
+                taken[word] |= bits
+            }
+            bytes += entry.count
+        }
+        return bytes == IndexNode.byteCount - node.entriesStart
+    }
+
+    /// Returns the offsets of an entry's bytes; `nil` if it is invalid.
+    private func checkedEntry(_ slot: Int, upTo last: Int64) -> Range<Int>? {
+        let memory = UnsafeRawBufferPointer(start: node.base, count: IndexNode.byteCount)
+        let offset = node.offset(slot)
+        guard offset >= node.entriesStart, offset + 2 <= memory.count else { return nil }
+        let (length, flags) = (suffixLength(word(slot)), flags(slot))
+        if length != Self.external {
+            // The head of a short key is padded with zeros.
+            let padding = (node.slotWord(slot) & ~0xFFFF) << (8 * length)
+            guard node.prefixLength + length <= IndexNode.inlineKeyBytesMax, padding == 0 else {
+                return nil
+            }
+        }
+        let stateStart = offset + 2 + Self.storedKeyBytes(length)
+        var end = stateStart
+        for _ in 0..<(flags.contains(.first) ? 1 : 3) + (flags.contains(.sub) ? 1 : 0) {
+            while end < memory.count, memory[end] >= 0x80 { end += 1 }
+            end += 1
+        }
+        end += (flags.contains(.past) ? 4 : 0) + (flags.contains(.lease) ? 8 : 0)
+        guard end <= memory.count else { return nil }
+        let state = state(slot)
+        guard 0 <= state.revision.main, state.revision.main <= last,
+            UInt32(exactly: state.revision.sub) != nil, state.version < StoreContent.versionBound,
+            state.flags == flags, state.packedBytes == end - stateStart
+        else { return nil }
+        return offset..<end
+    }
+
+    /// Whether `key` can be the external key of the slot.
+    func fits(external key: UnsafeRawBufferPointer, at slot: Int) -> Bool {
+        key.count > IndexNode.inlineKeyBytesMax && hasPrefix(key)
+            && node.head(of: key) == node.slotWord(slot) >> 16
+    }
+
+    /// Whether the keys ascend strictly.
+    var isSorted: Bool {
+        (0..<node.count).dropFirst().allSatisfy { slot in
+            let (before, head) = (node.slotWord(slot - 1) >> 16, node.slotWord(slot) >> 16)
+            if before != head { return before < head }
+            let (left, right) = (rest(slot - 1), rest(slot))
+            let order = KeyOrder.compare(left.bytes, right.bytes)
+            return order != 0 ? order < 0 : left.suffixLength < right.suffixLength
+        }
+    }
+}

@@ -15,15 +15,25 @@ struct TreeIndexBuilder: ~Copyable {
 
     deinit { for part in parts { TreeIndex.free(part.node) } }
 
-    /// Takes ownership of a leaf, whose keys must be above all previous ones.
-    mutating func append(_ leaf: IndexLeaf) {
-        guard leaf.node.count > 0 else { return leaf.node.deallocate() }
-        let separator = parts.last.map { previous in
-            IndexLeaf(previous.node).withKey(previous.node.count - 1) { last in
-                leaf.withKey(0) { TreeIndex.separator(between: last, and: $0) }
+    /// Takes ownership of a leaf. Returns false, and takes nothing, unless its keys are above all
+    /// previous ones.
+    mutating func append(_ leaf: IndexLeaf) -> Bool {
+        guard leaf.node.count > 0 else {
+            leaf.node.deallocate()
+            return true
+        }
+        var separator: [UInt8]? = []
+        if let previous = parts.last?.node {
+            separator = IndexLeaf(previous).withKey(previous.count - 1) { last in
+                leaf.withKey(0) { first -> [UInt8]? in
+                    guard KeyOrder.compare(last, first) < 0 else { return nil }
+                    return TreeIndex.separator(between: last, and: first)
+                }
             }
         }
-        parts.append((leaf.node, separator ?? []))
+        guard let separator else { return false }
+        parts.append((leaf.node, separator))
+        return true
     }
 
     /// Returns the index. Call once.

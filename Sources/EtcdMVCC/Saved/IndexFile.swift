@@ -78,19 +78,22 @@ struct IndexBlockEncoder {
 /// Reads an index from its file.
 struct IndexFileReader: ~Copyable {
     private let removed: RemovedRevisions
+    /// The file has no main revision above this one.
+    private let last: Int64
     private var builder = TreeIndexBuilder()
     private var keys: UInt64 = 0
 
-    /// Returns the index in `file`, without the revisions in `removed`.
-    static func read(_ file: any File, id: UInt64, without removed: RemovedRevisions) throws
+    /// Returns the index in the file that `saved` describes, without the revisions in `removed`.
+    static func read(_ file: any File, _ saved: SavedIndex, without removed: RemovedRevisions)
+        throws
         -> TreeIndex
     {
         let size = try file.size()
         let header = try file.read(at: 0, count: IndexFile.headerBytes)
-        guard header == IndexFile.header(id) else {
+        guard header == IndexFile.header(saved.id) else {
             throw IndexFileError(description: "it has another header")
         }
-        var reader = IndexFileReader(removed: removed)
+        var reader = IndexFileReader(removed: removed, last: saved.last)
         var crc = header.withUnsafeBytes { CRC32C.extend(0, with: $0) }
         var offset = IndexFile.headerBytes
         while true {
@@ -119,18 +122,21 @@ struct IndexFileReader: ~Copyable {
         }
     }
 
-    private init(removed: RemovedRevisions) { self.removed = removed }
+    private init(removed: RemovedRevisions, last: Int64) {
+        self.removed = removed
+        self.last = last
+    }
 
-    /// The checksum has been compared. Wrong lengths are still found, so that they cannot lead to
-    /// an access outside of the block.
+    /// The checksum has been compared. The content is checked as well, because the index trusts the
+    /// memory of its leaves.
     private mutating func read(_ block: [UInt8]) throws(IndexFileError) {
         let isValid = block.withUnsafeBytes { bytes in
             var input = BlockInput(rest: bytes)
             while !input.rest.isEmpty {
-                guard let leaf = input.leaf() else { return false }
+                guard let leaf = input.leaf(upTo: last) else { return false }
                 keys += UInt64(leaf.node.count)
                 guard complete(leaf, from: &input) else { return false }
-                builder.append(leaf)
+                guard builder.append(leaf) else { return discard(leaf, from: leaf.node.count) }
             }
             return true
         }
@@ -144,13 +150,15 @@ struct IndexFileReader: ~Copyable {
         var slot = 0
         while slot < leaf.node.count {
             if leaf.isExternal(slot) {
-                guard let key = input.number().flatMap({ input.bytes($0) }), !key.isEmpty else {
-                    return discard(leaf, from: slot)
-                }
+                guard let key = input.number().flatMap({ input.bytes($0) }),
+                    leaf.fits(external: key, at: slot)
+                else { return discard(leaf, from: slot) }
                 leaf.storeExternal(key, at: slot)
             }
             if leaf.flags(slot).contains(.past) {
-                guard let past = input.pastRevisions() else { return discard(leaf, from: slot + 1) }
+                guard let past = input.pastRevisions(before: leaf.state(slot).revision) else {
+                    return discard(leaf, from: slot + 1)
+                }
                 restore(past, of: slot, in: leaf)
             }
             if checksAll, removed.contains(leaf.state(slot).revision) {
@@ -161,7 +169,8 @@ struct IndexFileReader: ~Copyable {
                 slot += 1
             }
         }
-        if checksAll { leaf.node.summary = leaf.computeSummary() }
+        guard leaf.isSorted else { return discard(leaf, from: slot) }
+        leaf.node.summary = leaf.computeSummary()
         return true
     }
 
@@ -200,8 +209,8 @@ private struct BlockInput {
         return Varint.read(&start)
     }
 
-    /// Returns a new leaf with the saved memory.
-    mutating func leaf() -> IndexLeaf? {
+    /// Returns a new leaf with the saved memory, which has no main revision above `last`.
+    mutating func leaf(upTo last: Int64) -> IndexLeaf? {
         guard let slotsEnd = number(), let entriesStart = number(),
             slotsEnd >= IndexNode.headerBytes, slotsEnd <= entriesStart,
             entriesStart <= IndexNode.byteCount, let slots = bytes(slotsEnd),
@@ -212,22 +221,28 @@ private struct BlockInput {
         memory.copyMemory(from: slots)
         UnsafeMutableRawBufferPointer(rebasing: memory.suffix(entries.count))
             .copyMemory(from: entries)
-        guard node.isLeaf, node.slotsEnd == slotsEnd, node.entriesStart == entriesStart else {
+        guard node.isLeaf, node.slotsEnd == slotsEnd, node.entriesStart == entriesStart,
+            IndexLeaf(node).hasValidLayout(upTo: last)
+        else {
             node.deallocate()
             return nil
         }
         return IndexLeaf(node)
     }
 
-    mutating func pastRevisions() -> [PastRevision]? {
+    /// Returns ascending revisions, all of them before `newest`.
+    mutating func pastRevisions(before newest: Revision) -> [PastRevision]? {
         guard let count = number() else { return nil }
         var past: [PastRevision] = []
         for _ in 0..<count {
-            guard let main = number(), let sub = number() else { return nil }
-            past.append(
-                PastRevision(
-                    main: Int64(bitPattern: main), sub: UInt32(truncatingIfNeeded: sub >> 1),
-                    isTombstone: sub & 1 == 1))
+            guard let main = number().flatMap({ Int64(exactly: $0) }), let sub = number() else {
+                return nil
+            }
+            let next = PastRevision(
+                main: main, sub: UInt32(truncatingIfNeeded: sub >> 1), isTombstone: sub & 1 == 1)
+            guard next.revision < newest, past.last.map({ $0.revision < next.revision }) ?? true
+            else { return nil }
+            past.append(next)
         }
         return past
     }

@@ -43,6 +43,9 @@ struct SavedIndex: Equatable {
                 Int64(bigEndian: buffer.loadUnaligned(fromByteOffset: $0, as: Int64.self))
             }
         }
+        guard 0 <= numbers[1], numbers[1] <= numbers[2], numbers[2] < Revision.mainBound else {
+            return nil
+        }
         self.init(
             id: UInt64(bitPattern: numbers[0]), first: numbers[1], last: numbers[2],
             scheduled: numbers[3], finished: numbers[4])

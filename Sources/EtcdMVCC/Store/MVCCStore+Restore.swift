@@ -7,7 +7,7 @@ import RuntimeCore
 /// records that have been written since then.
 final class StoreContent {
     /// Versions in an intact database are below this bound, since every put adds one.
-    private static let versionBound = Int64.max / 2
+    static let versionBound = Int64.max / 2
 
     private(set) var currentRevision: Int64 = 1
     private(set) var compactRevision: Int64 = -1
@@ -66,7 +66,7 @@ final class StoreContent {
             let file = try files.fileSystem.open(files.path(saved.id), .read, permissions: 0o600)
             defer { file.close() }
             index = try IndexFileReader.read(
-                file, id: saved.id, without: RemovedRevisions(revisions))
+                file, saved, without: RemovedRevisions(revisions))
             self.saved = saved
             currentRevision = max(currentRevision, saved.last)
         } catch {
