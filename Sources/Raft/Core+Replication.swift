@@ -317,6 +317,8 @@ extension Core {
             log.commit(to: metadata.index)
             return false
         }
+        // No correct leader has other entries than those that are written as committed.
+        guard metadata.index > log.writtenCommit else { return false }
         log.restore(snapshot)
         tracker.adopt(metadata.confState.normalised, next: log.lastIndex.next)
         return true

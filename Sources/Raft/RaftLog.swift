@@ -43,6 +43,8 @@ struct RaftLog {
     private(set) var applied: LogIndex
     private(set) var handedToApply: LogIndex
     private(set) var committed: LogIndex
+    /// The commit index of the last write. The only voter writes it ahead of `committed`.
+    private(set) var writtenCommit: LogIndex = 0
     /// Invariant: `durable <= handedToDisk <= lastIndex`, except that restoring a snapshot resets
     /// the former two.
     private(set) var durable: LogIndex
@@ -157,7 +159,7 @@ struct RaftLog {
             return true
         }
         let first = entries[conflict].index
-        guard first > committed else { return false }
+        guard first > max(committed, writtenCommit) else { return false }
         if first <= lastIndex { truncate(from: first) }
         precondition(first == lastIndex.next)
         storage.append(contentsOf: entries[conflict...])
@@ -218,6 +220,7 @@ struct RaftLog {
     }
 
     mutating func startWrite(number: UInt64, hardState: HardState, snapshot: LogIndex?) {
+        writtenCommit = hardState.commit
         writes.append(
             OutstandingWrite(
                 number: number, hardState: hardState, mark: handedToDisk, snapshot: snapshot))

@@ -86,4 +86,7 @@ let implausibleMessages: [Message] = [
         .append, to: 1, from: 2, term: 2, logTerm: 2, index: 4,
         entries: [Entry(term: 1, index: 5)]),
     Message(.snapshot, to: 1, from: 2, term: 2),
+    Message(
+        .snapshot, to: 1, from: 2, term: 2,
+        snapshot: Snapshot(metadata: SnapshotMetadata(index: 9, term: 3))),
 ]

@@ -23,7 +23,10 @@ enum PeerMessageCheck {
         switch message.kind {
         case .append: try checkAppend(message)
         case .snapshot:
-            if message.snapshot == nil { throw .implausible("snapshot message without snapshot") }
+            guard let term = message.snapshot?.metadata.term else {
+                throw .implausible("snapshot message without snapshot")
+            }
+            if term > message.term { throw .implausible("snapshot of the future term \(term)") }
         default: break
         }
     }
