@@ -23,7 +23,7 @@ package struct AuthInfo: Sendable, Hashable {
 package struct UnreadableAuthRecord: Error, CustomStringConvertible {
     let kind: String
     let name: String
-    let cause: ProtobufError
+    let cause: String
 
     package var description: String {
         "the \(kind) \(name) in the database cannot be read: \(cause)"
@@ -89,6 +89,10 @@ package final class AuthStore: Sendable {
         {
             found.revision = bytes.array.reduce(0) { $0 << 8 | UInt64($1) }
         }
+        guard found.revision <= Int64.max else {
+            throw UnreadableAuthRecord(
+                kind: "auth revision", name: "\(found.revision)", cause: "it is too large")
+        }
         found.users = try AuthStore.all(AuthStore.users, "user", in: backend)
         found.roles = try AuthStore.all(AuthStore.roles, "role", in: backend)
         if found.revision == 0 {
@@ -120,7 +124,7 @@ package final class AuthStore: Sendable {
                 found[name] = try Record(decodingStored: Bytes(Array(value)))
                 return true
             } catch {
-                problem = UnreadableAuthRecord(kind: kind, name: name.text, cause: error)
+                problem = UnreadableAuthRecord(kind: kind, name: name.text, cause: "\(error)")
                 return false
             }
         }

@@ -11,14 +11,14 @@ extension Applier {
     /// Applies a request in the form that etcd before 3.6 writes and reads.
     func applyBare(
         _ request: V2Request, at index: LogIndex, _ replies: inout ReplyBatches
-    ) -> Outcome {
+    ) throws -> Outcome {
         v2State.noteBareRequest(at: index)
         if request.method == .put, request.previousExists == nil, !comparesPrevious(request) {
             if let id = ClusterRecords.member(publishingTo: request.path) {
-                return publish(request, of: id, at: index)
+                return try publish(request, of: id, at: index)
             }
             if request.path == ClusterRecords.versionPath {
-                return setVersion(request.value.text, at: index)
+                return try setVersion(request.value.text, at: index)
             }
         }
         apply(request, at: index, &replies)

@@ -46,7 +46,11 @@ struct Applier {
     func apply(_ entry: Entry, _ replies: inout ReplyBatches) -> Outcome {
         switch entry.kind {
         case .normal:
-            return applyNormal(entry, &replies)
+            do {
+                return try applyNormal(entry, &replies)
+            } catch {
+                return .failed("log entry \(entry.index): \(error)")
+            }
         case .confChange:
             do {
                 let change = try ConfChange(decoding: entry.data)
@@ -66,7 +70,7 @@ struct Applier {
         }
     }
 
-    private func applyNormal(_ entry: Entry, _ replies: inout ReplyBatches) -> Outcome {
+    private func applyNormal(_ entry: Entry, _ replies: inout ReplyBatches) throws -> Outcome {
         let payload: EntryPayload
         do {
             payload = try EntryPayload.decode(entry.data)
@@ -77,20 +81,20 @@ struct Applier {
         case .empty:
             return .none
         case .v2(let request):
-            return applyBare(request, at: entry.index, &replies)
+            return try applyBare(request, at: entry.index, &replies)
         case .internalRequest(let request):
             switch request.kind {
             case .v2(let inner):
-                return applyBare(inner, at: entry.index, &replies)
+                return try applyBare(inner, at: entry.index, &replies)
             case .v2Keys(let change):
                 return apply(change, of: entry, &replies)
             case .clusterVersionSet(let version):
-                return setVersion(version, at: entry.index)
+                return try setVersion(version, at: entry.index)
             case .clusterMemberAttributesSet(let id, let attributes):
                 var member = Member(id: MemberID(id), peerURLs: [])
                 member.name = attributes.name
                 member.clientURLs = attributes.clientURLs
-                setAttributes(of: member, json: Bytes(member.attributesJSON), at: entry.index)
+                try setAttributes(of: member, json: Bytes(member.attributesJSON), at: entry.index)
                 recordStart(request.id, at: entry.index)
                 return request.id == announcementID ? .published : .none
             case .other(LogVersion.testField, _) where v3.settings.serverVersion >= .etcd36:
@@ -158,14 +162,14 @@ struct Applier {
 
     // MARK: member attributes, cluster version
 
-    func publish(_ request: V2Request, of id: MemberID, at index: LogIndex) -> Outcome {
+    func publish(_ request: V2Request, of id: MemberID, at index: LogIndex) throws -> Outcome {
         var member = Member(id: id, peerURLs: [])
         do throws(MemberFormatError) {
             try member.readAttributes(request.value)
         } catch {
             return .failed("attributes of member \(id): \(error)")
         }
-        setAttributes(of: member, json: request.value, at: index)
+        try setAttributes(of: member, json: request.value, at: index)
         recordStart(request.id, at: index)
         // Replayed requests of earlier starts do not mean that this start has published its
         // attributes.
@@ -177,24 +181,24 @@ struct Applier {
             .record(in: v3.backend, isReplayed: index <= v3.appliedIndex)
     }
 
-    private func setAttributes(of member: Member, json: Bytes, at index: LogIndex) {
+    private func setAttributes(of member: Member, json: Bytes, at index: LogIndex) throws {
         // The member may have been removed after it proposed its attributes.
         guard members.member(member.id) != nil else { return }
         members.update {
             $0.setAttributes(name: member.name, clientURLs: member.clientURLs, of: member.id)
         }
-        updateRecords(at: index) {
-            ClusterRecords.setAttributes(json, of: member.id, in: v2State, now: now.wall)
+        try updateRecords(at: index) {
+            try ClusterRecords.setAttributes(json, of: member.id, in: v2State, now: now.wall)
         }
         recordInDatabase(member.id, at: index)
     }
 
-    func setVersion(_ version: String, at index: LogIndex) -> Outcome {
+    func setVersion(_ version: String, at index: LogIndex) throws -> Outcome {
         let previous = members.clusterVersion
         let previousRelease = members.clusterRelease
         members.update { $0.version = version }
-        updateRecords(at: index) {
-            ClusterRecords.setVersion(version, in: v2State, now: now.wall)
+        try updateRecords(at: index) {
+            try ClusterRecords.setVersion(version, in: v2State, now: now.wall)
             // No entry ends a suspension in such clusters: members of 3.5 would ignore it.
             if !members.clusterRelease.hasV2KeysEntries {
                 v2State.updateStatus { $0.suspension = nil }
@@ -216,8 +220,8 @@ struct Applier {
     }
 
     /// Changes the membership records in the v2 store, unless it already contains the entry.
-    private func updateRecords(at index: LogIndex, _ body: () -> Void) {
-        if index > v2State.status.index { body() }
+    private func updateRecords(at index: LogIndex, _ body: () throws -> Void) rethrows {
+        if index > v2State.status.index { try body() }
     }
 
     // MARK: membership changes
@@ -244,7 +248,7 @@ struct Applier {
         var outputs: [ApplyOutput] = [
             .consensus(.confChangeApplied(ConfChangeV2(change), index: index))
         ]
-        outputs += record(change, context, at: index)
+        outputs += try record(change, context, at: index)
         recordInDatabase(change.node, at: index)
         // Only a forced new cluster removes or moves members without a request.
         if change.id == 0, change.kind == .removeNode || change.kind == .updateNode {
@@ -269,25 +273,29 @@ struct Applier {
     /// Applies a valid change to the store and the directory.
     private func record(
         _ change: ConfChange, _ context: ConfChangeContext?, at index: LogIndex
-    ) -> [ApplyOutput] {
+    ) throws -> [ApplyOutput] {
         let isLocal = change.node == members.localID
         switch change.kind {
         case .addNode, .addLearnerNode:
             if context?.isPromotion == true {
                 members.update { $0.promote(change.node) }
                 if let promoted = members.member(change.node) {
-                    updateRecords(at: index) {
-                        ClusterRecords.update(promoted, in: v2State, now: now.wall)
+                    try updateRecords(at: index) {
+                        try ClusterRecords.update(promoted, in: v2State, now: now.wall)
                     }
                 }
                 logger.info("promoted member", metadata: ["member": "\(change.node)"])
                 return []
             }
             var member = context?.member ?? Member(id: change.node, peerURLs: [])
+            guard member.id == change.node else {
+                throw ClusterRecordError(
+                    description: "it adds \(change.node), but describes member \(member.id)")
+            }
             member.isLearner = change.kind == .addLearnerNode
             members.update { $0.add(member) }
-            updateRecords(at: index) {
-                ClusterRecords.add(member, to: v2State, now: now.wall)
+            try updateRecords(at: index) {
+                try ClusterRecords.add(member, to: v2State, now: now.wall)
             }
             logger.info(
                 "added member",
@@ -299,15 +307,15 @@ struct Applier {
         case .updateNode:
             members.update { $0.setPeerURLs(context?.member.peerURLs ?? [], of: change.node) }
             guard let updated = members.member(change.node) else { return [] }
-            updateRecords(at: index) {
-                ClusterRecords.update(updated, in: v2State, now: now.wall)
+            try updateRecords(at: index) {
+                try ClusterRecords.update(updated, in: v2State, now: now.wall)
             }
             logger.info("updated member", metadata: ["member": "\(change.node)"])
             return isLocal ? [] : [.peers(.update(updated))]
         case .removeNode:
             members.update { $0.remove(change.node) }
-            updateRecords(at: index) {
-                ClusterRecords.remove(change.node, from: v2State, now: now.wall)
+            try updateRecords(at: index) {
+                try ClusterRecords.remove(change.node, from: v2State, now: now.wall)
             }
             logger.info("removed member", metadata: ["removed-remote-peer-id": "\(change.node)"])
             return isLocal ? [.event(.removed)] : [.peers(.remove(change.node))]

@@ -34,26 +34,26 @@ package enum ClusterRecords {
         return UInt64(id, radix: 16).map { MemberID($0) }
     }
 
-    // MARK: writing; a failure is a bug: store and membership differ
+    // MARK: writing; it fails if a v2 request or a damaged snapshot has changed the records
 
-    static func add(_ member: Member, to v2State: V2State, now: WallTime) {
-        expect("adding \(member.id)", v2State) { store throws(V2Error) in
+    static func add(_ member: Member, to v2State: V2State, now: WallTime) throws {
+        try change("adding \(member.id)", v2State) { store throws(V2Error) in
             _ = try store.create(
                 raftAttributesPath(member.id), isDirectory: false,
                 value: Bytes(member.raftAttributesJSON), unique: false, expiration: nil, now: now)
         }
     }
 
-    static func update(_ member: Member, in v2State: V2State, now: WallTime) {
-        expect("updating \(member.id)", v2State) { store throws(V2Error) in
+    static func update(_ member: Member, in v2State: V2State, now: WallTime) throws {
+        try change("updating \(member.id)", v2State) { store throws(V2Error) in
             _ = try store.update(
                 raftAttributesPath(member.id), value: Bytes(member.raftAttributesJSON),
                 expiration: nil, refresh: false, now: now)
         }
     }
 
-    static func remove(_ id: MemberID, from v2State: V2State, now: WallTime) {
-        expect("removing \(id)", v2State) { store throws(V2Error) in
+    static func remove(_ id: MemberID, from v2State: V2State, now: WallTime) throws {
+        try change("removing \(id)", v2State) { store throws(V2Error) in
             _ = try store.delete(memberPath(id), isDirectory: true, recursive: true, now: now)
             _ = try store.create(
                 removedPath(id), isDirectory: false, value: .empty, unique: false, expiration: nil,
@@ -61,29 +61,32 @@ package enum ClusterRecords {
         }
     }
 
-    static func setAttributes(_ json: Bytes, of id: MemberID, in v2State: V2State, now: WallTime) {
-        expect("attributes of \(id)", v2State) { store throws(V2Error) in
+    static func setAttributes(_ json: Bytes, of id: MemberID, in v2State: V2State, now: WallTime)
+        throws
+    {
+        try change("attributes of \(id)", v2State) { store throws(V2Error) in
             _ = try store.set(
                 attributesPath(id), isDirectory: false, value: json, expiration: nil,
                 refresh: false, now: now)
         }
     }
 
-    static func setVersion(_ version: String, in v2State: V2State, now: WallTime) {
-        expect("cluster version", v2State) { store throws(V2Error) in
+    static func setVersion(_ version: String, in v2State: V2State, now: WallTime) throws {
+        try change("cluster version", v2State) { store throws(V2Error) in
             _ = try store.set(
                 versionPath, isDirectory: false, value: Bytes(version), expiration: nil,
                 refresh: false, now: now)
         }
     }
 
-    private static func expect(
+    private static func change(
         _ what: String, _ v2State: V2State, _ body: (V2Store) throws(V2Error) -> Void
-    ) {
+    ) throws {
         do throws(V2Error) {
             try v2State.change(body)
         } catch {
-            preconditionFailure("membership record (\(what)): \(error.message) \(error.cause)")
+            throw ClusterRecordError(
+                description: "membership record (\(what)): \(error.message) \(error.cause)")
         }
     }
 

@@ -100,7 +100,8 @@ extension V2State {
             }
             content.store.replace(by: saved)
             content.status = status
-            noteBareRequest(at: max(status.lastBareRequest, lastBareRequest))
+            // The request may be an entry of another, longer log.
+            noteBareRequest(at: max(min(status.lastBareRequest, status.index), lastBareRequest))
             return endWatches(&content)
         }
     }

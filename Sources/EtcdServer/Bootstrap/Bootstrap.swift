@@ -155,6 +155,9 @@ package enum Bootstrap {
         guard let examined else { preconditionFailure("a plan without a log") }
         do {
             let metadata = try LogMetadata(decoding: plan.contents.metadata)
+            guard metadata.nodeID != MemberID.none.rawValue else {
+                throw WALError(.corrupt, "\(directory.log): the log has no member id")
+            }
             try fileSystem.createDirectory(directory.snapshots, permissions: 0o700)
             try snapshotter.removeLeftOvers()
             let tear = examined.tear

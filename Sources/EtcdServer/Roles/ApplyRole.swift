@@ -291,7 +291,9 @@ package struct ApplyRole: Role {
         var position = 0
         while position < entries.count, !hasFailed {
             var end = min(position + ApplyRole.entriesPerReply, entries.count)
-            if let last = v2ReplayEnd { end = min(end, position + (last - appliedIndex)) }
+            if let last = v2ReplayEnd, last < entries[end - 1].index {
+                end = position + (last - appliedIndex)
+            }
             apply(entries[position..<end], now: now, &outputs)
             position = end
             if v2ReplayEnd == appliedIndex { finishV2Replay() }
@@ -309,7 +311,7 @@ package struct ApplyRole: Role {
         var outgrewQuota = false
         var failure: String?
         for entry in entries {
-            precondition(entry.index == appliedIndex.next, "entries out of order")
+            precondition(entry.index == appliedIndex.next, "Entries must be applied in order.")
             switch applier.apply(entry, &collected) {
             case .none: break
             case .published:
