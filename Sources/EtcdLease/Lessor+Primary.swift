@@ -77,6 +77,8 @@ extension Lessor {
                 // After a renewal the entry is inserted again first, even if the new deadline has
                 // also passed.
                 if lease.expiryDue == entry.due {
+                    precondition(state.isPrimary, "Only the primary may let a lease expire.")
+                    precondition(lease.deadline <= now, "A lease must not expire early.")
                     expired.append(entry.lease)
                     state.leases[entry.lease]!.offeredUntil = now.advanced(
                         bySeconds: Self.retrySeconds)
@@ -107,6 +109,7 @@ extension Lessor {
                     continue
                 }
                 if let left = lease.secondsLeft(now: now), left < lease.ttl {
+                    precondition(state.isPrimary, "Only the primary may propose a checkpoint.")
                     checkpoints.append(LeaseCheckpoint(id: entry.lease, remainingTTL: left))
                     state.leases[entry.lease]!.hasProposedCheckpoint = true
                 }

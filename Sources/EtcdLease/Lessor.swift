@@ -177,6 +177,9 @@ package final class Lessor: Sendable {
     // MARK: records
 
     private func store(_ record: LeaseRecord, in backend: Backend) {
+        precondition(
+            record.id != 0 && record.ttl <= Self.ttlSecondsMax,
+            "The record of a lease must be one that the next start accepts.")
         var value: [UInt8] = []
         record.encode(into: &value)
         backend.put(Self.bucket, key: Self.key(of: record.id), value: Bytes(value))

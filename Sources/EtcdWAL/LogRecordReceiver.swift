@@ -28,13 +28,24 @@ extension LogRecordReceiver {
                 metadata = Bytes(Array(record.data.array))
                 return nil
             case .state:
-                hardState = try HardState(decoding: record.data)
+                let state = try HardState(decoding: record.data)
+                if let problem = problem(state.term, state.commit) { return problem }
+                hardState = state
                 return nil
-            case .entry: return take(try Entry(decoding: record.data))
-            case .snapshot: return take(try WALSnapshot(decoding: record.data))
+            case .entry:
+                let entry = try Entry(decoding: record.data)
+                return problem(entry.term, entry.index) ?? take(entry)
+            case .snapshot:
+                let snapshot = try WALSnapshot(decoding: record.data)
+                return problem(snapshot.term, snapshot.index) ?? take(snapshot)
             }
         } catch {
             return "\(error)"
         }
+    }
+
+    private func problem(_ term: Term, _ index: LogIndex) -> String? {
+        max(term.rawValue, index.rawValue) < WAL.numberLimit
+            ? nil : "term \(term) or index \(index) is too large"
     }
 }

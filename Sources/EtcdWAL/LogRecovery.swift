@@ -72,6 +72,7 @@ struct LogRecovery: LogRecordReceiver {
             throw WALError(.corrupt, "\(directory): the log has no metadata")
         }
         let last = max(start.index, entries.last?.index ?? 0)
+        lastIndex = max(lastIndex, last)
         guard hardState.commit <= last else {
             throw WALError(
                 .corrupt,

@@ -178,10 +178,13 @@ extension WAL {
 
     // MARK: Finding segments
 
-    private static func segmentNames(in place: LogDirectory) throws(WALError) -> [SegmentName] {
+    static func segmentNames(in place: LogDirectory) throws(WALError) -> [SegmentName] {
         let names = try withFileErrors { () throws(FileError) in try place.segments() }
-        guard !names.isEmpty else {
+        guard let last = names.last else {
             throw WALError(.missing, "\(place.path) holds no log segment")
+        }
+        guard last.sequence < numberLimit else {
+            throw WALError(.corrupt, "\(place.path(of: last)): the segment number is too large")
         }
         return names
     }

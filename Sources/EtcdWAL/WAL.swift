@@ -22,6 +22,10 @@ package final class WAL {
         var zeroedBytes: Int
     }
 
+    /// Terms, indexes and numbers of segments from here on are damage: counting on from them could
+    /// overflow. Far above the numbers that a member accepts from its peers.
+    static let numberLimit: UInt64 = 3 << 61
+
     let directory: LogDirectory
     /// Repeated at the start of every segment.
     let metadata: Bytes
@@ -38,6 +42,8 @@ package final class WAL {
     var hardState: HardState
     var encoder = FrameEncoder()
     var hasUnsynced = false
+    /// Whether all written entries, terms and votes are durable, so that they may be acknowledged.
+    package private(set) var isDurable = true
     var nextSegment = SegmentPreparation()
     /// Why the log is unusable.
     private(set) var failure: WALError?
@@ -62,7 +68,9 @@ package final class WAL {
 
     /// Writes entries and then the hard state, in one write.
     ///
-    /// An entry replaces an earlier one of the same index and all entries after that.
+    /// An entry replaces an earlier one of the same index and all entries after that. The
+    /// process stops if entries would leave a gap or replace a committed one, or if the commit
+    /// index would fall or lie beyond the log: the next start could not use such a log.
     ///
     /// - Parameter mustSync: whether all data written so far is durable on return. Otherwise a
     ///   crash may lose the batch, but only together with everything after it. Must be true for
@@ -80,12 +88,27 @@ package final class WAL {
     package func write(entries: [Entry], hardState: HardState?) throws(WALError) {
         try checkUsable()
         let state = hardState == .initial ? nil : hardState
+        let before = self.hardState
+        var last = lastIndex
         encoder.begin(checksum: checksum)
-        for entry in entries { encoder.append(entry) }
-        if let state { encoder.append(state) }
+        for entry in entries {
+            precondition(entry.index <= last.next, "An entry must not leave a gap in the log.")
+            precondition(entry.index > before.commit, "A committed entry must not be replaced.")
+            last = entry.index
+            encoder.append(entry)
+        }
+        if let state {
+            precondition(state.commit >= before.commit, "The commit index must not decrease.")
+            precondition(state.commit <= last, "The commit index must not be beyond the log.")
+            encoder.append(state)
+        }
         try writeEncoded()
-        if let last = entries.last { lastIndex = last.index }
-        if let state { self.hardState = state }
+        lastIndex = last
+        let after = state ?? before
+        self.hardState = after
+        if !entries.isEmpty || (after.term, after.vote) != (before.term, before.vote) {
+            isDurable = false
+        }
     }
 
     /// Records that the entries up to `index`, which must be in the log, are committed, unless this
@@ -153,6 +176,7 @@ package final class WAL {
             throw fail(error, tail.segment.path)
         }
         hasUnsynced = false
+        isDurable = true
     }
 
     /// Appends the encoder's frames to the tail, all or none.

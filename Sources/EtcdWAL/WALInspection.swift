@@ -69,10 +69,7 @@ extension WAL {
         -> WALInspection
     {
         let place = LogDirectory(fileSystem: fileSystem, path: directory)
-        let names = try withFileErrors { () throws(FileError) in try place.segments() }
-        guard !names.isEmpty else {
-            throw WALError(.missing, "\(place.path) holds no log segment")
-        }
+        let names = try segmentNames(in: place)
         var files: [(path: String, file: any File)] = []
         defer { for (_, file) in files { file.close() } }
         for name in names {

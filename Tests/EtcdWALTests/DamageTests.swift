@@ -242,19 +242,26 @@ import Testing
         #expect(error?.description.contains("\(fixture.segments[1]) is damaged at byte 0") == true)
     }
 
+    /// Creates a log with content that `append` would not write.
+    private static func write(_ entries: [Entry], _ state: HardState, to fixture: LogFixture) throws
+    {
+        try WAL.create(
+            fileSystem: fixture.disk, directory: LogFixture.directory,
+            metadata: LogFixture.metadata, entries: entries, hardState: state,
+            segmentBytes: fixture.segmentBytes
+        ).close()
+    }
+
     @Test func aLogThatEndsBeforeItsCommitIsRejected() throws {
         let fixture = LogFixture()
-        let wal = try fixture.create()
-        try wal.append(entries: entries(1...2), hardState: state(1, commit: 7), mustSync: true)
+        try Self.write(entries(1...2), state(1, commit: 7), to: fixture)
         let error = #expect(throws: WALError.self) { try fixture.contents() }
         #expect(error?.kind == .corrupt)
     }
 
     @Test func aGapBetweenEntriesIsRejected() throws {
         let fixture = LogFixture()
-        let wal = try fixture.create()
-        try wal.append(
-            entries: [entry(1), entry(3)], hardState: state(1, commit: 1), mustSync: true)
+        try Self.write([entry(1), entry(3)], state(1, commit: 1), to: fixture)
         let error = #expect(throws: WALError.self) { try fixture.contents() }
         #expect(error?.description.contains("entry 3 follows entry 1") == true)
     }

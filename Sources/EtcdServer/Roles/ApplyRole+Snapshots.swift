@@ -123,6 +123,8 @@ extension ApplyRole {
     }
 
     mutating func restore(_ snapshot: Snapshot, _ outputs: inout [ApplyOutput]) {
+        precondition(
+            snapshot.metadata.index >= appliedIndex, "A snapshot must not undo applied entries.")
         metrics.snapshotsBeingApplied.wrappingAdd(1, ordering: .relaxed)
         defer { metrics.snapshotsBeingApplied.wrappingSubtract(1, ordering: .relaxed) }
         let replaced = (snapshot: snapshots.last, applied: appliedIndex)

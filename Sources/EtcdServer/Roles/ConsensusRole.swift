@@ -19,6 +19,8 @@ package struct ConsensusRole: Role, ~Copyable {
     private var pulse: LeaderTickMonitor
     /// Ordered by number; completed from the front.
     private var outstanding: Deque<OutstandingReady> = []
+    /// The last one that was sent to the log role.
+    private var lastHardState = HardState.initial
     /// While set, no `Ready` is taken: a committed membership change must be applied before further
     /// votes and commits (Ordering.md, *membership barrier*).
     private var confChangeAwaited: LogIndex?
@@ -150,7 +152,7 @@ package struct ConsensusRole: Role, ~Copyable {
     private mutating func confChangeApplied(
         _ change: ConfChangeV2, _ index: LogIndex, _ outputs: inout [ConsensusOutput]
     ) {
-        precondition(confChangeAwaited == index, "membership change out of order")
+        precondition(confChangeAwaited == index, "Membership changes must be applied in order.")
         confChangeAwaited = nil
         // If `nil`, the apply role receives the configuration with a snapshot.
         guard let state = node.applyConfChange(change, at: index) else { return }
@@ -397,6 +399,7 @@ package struct ConsensusRole: Role, ~Copyable {
     /// complete when its predecessors are. A commit index alone is written at once, because a
     /// recovery that keeps only committed entries relies on it, but it is not synced.
     private mutating func persist(_ ready: Ready, _ outputs: inout [ConsensusOutput]) {
+        if let next = ready.hardState { lastHardState.advance(to: next) }
         let mustWait = !ready.entries.isEmpty || ready.snapshot != nil || ready.mustSync
         if mustWait || ready.hardState != nil {
             outputs.append(
@@ -420,7 +423,9 @@ package struct ConsensusRole: Role, ~Copyable {
 
     private mutating func persisted(_ number: UInt64, _ outputs: inout [ConsensusOutput]) {
         if number == 0 { return }
-        precondition(outstanding.contains { $0.number == number }, "unknown write completed")
+        precondition(
+            outstanding.contains { $0.number == number && !$0.isWritten },
+            "The log must report only writes that were requested, and each of them once.")
         var last = number
         var messages: [Message] = []
         while let first = outstanding.first, first.number <= number || first.isWritten {

@@ -198,6 +198,7 @@ package struct LogRole: Role {
     /// Reports only the greatest number, which includes all before it. A backlog may have more
     /// numbers than the queue has room for.
     private func report(_ number: UInt64, _ outputs: inout [LogOutput]) {
+        precondition(wal.isDurable, "A request must be synced before it is reported as durable.")
         if case .persisted? = outputs.last { outputs.removeLast() }
         outputs.append(.persisted(number))
     }

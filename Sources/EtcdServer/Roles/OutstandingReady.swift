@@ -43,3 +43,15 @@ extension Message {
             && !reject && !earlier.reject && index >= earlier.index
     }
 }
+
+extension HardState {
+    /// Replaces this state by the next one. Stops the process if that would break a promise to
+    /// other members.
+    mutating func advance(to next: HardState) {
+        precondition(next.term >= term, "The term must not decrease.")
+        precondition(
+            next.term > term || vote == .none || next.vote == vote,
+            "A member must not change its vote within a term.")
+        self = next
+    }
+}
