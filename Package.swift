@@ -6,7 +6,11 @@ import PackageDescription
 
 /// Whether the fuzzers are built (scripts/fuzz.sh); otherwise their seeds are a test.
 let fuzzes = Context.environment["ETCD_SWIFT_FUZZ"] != nil
-let fuzzing: [SwiftSetting] = fuzzes ? [.unsafeFlags(["-sanitize=fuzzer", "-O"])] : []
+let sanitizers = "-sanitize=fuzzer,address"
+/// For our modules only; in libraries, the sanitizer checks just the calls of `memcpy` and the like.
+/// Assertions stay on, because they check the bounds of unsafe buffers.
+let fuzzing: [SwiftSetting] =
+    fuzzes ? [.unsafeFlags([sanitizers, "-O", "-assert-config", "Debug"])] : []
 
 let settings: [SwiftSetting] = [
     .swiftLanguageMode(.v6),
@@ -422,10 +426,9 @@ let package = Package(
 
 let fuzzed: [Target.Dependency] =
     [
-        "EtcdAuth", "EtcdFrontEnd", "EtcdGRPC", "EtcdHTTP", "EtcdMembership", "EtcdNet",
-        "EtcdProto",
-        "EtcdServer", "EtcdTransport", "LoneMember", "Protobuf", "Raft", "RuntimeCore", "Simulator",
-        nioTesting,
+        "Bolt", "EtcdAuth", "EtcdBackend", "EtcdFrontEnd", "EtcdGRPC", "EtcdHTTP", "EtcdMVCC",
+        "EtcdMembership", "EtcdNet", "EtcdProto", "EtcdServer", "EtcdTransport", "EtcdWAL",
+        "LoneMember", "Protobuf", "Raft", "RuntimeCore", "Simulator", nioTesting,
     ] + nio
 if fuzzes {
     package.targets += [
@@ -434,7 +437,7 @@ if fuzzes {
             name: "Fuzzers", dependencies: ["CFuzzer", "TestSupport"] + fuzzed,
             path: "Tests/Fuzzers",
             exclude: ["SeedTests.swift", "seeds"], swiftSettings: settings + fuzzing,
-            linkerSettings: [.unsafeFlags(["-sanitize=fuzzer", "-use-ld=lld"])]),
+            linkerSettings: [.unsafeFlags([sanitizers, "-use-ld=lld"])]),
     ]
 } else {
     package.targets.append(tests("Fuzzers", fuzzed, exclude: ["FuzzerMain.swift", "seeds"]))

@@ -43,7 +43,9 @@ struct SeedTests {
         #expect(!names.isEmpty, "no seeds in \(folder)")
         for name in names {
             let input = try #require(Self.content(of: "\(folder)/\(name)"))
-            target.run(input)
+            // After a change of a format, a seed would no longer reach the code behind its parser.
+            let wasUsed = target.run(input)
+            if name.hasPrefix("valid-") { #expect(wasUsed == true, "\(name) is rejected") }
             // Truncated, and in small pieces.
             target.run(Array(input.prefix(input.count / 2)))
             if !input.isEmpty { target.run([1] + input.dropFirst()) }

@@ -98,35 +98,29 @@ private final class ServiceRun {
     private let member: LoneMember
     private let table: MethodRegistry
     private var wires: [AnyWire] = []
-    private var rest: ArraySlice<UInt8>
+    private var input: FuzzInput
     /// The clients' user agents.
     private static let tokens: [String?] = [nil, "", "a.1", "x"]
 
     init(_ input: [UInt8]) {
-        rest = input[...]
-        do {
-            member = try LoneMember()
-        } catch {
-            preconditionFailure("cannot create the member: \(error)")
-        }
+        self.input = FuzzInput(input)
+        member = succeeding { try LoneMember() }
         let methods = V3Services.methods(
             member.handler, relay: NoRelay(), background: ImmediatePool())
         table = MethodRegistry(
             methods, memberStatus: member.handler, dispatchers: member.dispatchers)
     }
 
-    private func byte() -> UInt8 { rest.popFirst() ?? 0 }
+    private func byte() -> UInt8 { input.byte() }
 
     private func payload(isJSON: Bool) -> RequestPayload? {
-        let count = Int(byte())
-        let bytes = Bytes(Array(rest.prefix(count)))
-        rest = rest.dropFirst(count)
+        let bytes = Bytes(input.part())
         if !isJSON { return .protobuf(bytes) }
         return (try? GatewayJSON(bytes, isFirstGeneration: false)).map { .json($0) }
     }
 
     func go() {
-        while !rest.isEmpty { step() }
+        while !input.isEmpty { step() }
         member.run()
         for wire in wires { wire.hangUp() }
         member.run()
