@@ -285,8 +285,9 @@ let package = Package(
         module(
             "Simulator",
             [
-                "EtcdAuth", "EtcdBackend", "EtcdMVCC", "EtcdMembership", "EtcdProto", "EtcdServer",
-                "EtcdV2Store", "EtcdWAL", "Raft", "RuntimeCore", "TestSupport", heap, logging,
+                "EtcdAuth", "EtcdBackend", "EtcdLease", "EtcdMVCC", "EtcdMembership", "EtcdProto",
+                "EtcdServer", "EtcdV2Store", "EtcdWAL", "Raft", "RuntimeCore", "TestSupport", heap,
+                logging,
             ],
             path: "Tests/Simulator"),
         module(

@@ -1,5 +1,6 @@
 //  Requests without a reply do not stay registered.
 
+import EtcdFrontEnd
 import EtcdMembership
 import EtcdNet
 import EtcdTransport
@@ -7,10 +8,17 @@ import NIOCore
 import NIOEmbedded
 import Raft
 import Simulator
+import Synchronization
 import Testing
 
 @testable import EtcdDaemon
 @testable import EtcdServer
+
+private struct NoRelay: QueryRelay {
+    func send(_ query: PeerQuery, on loop: any EventLoop) -> EventLoopFuture<PeerResponse> {
+        preconditionFailure("a peer's request is not forwarded")
+    }
+}
 
 @Suite("Requests without a reply", .timeLimit(.minutes(1)))
 struct UnansweredTests {
@@ -32,27 +40,51 @@ struct UnansweredTests {
     @Test("a peer's request is unregistered after its timeout")
     func peers() {
         let loop = EmbeddedEventLoop()
-        let services = ReplicaPeerServices(handler: handler, loop: loop)
+        let services = ReplicaPeerServices(
+            handler: handler, dispatcher: ReplyDispatcher(number: 0, eventLoop: loop),
+            relay: NoRelay())
+        let renewals = Mutex<[Result<Int64, PeerServiceError>]>([])
         services.promote(2, token: nil) { _ in }
         services.downgradeEnabled { _ in }
-        #expect(replica.registry.count == 2)
+        services.renewLease(5) { result in renewals.withLock { $0.append(result) } }
+        replica.status.publish(term: 1, committed: 1)
+        services.renewLease(5) { result in renewals.withLock { $0.append(result) } }
+        loop.run()
+        #expect(replica.registry.count == 3)
         loop.advanceTime(by: .minutes(1))
         #expect(replica.registry.count == 0)
+        let results = renewals.withLock { Set($0) }
+        #expect(results == [.failure(.notPrimary), .failure(.notCaughtUp)])
     }
 
-    @Test("a request of the corruption checker is unregistered when the check is cancelled")
+    @Test("a request of a task is unregistered when the task is cancelled")
     func ownQuestion() async throws {
         let loops = EventLoops(count: 1)
-        let client = HTTPClient(loops: loops)
-        let queries = MemberQueries(
-            handler: handler,
-            client: PeerServiceClient(client: client, clusterID: 7, loops: loops.all),
-            loop: loops.next())
+        let queries = MemberQueries(handler: handler, loop: loops.next())
         let check = Task { await queries.barrier() }
         check.cancel()
         #expect(await check.value == false)
         #expect(replica.registry.count == 0)
-        client.shutdown()
         try await loops.shutdown()
+    }
+
+    @Test("a cancelled task does not wait for a request that cannot be cancelled")
+    func cancellation() async {
+        let (releases, release) = AsyncStream.makeStream(of: Void.self)
+        let isRequested = AsyncStream.makeStream(of: Void.self)
+        let deaf = Task.detached { for await _ in releases {} }
+        let requesting = Task {
+            await unlessCancelled { () async -> Int? in
+                isRequested.continuation.yield()
+                await deaf.value
+                return 1
+            }
+        }
+        for await _ in isRequested.stream { break }
+        requesting.cancel()
+        #expect(await requesting.value == nil)
+        release.finish()
+        await deaf.value
+        #expect(await unlessCancelled { () async -> Int? in 2 } == 2)
     }
 }

@@ -1,5 +1,6 @@
 //  A gRPC client of a single member.
 
+import EtcdFrontEnd
 import EtcdProto
 import EtcdServer
 import LoneMember
@@ -11,19 +12,9 @@ import TestSupport
 @testable import EtcdGRPC
 
 /// A member without peers.
-struct NoRelay: LeaderRelay {
-    struct Unreachable: Error {}
-
-    func keepAlive(_ id: Int64, leader: [String], on eventLoop: any EventLoop)
-        -> EventLoopFuture<Int64>
-    {
-        eventLoop.makeFailedFuture(Unreachable())
-    }
-
-    func timeToLive(
-        _ request: LeaseTimeToLiveRequest, leader: [String], on eventLoop: any EventLoop
-    ) -> EventLoopFuture<LeaseTimeToLiveResponse> {
-        eventLoop.makeFailedFuture(Unreachable())
+struct NoRelay: QueryRelay {
+    func send(_ query: PeerQuery, on eventLoop: any EventLoop) -> EventLoopFuture<PeerResponse> {
+        eventLoop.makeFailedFuture(ServerError.noLeader)
     }
 }
 

@@ -17,16 +17,8 @@ import TestSupport
 @testable import EtcdGRPC
 
 /// A member without peers.
-private struct NoRelay: LeaderRelay, PromotionRelay {
-    func keepAlive(_ id: Int64, leader: [String], on eventLoop: any EventLoop)
-        -> EventLoopFuture<Int64>
-    {
-        eventLoop.makeFailedFuture(ServerError.noLeader)
-    }
-
-    func timeToLive(
-        _ request: LeaseTimeToLiveRequest, leader: [String], on eventLoop: any EventLoop
-    ) -> EventLoopFuture<LeaseTimeToLiveResponse> {
+private struct NoRelay: QueryRelay, PromotionRelay {
+    func send(_ query: PeerQuery, on eventLoop: any EventLoop) -> EventLoopFuture<PeerResponse> {
         eventLoop.makeFailedFuture(ServerError.noLeader)
     }
 

@@ -15,4 +15,12 @@ struct SimulationTests {
         #expect(first.digest == second.digest)
         #expect(first.steps == second.steps)
     }
+
+    @Test(
+        "a corruption check names the member whose data differs", arguments: 1...4,
+        Divergence.Check.allCases)
+    func divergenceIsNamed(_ seed: Int, _ check: Divergence.Check) throws {
+        let divergence = try Divergence.run(seed: UInt64(seed), check: check)
+        #expect(divergence.named == [divergence.planted])
+    }
 }

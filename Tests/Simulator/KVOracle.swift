@@ -120,15 +120,10 @@ struct KVOracle {
         }
     }
 
-    /// A client received a remaining TTL of `seconds`.
+    /// A renewal that a client has sent at `now` has returned a TTL of `seconds`.
     mutating func renewed(_ lease: Int64, seconds: Int64, now: UInt64) {
         guard let known = earliestEnds[lease] else { return }
         earliestEnds[lease] = max(known, now + UInt64(seconds) * second)
-    }
-
-    /// Whether the lease exists and cannot have begun to expire.
-    func mustLive(_ lease: Int64, now: UInt64) -> Bool {
-        earliestEnds[lease].map { now < $0 } ?? false
     }
 
     /// The leases after the entry at `index`, sorted.

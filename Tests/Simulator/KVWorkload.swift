@@ -16,8 +16,7 @@ struct KVClient {
         case write
         case range(RangeRequest)
         case readTxn(TxnRequest)
-        /// Repeated when the leader has confirmed its leadership and applied everything.
-        case renewal(Int64)
+        case lease(LeaseCall)
         case hash(Int64)
         case defragment
     }
@@ -123,6 +122,9 @@ struct KVWorkload {
         let member = running[clients[number].random.below(running.count)]
         if plan.kv.usesAuth, clients[number].random.oneIn(4) {
             return administrate(number, at: member, cluster)
+        }
+        if plan.kv.prefersLeases, !clients[number].random.oneIn(4) {
+            return try useLease(number, at: member, cluster)
         }
         switch clients[number].random.below(16) {
         case 0..<5: try useRegister(number, at: member, cluster)
@@ -368,53 +370,48 @@ struct KVWorkload {
             }
         default:
             let lease = leases[clients[number].random.below(leases.count)]
-            try renew(lease, number, at: member, cluster)
+            try query(lease, isRenewal: choice != 2, number, at: member, cluster)
         }
     }
 
-    /// At the member, or at the leader that it names.
-    private mutating func renew(
-        _ lease: Int64, _ number: Int, at member: SimulatedMember, _ cluster: SimulatedCluster
+    /// Renews a lease, or requests its remaining time.
+    private mutating func query(
+        _ lease: Int64, isRenewal: Bool, _ number: Int, at member: SimulatedMember,
+        _ cluster: SimulatedCluster
     ) throws {
-        if plan.mutation == .renewsNothing {
-            guard let seconds = cluster.checkers.oracle.model.leases[lease] else { return }
-            try renewed(lease, seconds: seconds, number, cluster)
+        let call = LeaseCall(lease: lease, isRenewal: isRenewal, start: cluster.time.now)
+        wait(number, clients[number].token(), at: member, cluster, .lease(call), nil, nil)
+        if plan.mutation == .renewsNothing, isRenewal {
+            let seconds = cluster.checkers.oracle.model.leases[lease]
+            call.outcome =
+                seconds.map { .success(LeaseTimeToLiveResponse(ttl: $0)) }
+                ?? .failure(.leaseNotFound)
             return
         }
-        let token = clients[number].token()
-        let address = ReplyAddress(port: clients[number].port, token: token)
-        var asked = member
-        var answer = member.process!.handler.leaseRenew(lease) { address }
-        if case .forward(let urls) = answer,
-            let leader = cluster.running.first(where: {
-                urls.contains(SimulatedCluster.url($0.number))
-            })
-        {
-            asked = leader
-            answer = leader.process!.handler.leaseRenew(lease) { address }
-        }
-        switch answer {
-        case .here(let response):
-            try renewed(lease, seconds: response.ttl, number, cluster)
-        case .afterBarrier(let id):
-            wait(number, token, at: asked, cluster, .renewal(lease), id, nil)
-        case .afterCheckpoint, .forward, .failed: break
-        }
+        try cluster.queryLease(
+            isRenewal ? .renew(lease) : .timeToLive(lease, withKeys: false),
+            from: .client(administrator), at: member
+        ) { call.outcome = $0 }
     }
 
-    /// The remaining TTL that a client receives, or an error if the lease has ended.
-    private mutating func renewed(
-        _ lease: Int64, seconds: Int64, _ number: Int, _ cluster: SimulatedCluster
+    /// A renewal is a promise, and only a lease that the log has ended is unknown.
+    private mutating func take(
+        _ outcome: LeaseQuery.Outcome, of call: LeaseCall, client number: Int,
+        _ cluster: SimulatedCluster
     ) throws {
-        let now = cluster.time.now
-        answered += 1
-        if seconds > 0 {
-            cluster.checkers.oracle.renewed(lease, seconds: seconds, now: now)
-            return
-        }
-        clients[number].leases.removeAll { $0 == lease }
-        if cluster.checkers.oracle.mustLive(lease, now: now) {
-            throw Violation(description: "lease \(lease) lives, but its renewal finds none")
+        clients[number].pending = nil
+        switch outcome {
+        case .success(let lease):
+            answered += 1
+            guard call.isRenewal else { return }
+            cluster.checkers.oracle.renewed(call.lease, seconds: lease.ttl, now: call.start)
+        case .failure(.leaseNotFound):
+            answered += 1
+            clients[number].leases.removeAll { $0 == call.lease }
+            if cluster.checkers.oracle.model.leases[call.lease] != nil {
+                throw Violation(description: "lease \(call.lease) lives, but a request finds none")
+            }
+        case .failure: break
         }
     }
 
@@ -485,6 +482,10 @@ struct KVWorkload {
                 try take(reply, client: number, cluster)
             }
             guard let pending = clients[number].pending else { continue }
+            if case .lease(let call) = pending.call, let outcome = call.outcome {
+                try take(outcome, of: call, client: number, cluster)
+                continue
+            }
             let current = cluster.members[pending.member].process
             let isGone = current.map { $0.incarnation != pending.process } ?? true
             if isGone || pending.deadline <= cluster.time.now {
@@ -525,14 +526,6 @@ struct KVWorkload {
             let context = context(number, pending.register)
             let result = member.process!.handler.readTxn(request, context: context)
             try check(result, request, context, at: member, floor: pending.floor, cluster)
-        case (.barrier, .renewal(let lease)):
-            clients[number].pending = nil
-            guard let member = asked(pending, cluster) else { return }
-            let address = ReplyAddress(port: clients[number].port, token: 0)
-            let answer = member.process!.handler.leaseRenew(lease, isConfirmed: true) { address }
-            if case .here(let response) = answer {
-                try renewed(lease, seconds: response.ttl, number, cluster)
-            }
         case (.failed, _):
             // It may have been proposed before the error.
             clients[number].pending = nil

@@ -178,7 +178,7 @@ extension SimulatedMember {
         for key in keys { backend.delete(StoreBuckets.meta, key: key) }
     }
 
-    private static func changeFirstRecord(in backend: Backend) {
+    static func changeFirstRecord(in backend: Backend) {
         var first: (key: Bytes, value: KeyValue)?
         backend.scan(StoreBuckets.key, from: .empty, to: nil) { key, record in
             if let value = try? KeyValue(decoding: Bytes(Array(record))) {

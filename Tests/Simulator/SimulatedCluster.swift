@@ -21,6 +21,8 @@ enum SimulationEvent {
     case snapshotOutcome(at: Int, peer: MemberID, succeeded: Bool)
     /// The output of the log role, after the latency of the disk.
     case logOutputs(member: Int, process: Int, [LogOutput])
+    /// An input for a procedure of a process.
+    case procedure(member: Int, process: Int, () throws -> Void)
     case client(Int)
     case kvClient(Int)
     case watcher(Int)
@@ -158,6 +160,11 @@ final class SimulatedCluster {
             else { return }
             work()
             try dispatch(from: members[number], process)
+        case .procedure(let number, let incarnation, let work):
+            guard let process = process(of: number, incarnation: incarnation, for: event)
+            else { return }
+            try work()
+            try dispatch(from: members[number], process)
         case .snapshotOutcome(let number, let peer, let succeeded):
             process(of: number, for: event)?.mailboxes.consensus.postReserved(
                 .snapshotSent(peer, succeeded: succeeded))
@@ -176,7 +183,6 @@ final class SimulatedCluster {
             trace.add(time.now, number, "disk has room again")
         case .versionCheck:
             checkVersions()
-            agenda.plan(.versionCheck, at: time.now + SimulatedCluster.versionCheckNanoseconds)
         case .client, .kvClient, .watcher, .fault, .releaseChange:
             try onEvent(event)
         }
@@ -301,6 +307,7 @@ final class SimulatedCluster {
         if member.diskFaults.crashImage != nil { return crashAtDisk(member) }
         for rejection in process.rejections.takeAll() { occurrences[rejection] += 1 }
         for message in process.sent.takeAll().joined() { send(message, from: member) }
+        try dispatchProcedures(of: member, process)
         for work in process.background.take() {
             agenda.plan(
                 .background(member: member.number, process: process.incarnation, work),
@@ -316,7 +323,7 @@ final class SimulatedCluster {
     ) throws {
         switch event {
         case .published: process.isPublished = true
-        case .termStarted: break
+        case .termStarted: try process.procedures.versionMonitor?.run(.termStarted)
         case .removed:
             trace.add(time.now, member.number, "removed; stops")
             member.isRetired = true
@@ -457,6 +464,7 @@ final class SimulatedCluster {
         }
         trace.add(time.now, member.number, "starts")
         try checkers.restarted(member)
+        try startProcedures(of: member)
     }
 
     /// Ends all faults, and starts the members that are down. Pauses end by themselves.

@@ -97,6 +97,7 @@ final class SimulatedMember {
         let rejections = RecordingPort<Occurrence>()
         let background = SimulatedBackground()
         let connectivity = SimulatedConnectivity()
+        let procedures = ProcedureHost()
         var consensus: ConsensusRole
         var log: LogRole
         var apply: ApplyRole

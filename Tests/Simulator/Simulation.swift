@@ -187,7 +187,12 @@ package struct Simulation {
         case 4: cluster.network.heal()
         case 5: strikeRarely(victim)
         case 6:
-            if plan.transfersLeadership {
+            if plan.transfersLeadership, random.oneIn(2) {
+                let down = UInt64(100 + random.below(3_000)) * 1_000_000
+                let leader = running.first { $0.process!.replica.status.raftState == .leader }
+                let stopped = random.oneIn(3) ? victim : leader ?? victim
+                try cluster.restartGracefully(stopped, after: down)
+            } else if plan.transfersLeadership {
                 let target = cluster.members[random.below(cluster.members.count)]
                 cluster.trace.add(cluster.time.now, nil, "transfer to m\(target.number)")
                 for member in running {

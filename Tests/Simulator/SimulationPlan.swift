@@ -66,6 +66,8 @@ package struct KVPlan: Sendable {
     package var transacts: Bool
     package var deletes: Bool
     package var leases: Bool
+    /// Most requests concern leases.
+    package var prefersLeases = false
     package var compacts: Bool
     package var defragments: Bool
     /// The database file shrinks however little of it is free.
@@ -138,6 +140,7 @@ package struct SimulationPlan: Sendable {
     /// How much the monotonic clocks run too fast or too slow, at most.
     package var clockDriftPerMille = 0
     package var interruptions = InterruptionPlan()
+    package var corruption = CorruptionPlan()
     /// `nil` for the capacities of the daemon, which no run reaches.
     package var mailboxCapacity: Int?
     package var diskFills: Bool
@@ -205,6 +208,18 @@ package struct SimulationPlan: Sendable {
         interruptions = InterruptionPlan.draw(&random)
         // A watch stream must be able to open with all its watches.
         if random.oneIn(6) { mailboxCapacity = 5 + random.below(6) }
+        corruption = CorruptionPlan.draw(&random)
+        if random.oneIn(8) { pauseLeadersOfLeases() }
+    }
+
+    /// Lets many lease requests meet a leader that is paused, or behind with its entries.
+    private mutating func pauseLeadersOfLeases() {
+        (clientCount, memberCount) = (0, max(memberCount, 3))
+        (kv.clients, kv.leases, kv.prefersLeases) = (5, true, true)
+        (kv.usesAuth, kv.pauseMilliseconds) = (false, 200)
+        interruptions = InterruptionPlan(
+            pausesProcesses: true, pausesRoles: true, prefersLeaders: true,
+            intervalMilliseconds: 500)
     }
 
     /// Leaves changes of the membership to `ReleaseChanges`, and time for several of them.
@@ -288,6 +303,6 @@ package struct SimulationPlan: Sendable {
             + "\(addsLearners ? "/learners" : "") "
             + "transfer=\(transfersLeadership) ttl=\(usesTTL) drift=\(clockDriftPerMille) "
             + "mailbox=\(mailboxCapacity ?? 0) " + kv.summary + releases.summary
-            + interruptions.summary
+            + interruptions.summary + corruption.summary
     }
 }

@@ -2,6 +2,7 @@
 //  crashes and at the end.
 
 import EtcdBackend
+import EtcdLease
 import EtcdMVCC
 import EtcdProto
 import EtcdServer
@@ -46,17 +47,10 @@ extension KVOracle {
             throw broken(difference)
         }
         for lease in leases {
-            // Only a leader responds.
-            let request = LeaseTimeToLiveRequest(id: lease, keys: true)
-            guard
-                case .here(let view) = process.handler.leaseTimeToLive(
-                    request, context: nil, isConfirmed: true,
-                    address: { preconditionFailure("a confirmed response does not wait") })
-            else { break }
+            let keys = try process.replica.v3.lessor.keys(of: lease)
             let wanted = expected.filter { $0.lease == lease }.map(\.key)
-            if view.keys != wanted {
-                throw broken(
-                    "lease \(lease) has \(view.keys.map(\.text)), not \(wanted.map(\.text))")
+            if keys != wanted {
+                throw broken("lease \(lease) has \(keys.map(\.text)), not \(wanted.map(\.text))")
             }
         }
         try compareHash(of: reader, member: member)

@@ -32,6 +32,11 @@ package final class RecordedLog: Sendable {
 
     package var logger: Logger { Logger(label: "test") { _ in Handler(record: self) } }
 
+    /// Returns the number of lines whose text contains `part`.
+    package func count(containing part: String) -> Int {
+        lines.withLock { lines in lines.count { $0.text.contains(part) } }
+    }
+
     /// Returns the metadata of each line with this text, in order.
     package func fields(of text: String) -> [[String: String]] {
         lines.withLock { lines in lines.filter { $0.text == text }.map(\.fields) }

@@ -41,6 +41,7 @@ struct MemberComponents: Sendable {
     /// For syncs of the database, one per commit.
     let syncs = BackgroundThreads(count: 1)
     let handler: RequestHandler
+    let relay: PeerRelay
     let health = HealthService()
     let statistics: TransportStatistics
     let services: HTTPServices
@@ -89,7 +90,7 @@ struct MemberComponents: Sendable {
         }
         self.memoryMonitor = memoryMonitor
         let dispatchers = ReplyDispatchers(loops.all)
-        let relay = PeerRelay(client: client, replica: replica, handler: handler, loops: loops)
+        relay = PeerRelay(queries: queries, transport: transport, handler: handler, loops: loops)
         self.audit = audit
         self.auditWriter = auditWriter
         if config.featureGates.contains(.stopGRPCServiceOnDefrag) {
@@ -211,25 +212,7 @@ struct MemberComponents: Sendable {
         ])
     }
 
-    func versionMonitor(_ config: ServerConfig, _ logger: Logger) -> VersionMonitor {
-        VersionMonitor(
-            handler: handler, queries: queries, transport: transport,
-            holdsVersion: config.holdsVersion, logger: logger)
-    }
-
-    func corruptionChecker(_ logger: Logger) -> CorruptionChecker {
-        CorruptionChecker(
-            queries: memberQueries(), members: members, status: replica.status, clock: clock,
-            logger: logger)
-    }
-
-    func memberQueries() -> MemberQueries {
-        MemberQueries(
-            handler: handler,
-            client: PeerServiceClient(
-                client: client, clusterID: members.clusterID, loops: loops.all),
-            loop: loops.next())
-    }
+    func memberQueries() -> MemberQueries { MemberQueries(handler: handler, loop: loops.next()) }
 
     /// Reads the database into the page cache, since a start reads little of it. Returns early if
     /// the task is cancelled.

@@ -43,7 +43,9 @@ final class MemberListeners: Sendable {
             handler: PeerHTTPHandler(
                 transport: parts.transport, versionJSON: { parts.handler.versionJSON() },
                 services: ReplicaPeerServices(
-                    handler: parts.handler, loop: parts.loops.next())),
+                    handler: parts.handler,
+                    dispatcher: parts.services.dispatchers.dispatcher(of: parts.loops.next()),
+                    relay: parts.relay)),
             what: "peer", logger: logger)
         let clients = try await Listeners.open(
             ports.clients, loops: parts.loops, settings: held,

@@ -215,7 +215,10 @@ final class MemberService: Sendable {
         if config.featureGates.contains(.initialCorruptCheck), !config.forceNewCluster,
             case .restart = mode
         {
-            try await parts.corruptionChecker(logger).checkAtStart(among: known.members)
+            let check = InitialCorruptionCheck(
+                among: known.members, handler: parts.handler, logger: logger)
+            guard let outcome = await parts.run(check) else { throw CancellationError() }
+            try outcome.get()
         }
         wiring.start()
         return MemberService(
@@ -249,7 +252,10 @@ final class MemberService: Sendable {
             group.addTask { await self.follow(term) }
             group.addTask { await self.parts.preloadDatabase() }
             group.addTask {
-                await self.parts.versionMonitor(self.config, self.logger).run(wakeUps: terms)
+                let monitor = VersionMonitor(
+                    handler: self.parts.handler, holdsVersion: self.config.holdsVersion,
+                    logger: self.logger)
+                await self.parts.run(monitor, terms: terms)
             }
             group.addTask {
                 await self.parts.health.followWrites(of: self.parts.handler, logger: self.logger)
@@ -281,16 +287,16 @@ final class MemberService: Sendable {
             }
             if let traces = self.parts.traces { group.addTask { await traces.run() } }
             if self.config.corruptCheckMilliseconds > 0 {
-                group.addTask {
-                    await self.parts.corruptionChecker(self.logger).run(
-                        everyMilliseconds: self.config.corruptCheckMilliseconds)
-                }
+                let checker = CorruptionChecker(
+                    periodMilliseconds: config.corruptCheckMilliseconds, handler: parts.handler,
+                    logger: logger)
+                group.addTask { await self.parts.run(checker) }
             }
             if self.config.compactHashCheckMilliseconds > 0 {
-                group.addTask {
-                    await self.parts.corruptionChecker(self.logger).compareCompactions(
-                        everyMilliseconds: self.config.compactHashCheckMilliseconds)
-                }
+                let checker = CompactionHashChecker(
+                    periodMilliseconds: config.compactHashCheckMilliseconds,
+                    handler: parts.handler, logger: logger)
+                group.addTask { await self.parts.run(checker) }
             }
             var first: StopReason?
             for await reason in stops {
@@ -387,7 +393,10 @@ final class MemberService: Sendable {
             metadata: ["name": "\(config.name)", "data-dir": "\(config.dataDirectory)"])
         await listeners.stopAcceptingClients()
         if case .signal = reason {
-            await LeadershipTransfer(parts: parts, logger: logger).run()
+            let heartbeat = parts.replica.configuration.heartbeatMilliseconds
+            await parts.run(
+                LeadershipTransfer(
+                    handler: parts.handler, heartbeatMilliseconds: heartbeat, logger: logger))
         } else {
             parts.replica.status.publishStopping()
         }

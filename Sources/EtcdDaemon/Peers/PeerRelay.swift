@@ -1,5 +1,6 @@
-//  Forwards requests that only the leader can handle, over its peer port.
+//  Sends requests to the peer ports of other members.
 
+import EtcdFrontEnd
 import EtcdGRPC
 import EtcdHTTP
 import EtcdMembership
@@ -10,29 +11,47 @@ import EtcdTransport
 import NIOCore
 import Raft
 
-struct PeerRelay: LeaderRelay, PromotionRelay, PeerStatusSource {
+struct PeerRelay: QueryRelay, PromotionRelay, PeerStatusSource {
     private let client: PeerServiceClient
+    private let queries: ClusterQueries
+    private let transport: PeerTransport
     private let limit: TimeAmount
 
-    init(client: HTTPClient, replica: Replica, handler: RequestHandler, loops: EventLoops) {
-        self.client = PeerServiceClient(
-            client: client, clusterID: replica.members.clusterID, loops: loops.all)
+    init(
+        queries: ClusterQueries, transport: PeerTransport, handler: RequestHandler,
+        loops: EventLoops
+    ) {
+        client = PeerServiceClient(
+            client: queries.client, clusterID: handler.members.clusterID, loops: loops.all)
+        self.queries = queries
+        self.transport = transport
         limit = .milliseconds(Int64(clamping: handler.requestTimeoutMilliseconds))
     }
 
-    func keepAlive(_ lease: Int64, leader: [String], on loop: any EventLoop)
-        -> EventLoopFuture<Int64>
-    {
-        client.keepAlive(lease, at: leader, on: loop, timeout: limit)
-            .flatMapErrorThrowing { throw ServerError(relayed: $0) }
-    }
-
-    func timeToLive(
-        _ request: LeaseTimeToLiveRequest, leader: [String], on loop: any EventLoop
-    ) -> EventLoopFuture<LeaseTimeToLiveResponse> {
-        client.timeToLive(
-            request.id, withKeys: request.keys, at: leader, on: loop, timeout: limit
-        ).flatMapErrorThrowing { throw ServerError(relayed: $0) }
+    func send(_ query: PeerQuery, on loop: any EventLoop) -> EventLoopFuture<PeerResponse> {
+        switch query {
+        case .lease(.renew(let id), let leader):
+            client.keepAlive(id, at: leader, on: loop, timeout: limit)
+                .map { .lease(LeaseTimeToLiveResponse(id: id, ttl: $0)) }
+                .recover { .failed(ServerError(relayed: $0)) }
+        case .lease(.timeToLive(let id, let withKeys), let leader):
+            client.timeToLive(id, withKeys: withKeys, at: leader, on: loop, timeout: limit)
+                .map { .lease($0) }.recover { .failed(ServerError(relayed: $0)) }
+        case .hash(let member, let revision, let timeout):
+            client.hashKV(
+                revision: revision, at: member.peerURLs, on: loop,
+                timeout: .milliseconds(Int64(clamping: timeout))
+            ).map { .hash($0) }
+        case .version(let member, let timeout):
+            queries.versions(
+                from: member.peerURLs[...], on: loop,
+                timeout: .milliseconds(Int64(clamping: timeout))
+            ).map { versions in
+                guard let versions else { return .failed(.timeout) }
+                transport.note(versions.program, of: member.id)
+                return .version(versions.server)
+            }
+        }
     }
 
     func promote(

@@ -1,5 +1,6 @@
 //  Handles requests of other members apart from Raft messages: leases, promotions, hashes.
 
+import EtcdFrontEnd
 import EtcdMVCC
 import EtcdMembership
 import EtcdProto
@@ -11,99 +12,34 @@ import RuntimeCore
 import Synchronization
 
 struct ReplicaPeerServices: PeerServices {
-    private static let lookMilliseconds: Int64 = 10
-    private static let applyWaitMilliseconds: UInt64 = 1_000
-    private static let confirmMilliseconds: Int64 = 1_000
-
     let handler: RequestHandler
-    /// Any loop, for timeouts.
-    let loop: any EventLoop
+    /// That of any loop, on which requests wait.
+    let dispatcher: ReplyDispatcher
+    let relay: any QueryRelay
+
+    private var loop: any EventLoop { dispatcher.eventLoop }
 
     func renewLease(_ id: Int64, done: @escaping Done<Int64>) {
-        whenApplied { isApplied in
-            guard isApplied else { return done(.failure(.notCaughtUp)) }
-            renew(id, isConfirmed: false, done)
-        }
-    }
-
-    private func renew(_ id: Int64, isConfirmed: Bool, _ done: @escaping Done<Int64>) {
-        var waiting: ReplyFuture?
-        let result = handler.leaseRenew(id, isConfirmed: isConfirmed) {
-            let reply = ReplyFuture(loop, limit: limit)
-            waiting = reply
-            return reply.address
-        }
-        switch result {
-        case .here(let response): done(renewal(response))
-        case .afterCheckpoint(let request, let response):
-            waiting?.whenReplied { reply in
-                if reply == nil { handler.unregister(request) }
-                if case .v3(.success)? = reply {
-                    done(renewal(response))
-                } else {
-                    done(.failure(.timeout))
-                }
-            }
-        case .afterBarrier(let request):
-            whenConfirmed(request, waiting) { isConfirmed in
-                guard isConfirmed else { return done(.failure(.notPrimary)) }
-                renew(id, isConfirmed: true, done)
-            }
-        case .forward, .failed: done(.failure(.notPrimary))
-        }
-    }
-
-    /// Waits for a barrier, but not long: a stalled leader may have been replaced, and the
-    /// requesting member can look for the new one in the meantime.
-    private func whenConfirmed(
-        _ request: RequestID, _ waiting: ReplyFuture?, _ body: @escaping @Sendable (Bool) -> Void
-    ) {
-        let soon = TimeAmount.milliseconds(ReplicaPeerServices.confirmMilliseconds)
-        loop.scheduleTask(in: soon) { [weak waiting] in waiting?.give(nil) }
-        waiting?.whenReplied { reply in
-            if reply == nil { handler.unregister(request) }
-            if case .barrier? = reply { body(true) } else { body(false) }
-        }
-    }
-
-    private func renewal(_ response: LeaseKeepAliveResponse) -> Result<Int64, PeerServiceError> {
-        response.ttl > 0 ? .success(response.ttl) : .failure(.leaseNotFound)
+        serve(.renew(id)) { done($0.map(\.ttl)) }
     }
 
     func leaseTimeToLive(
         _ id: Int64, withKeys: Bool, done: @escaping Done<LeaseTimeToLiveResponse>
     ) {
-        whenApplied { isApplied in
-            guard isApplied else { return done(.failure(.notCaughtUp)) }
-            let request = LeaseTimeToLiveRequest(id: id, keys: withKeys)
-            var waiting: ReplyFuture?
-            // The requesting member has already checked the client's permissions.
-            let result = handler.leaseTimeToLive(request, context: nil) {
-                let reply = ReplyFuture(loop, limit: limit)
-                waiting = reply
-                return reply.address
-            }
-            guard case .afterBarrier(let barrier) = result else {
-                return done(remaining(result))
-            }
-            whenConfirmed(barrier, waiting) { isConfirmed in
-                guard isConfirmed else { return done(.failure(.notPrimary)) }
-                done(
-                    remaining(
-                        handler.leaseTimeToLive(
-                            request, context: nil, isConfirmed: true,
-                            address: { ReplyFuture(loop, limit: limit).address })))
-            }
-        }
+        serve(.timeToLive(id, withKeys: withKeys), done: done)
     }
 
-    private func remaining(_ result: LeaseResponse<LeaseTimeToLiveResponse>)
-        -> Result<LeaseTimeToLiveResponse, PeerServiceError>
+    private func serve(_ request: LeaseQuery.Request, done: @escaping Done<LeaseTimeToLiveResponse>)
     {
-        switch result {
-        case .here(let response) where response.ttl < 0: .failure(.leaseNotFound)
-        case .here(let response): .success(response)
-        case .afterCheckpoint, .afterBarrier, .forward, .failed: .failure(.notPrimary)
+        var query = LeaseQuery(request, from: .peer, handler: handler)
+        let step = query.run(.wake, now: loop.instant)
+        if case .finish(let outcome) = step {
+            return done(outcome.mapError { PeerServiceError(lease: $0) })
+        }
+        loop.execute { [query] in
+            ProcedureDriver(query, handler: handler, dispatcher: dispatcher, relay: relay) {
+                done($0.mapError { PeerServiceError(lease: $0) })
+            }.run(.start(step))
         }
     }
 
@@ -165,28 +101,19 @@ struct ReplicaPeerServices: PeerServices {
     private var limit: TimeAmount {
         .milliseconds(Int64(clamping: handler.requestTimeoutMilliseconds))
     }
-
-    /// Waits until the committed entries are applied. Otherwise a lease whose grant is committed
-    /// but not applied would seem not to exist.
-    private func whenApplied(_ body: @escaping @Sendable (Bool) -> Void) {
-        let wanted = handler.status.committed
-        let deadline = handler.clock.monotonic().advanced(
-            byMilliseconds: ReplicaPeerServices.applyWaitMilliseconds)
-        look(wanted, deadline, body)
-    }
-
-    private func look(
-        _ wanted: LogIndex, _ deadline: Instant, _ body: @escaping @Sendable (Bool) -> Void
-    ) {
-        if handler.status.applied >= wanted { return body(true) }
-        if handler.clock.monotonic() >= deadline { return body(false) }
-        loop.scheduleTask(in: .milliseconds(ReplicaPeerServices.lookMilliseconds)) {
-            look(wanted, deadline, body)
-        }
-    }
 }
 
 extension PeerServiceError {
+    init(lease error: ServerError) {
+        self =
+            switch error {
+            case .leaseNotFound: .leaseNotFound
+            case .timeoutWaitingForApply: .notCaughtUp
+            case .timeout: .timeout
+            default: .notPrimary
+            }
+    }
+
     init(promotion error: ServerError) {
         self =
             switch error {

@@ -49,17 +49,30 @@ struct ClusterQueries: Sendable {
     }
 
     func versions(from urls: [String], timeout: TimeAmount) async -> MemberVersions? {
-        for url in urls {
-            guard let response = await get("/version", at: url, timeout: timeout),
-                let value = try? JSONValue.parse(bytes(of: response)),
-                let server = value["etcdserver"]?.text.flatMap({ SemanticVersion($0) })
-            else { continue }
-            let cluster = value["etcdcluster"]?.text.flatMap { SemanticVersion($0) }
-            return MemberVersions(
-                server: server, cluster: cluster,
-                program: PeerProgram(response.headers, release: server))
-        }
-        return nil
+        try? await versions(from: urls[...], on: loop, timeout: timeout).get()
+    }
+
+    /// Returns the versions from the first URL that reports them. The future does not fail.
+    func versions(from urls: ArraySlice<String>, on loop: any EventLoop, timeout: TimeAmount)
+        -> EventLoopFuture<MemberVersions?>
+    {
+        guard let url = urls.first else { return loop.makeSucceededFuture(nil) }
+        let request = HTTPClientRequest(origin: url, target: "/version")
+        return client.execute(request, on: loop, timeout: timeout, maximumBody: Self.bodyMax)
+            .map(versions(in:)).recover { _ in nil }
+            .flatMap { found in
+                if let found { return loop.makeSucceededFuture(found) }
+                return versions(from: urls.dropFirst(), on: loop, timeout: timeout)
+            }
+    }
+
+    @Sendable private func versions(in response: HTTPClientResponse) -> MemberVersions? {
+        guard response.status == 200, let value = try? JSONValue.parse(bytes(of: response)),
+            let server = value["etcdserver"]?.text.flatMap({ SemanticVersion($0) })
+        else { return nil }
+        return MemberVersions(
+            server: server, cluster: value["etcdcluster"]?.text.flatMap { SemanticVersion($0) },
+            program: PeerProgram(response.headers, release: server))
     }
 
     /// Returns whether a downgrade of the cluster is in progress; false if no member responds, as

@@ -1,6 +1,6 @@
 //  The Lease service. Only the leader renews leases; other members forward renewals to it.
 
-import EtcdFrontEnd
+package import EtcdFrontEnd
 import EtcdMVCC
 import EtcdNet
 import EtcdProto
@@ -10,9 +10,9 @@ import RuntimeCore
 
 package struct LeaseService: Sendable {
     private let handler: RequestHandler
-    private let relay: any LeaderRelay
+    private let relay: any QueryRelay
 
-    package init(handler: RequestHandler, relay: any LeaderRelay) {
+    package init(handler: RequestHandler, relay: any QueryRelay) {
         self.handler = handler
         self.relay = relay
     }
@@ -60,14 +60,11 @@ package struct LeaseService: Sendable {
     ) {
         let header = handler.header(revision: handler.v3.reader.currentRevision)
         let query = LeaseQuery(
-            handler: handler, dispatcher: call.dispatcher,
-            here: { isConfirmed, address in
-                handler.leaseTimeToLive(
-                    request, context: call.context, isConfirmed: isConfirmed, address: address)
-            },
-            elsewhere: { relay.timeToLive(request, leader: $0, on: call.eventLoop) })
-        call.onClose = { query.cancel() }
-        query.run { outcome in
+            .timeToLive(request.id, withKeys: request.keys), from: .client(call.context),
+            handler: handler)
+        let driver = ProcedureDriver(
+            query, handler: handler, dispatcher: call.dispatcher, relay: relay
+        ) { outcome in
             switch outcome {
             case .success(var response):
                 // Replace the leader's header, if it sent one, by that of this member.
@@ -82,6 +79,8 @@ package struct LeaseService: Sendable {
             case .failure(let error): call.fail(error)
             }
         }
+        call.onClose = { driver.cancel() }
+        driver.run(.start(nil))
     }
 
     @Sendable private func leases(
@@ -96,13 +95,14 @@ package struct LeaseService: Sendable {
 private final class KeepAliveStream: RequestStreamHandler {
     private let call: ServerCall<LeaseKeepAliveResponse>
     private let handler: RequestHandler
-    private let relay: any LeaderRelay
-    private var query: LeaseQuery<LeaseKeepAliveResponse>?
+    private let relay: any QueryRelay
+    /// The renewal that waits.
+    private var query: ProcedureDriver<LeaseQuery>?
     /// The span of the renewal in progress.
     private var span: Span?
 
     init(
-        call: ServerCall<LeaseKeepAliveResponse>, handler: RequestHandler, relay: any LeaderRelay
+        call: ServerCall<LeaseKeepAliveResponse>, handler: RequestHandler, relay: any QueryRelay
     ) {
         self.call = call
         self.handler = handler
@@ -128,31 +128,29 @@ private final class KeepAliveStream: RequestStreamHandler {
 
     private func renew(_ id: Int64) {
         let header = handler.header(revision: handler.v3.reader.currentRevision)
-        let relay = relay
-        let loop = call.eventLoop
-        let query = LeaseQuery(
-            handler: handler, dispatcher: call.dispatcher,
-            here: { [handler] isConfirmed, address in
-                handler.leaseRenew(id, isConfirmed: isConfirmed, address: address)
-            },
-            elsewhere: { leader in
-                relay.keepAlive(id, leader: leader, on: loop).map {
-                    LeaseKeepAliveResponse(header: header, id: id, ttl: $0)
-                }
-            })
-        self.query = query
         span = call.trace?.begin(TracedOperation(renewing: id))
         // The next request waits until this one has its response.
         call.holdRequests()
-        query.run { outcome in
-            self.query = nil
-            self.endSpan()
-            switch outcome {
-            case .success(let response): self.send(response)
-            case .failure(.leaseNotFound):
-                self.send(LeaseKeepAliveResponse(header: header, id: id, ttl: 0))
-            case .failure(let error): self.call.fail(error)
-            }
+        var renewal = LeaseQuery(.renew(id), from: .client(call.context), handler: handler)
+        let step = renewal.run(.wake, now: call.eventLoop.instant)
+        // Most renewals end here, without an allocation.
+        if case .finish(let outcome) = step { return respond(outcome, id, header) }
+        let driver = ProcedureDriver(
+            renewal, handler: handler, dispatcher: call.dispatcher, relay: relay
+        ) { self.respond($0, id, header) }
+        query = driver
+        driver.run(.start(step))
+    }
+
+    /// - Parameter header: read before the renewal, as in etcd.
+    private func respond(_ outcome: LeaseQuery.Outcome, _ id: Int64, _ header: ResponseHeader) {
+        query = nil
+        endSpan()
+        switch outcome {
+        case .success(let lease):
+            send(LeaseKeepAliveResponse(header: header, id: id, ttl: lease.ttl))
+        case .failure(.leaseNotFound): send(LeaseKeepAliveResponse(header: header, id: id, ttl: 0))
+        case .failure(let error): call.fail(error)
         }
     }
 

@@ -1,5 +1,6 @@
 //  The complete v3 API of a member.
 
+package import EtcdFrontEnd
 package import EtcdServer
 package import RuntimeCore
 
@@ -8,7 +9,7 @@ package enum V3Services {
     ///   - relay: forwards requests to the leader.
     ///   - background: reads database snapshots for clients.
     package static func methods(
-        _ handler: RequestHandler, relay: any LeaderRelay & PromotionRelay,
+        _ handler: RequestHandler, relay: any QueryRelay & PromotionRelay,
         background: any BackgroundPool, health: HealthService = HealthService()
     ) -> [MethodDescriptor] {
         KVService(handler: handler).methods

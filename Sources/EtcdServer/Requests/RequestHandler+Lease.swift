@@ -1,4 +1,4 @@
-//  The v3 lease requests. Grants and revocations go through the log; only the leader renews leases.
+//  The v3 lease requests. Grants and revocations go through the log; `LeaseQuery` renews leases.
 
 import EtcdAuth
 import EtcdLease
@@ -7,18 +7,6 @@ import EtcdMembership
 package import EtcdProto
 import Raft
 package import RuntimeCore
-
-/// The response to a lease request, or how to get it.
-package enum LeaseResponse<Value: Sendable>: Sendable {
-    case here(Value)
-    /// Valid once this request is applied, which `.v3(.leaseCheckpoint)` reports.
-    case afterCheckpoint(RequestID, Value)
-    /// Repeat the request with `isConfirmed` when `.barrier` has arrived for this id.
-    case afterBarrier(RequestID)
-    /// Forward the request to the leader, which has these peer URLs.
-    case forward([String])
-    case failed(ServerError)
-}
 
 extension RequestHandler {
     /// Assigns an id if the request has none.
@@ -64,97 +52,6 @@ extension RequestHandler {
                 }
                 return nil
             }
-    }
-
-    /// Renews a lease for its full TTL. The TTL in the response is 0 if the lease does not exist.
-    ///
-    /// - Parameters:
-    ///   - isConfirmed: whether this member was the leader and had applied everything after the
-    ///     request arrived. Otherwise it cannot know that a lease does not exist, and gives no
-    ///     response at all while it may have been deposed.
-    ///   - address: evaluated only if the response has to wait.
-    package func leaseRenew(
-        _ id: Int64, isConfirmed: Bool = false, address: () -> ReplyAddress
-    ) -> LeaseResponse<LeaseKeepAliveResponse> {
-        // Read before renewing, as in etcd.
-        var response = LeaseKeepAliveResponse()
-        response.header = header(revision: v3.reader.currentRevision)
-        response.id = id
-        guard status.raftState == .leader else {
-            return leaderURLs.map { .forward($0) } ?? .failed(.noLeader)
-        }
-        let now = clock.monotonic()
-        let knowsAll = isConfirmed || status.leadsUndisputed
-        // Another leader may have revoked the lease while this member was suspended.
-        guard knowsAll || status.leads(at: now) else { return afterBarrier(address) }
-        switch v3.lessor.renew(id, now: now) {
-        case .renewed(let ttl):
-            v3.metrics.leasesRenewed.add()
-            response.ttl = ttl
-            return .here(response)
-        case .renewedOnceApplied(let ttl, let checkpoint):
-            response.ttl = ttl
-            // etcd 3.3 stops at a checkpoint.
-            guard oldestRelease >= .etcd34 else { return .here(response) }
-            let request = LeaseCheckpointRequest(checkpoints: [checkpoint])
-            switch propose(
-                .leaseCheckpoint(request), forwarding: .leaderOnly, CallContext(), address())
-            {
-            case .success(let id): return .afterCheckpoint(id, response)
-            case .failure(let error): return .failed(error)
-            }
-        case .notFound:
-            // The lease has expired but is not revoked yet: the caller retries until it is, as in
-            // etcd.
-            if v3.lessor.contains(id) { return .failed(.notPrimaryLessor) }
-            return knowsAll ? .here(response) : afterBarrier(address)
-        case .notPrimary: return .failed(.notPrimaryLessor)
-        }
-    }
-
-    /// Requests a barrier. After it, this member knows whether it leads and which leases exist.
-    private func afterBarrier<Value: Sendable>(_ address: () -> ReplyAddress)
-        -> LeaseResponse<Value>
-    {
-        switch linearizableBarrier(address: address()) {
-        case .success(let barrier): .afterBarrier(barrier)
-        case .failure(let error): .failed(error)
-        }
-    }
-
-    /// The TTL in the response is -1 if the lease does not exist.
-    ///
-    /// - Parameters:
-    ///   - context: `nil` for another member, which has already checked its client.
-    ///   - isConfirmed: as for `leaseRenew`.
-    ///   - address: evaluated only if the response has to wait.
-    package func leaseTimeToLive(
-        _ request: LeaseTimeToLiveRequest, context: CallContext?, isConfirmed: Bool = false,
-        address: () -> ReplyAddress
-    ) -> LeaseResponse<LeaseTimeToLiveResponse> {
-        if let context, let rejection = authenticationError(context) { return .failed(rejection) }
-        if request.keys, let context,
-            let rejection = rejection(context, { $0.readError(ofLease: request.id) })
-        {
-            return .failed(rejection)
-        }
-        guard status.raftState == .leader else {
-            return leaderURLs.map { .forward($0) } ?? .failed(.noLeader)
-        }
-        let now = clock.monotonic()
-        let knowsAll = isConfirmed || status.leadsUndisputed
-        guard knowsAll || status.leads(at: now) else { return afterBarrier(address) }
-        var response = LeaseTimeToLiveResponse()
-        response.header = header(revision: v3.reader.currentRevision)
-        response.id = request.id
-        if let view = v3.lessor.timeToLive(request.id, withKeys: request.keys, now: now) {
-            response.ttl = view.ttl
-            response.grantedTTL = view.grantedTTL
-            response.keys = view.keys
-            return .here(response)
-        }
-        response.ttl = -1
-        return knowsAll ? .here(response) : afterBarrier(address)
     }
 
     package func leaseLeases() -> LeaseLeasesResponse {

@@ -242,52 +242,6 @@ struct LeaseLeadershipTests {
         }
     }
 
-    private func renew(isConfirmed: Bool = false) -> String {
-        text(
-            fixture.handler.leaseRenew(5, isConfirmed: isConfirmed) { fixture.address() }
-        ) { "renewed for \($0.ttl)" }
-    }
-
-    private func timeToLive(isConfirmed: Bool = false) -> String {
-        text(
-            fixture.handler.leaseTimeToLive(
-                LeaseTimeToLiveRequest(id: 5), context: nil, isConfirmed: isConfirmed
-            ) { fixture.address() }
-        ) { "granted for \($0.grantedTTL)" }
-    }
-
-    private func text<Value: Sendable>(
-        _ response: LeaseResponse<Value>, _ here: (Value) -> String
-    ) -> String {
-        switch response {
-        case .here(let value): here(value)
-        case .afterCheckpoint: "after a checkpoint"
-        case .afterBarrier: "after a barrier"
-        case .forward(let urls): "ask \(urls)"
-        case .failed(let error): "\(error)"
-        }
-    }
-
-    @Test("a leader responds at once while it ticks on time, and otherwise after a confirmation")
-    func responses() {
-        _ = makeApplyRole()
-        let status = fixture.replica.status
-        #expect([renew(), timeToLive()] == ["after a barrier", "after a barrier"])
-        status.publish(leadsUntil: now.advanced(byMilliseconds: 1))
-        #expect([renew(), timeToLive()] == ["renewed for 10", "granted for 10"])
-        status.publish(leadsUntil: now)
-        #expect([renew(), timeToLive()] == ["after a barrier", "after a barrier"])
-        #expect(renew(isConfirmed: true) == "renewed for 10")
-        #expect(timeToLive(isConfirmed: true) == "granted for 10")
-    }
-
-    @Test("a single voter needs no confirmation")
-    func alone() {
-        _ = makeApplyRole()
-        fixture.replica.status.publish(leadsUndisputed: true)
-        #expect([renew(), timeToLive()] == ["renewed for 10", "granted for 10"])
-    }
-
     @Test("only the leader proposes the end of a lease")
     func expiry() throws {
         var role = makeApplyRole()
@@ -310,7 +264,8 @@ struct LeaseLeadershipTests {
         fixture.replica.status.publish(leadsUntil: Instant(nanoseconds: .max))
         fixture.v3.lessor.checkpoint(
             id: 5, remainingTTL: 3, backend: fixture.v3.backend, persists: false)
-        #expect(renew() == "after a checkpoint")
+        let renewal = LeaseQuery(.renew(5), from: .client(CallContext()), handler: fixture.handler)
+        #expect(ProcedureBench(renewal, on: fixture).outcome == nil)
         #expect(fixture.consensus.proposals.map(\.forwarding) == [.leaderOnly])
     }
 }

@@ -11,6 +11,8 @@ package struct InterruptionPlan: Sendable {
     package var diskErrors = false
     package var pausesProcesses = false
     package var pausesRoles = false
+    /// Whether interruptions hit a leader, if there is one, and most pauses outlast an election.
+    package var prefersLeaders = false
     /// The longest time between two interruptions.
     package var intervalMilliseconds = 1_000
 
@@ -24,6 +26,7 @@ package struct InterruptionPlan: Sendable {
     var summary: String {
         " diskCrashes=\(crashesAtDisk) diskErrors=\(diskErrors) "
             + "pauses=\(pausesProcesses)/\(pausesRoles) every=\(intervalMilliseconds)ms"
+            + (prefersLeaders ? "/leaders" : "")
     }
 }
 
@@ -33,7 +36,9 @@ extension SimulatedCluster {
         guard !isHealed else { return }
         let interval = 20 + random.below(plan.interruptions.intervalMilliseconds)
         agenda.plan(.interruption, at: time.now + UInt64(interval) * 1_000_000)
-        let victim = members[random.below(members.count)]
+        let leaders = running.filter { $0.process!.replica.status.raftState == .leader }
+        let victims = plan.interruptions.prefersLeaders && !leaders.isEmpty ? leaders : members
+        let victim = victims[random.below(victims.count)]
         switch random.below(3) {
         case 0: planDiskFault(of: victim)
         case 1: if plan.interruptions.pausesProcesses { pause(victim, role: nil) }
@@ -64,12 +69,14 @@ extension SimulatedCluster {
     /// Stops one role, or the whole process as SIGSTOP does, for up to four election timeouts.
     private func pause(_ member: SimulatedMember, role: SimulatedMember.RoleName?) {
         guard member.isResponsive, let process = member.process else { return }
-        let milliseconds = 1 + random.below([100, 1_000, 4_000][random.below(3)])
+        let limits = plan.interruptions.prefersLeaders ? [4_000] : [100, 1_000, 4_000]
+        let milliseconds = 1 + random.below(limits[random.below(limits.count)])
         let end = time.now + UInt64(milliseconds) * 1_000_000
         let subject = role.map { "\($0) role" } ?? "process"
         trace.add(time.now, member.number, "\(subject) pauses for \(milliseconds)ms")
         occurrences[role == nil ? .processPause : .rolePause] += 1
         if process.replica.status.raftState == .leader { occurrences[.leaderPause] += 1 }
+        if role ?? .consensus == .consensus { process.noteStall(from: time.now, to: end) }
         if let role { process.block(role, until: end) } else { process.pause(until: end) }
     }
 }

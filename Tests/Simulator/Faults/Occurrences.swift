@@ -24,6 +24,14 @@ package enum Occurrence: String, Sendable, CaseIterable {
     case droppedMessage = "messages that met a full mailbox"
     case lostMessage = "lost messages"
     case receivedSnapshot = "received snapshots"
+    case lostPeerQuery = "lost requests and responses between members"
+    case forwardedLeaseRequest = "forwarded lease requests"
+    case leaseRequestBeforeApply = "forwarded lease requests that waited for the applied index"
+    case leaseRequestToDeposedLeader = "lease requests to a leader that was deposed in a pause"
+    case peerHash = "hashes for a corruption check"
+    case comparedCompaction = "compactions that all members have compared"
+    case gracefulStop = "graceful stops"
+    case transferBeforeStop = "transfers of leadership before a stop"
 }
 
 /// How often each `Occurrence` has happened.

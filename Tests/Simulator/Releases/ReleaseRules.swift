@@ -25,6 +25,12 @@ extension SimulatedCluster {
         _ version: SemanticVersion
     ) -> Bool {
         guard line >= version, line >= member?.schemaVersion ?? line else { return false }
+        // A leader that is asking for versions may still count the higher one of this member.
+        if let member, line < member.release.version.line,
+            members.contains(where: { $0.process?.procedures.versionMonitor?.isAsking ?? false })
+        {
+            return false
+        }
         // The leader may be raising the version to the lowest one at this moment.
         let lowest = (others + [member].compactMap { $0 }).map(\.release.version.line).min()
         return line >= lowest ?? line || isDowngrading && line == version

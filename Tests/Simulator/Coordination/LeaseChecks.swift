@@ -1,0 +1,70 @@
+//  Lease requests of clients and peers, and when a member may answer them.
+
+import EtcdServer
+import Raft
+import RuntimeCore
+
+/// A client's lease request.
+final class LeaseCall {
+    let lease: Int64
+    let isRenewal: Bool
+    /// The time of the run at which it was sent. A renewal counts from here.
+    let start: UInt64
+    var outcome: LeaseQuery.Outcome?
+
+    init(lease: Int64, isRenewal: Bool, start: UInt64) {
+        self.lease = lease
+        self.isRenewal = isRenewal
+        self.start = start
+    }
+}
+
+extension SimulatedMember.Process {
+    /// Records a pause of the consensus role, in times of the run. A leader notices one of half an
+    /// election timeout, and then doubts for two of them; the margins are for clocks that drift.
+    func noteStall(from start: UInt64, to end: UInt64) {
+        let noticed = start + 600_000_000
+        if noticed < end { procedures.stalls.append(noticed..<end + 1_800_000_000) }
+    }
+}
+
+extension SimulatedCluster {
+    /// Runs a `LeaseQuery` in a member, and checks that it may give its response.
+    func queryLease(
+        _ request: LeaseQuery.Request, from origin: LeaseQuery.Origin, at member: SimulatedMember,
+        done: @escaping (LeaseQuery.Outcome) throws -> Void
+    ) throws {
+        let process = member.process!
+        let (status, number) = (process.replica.status, member.number)
+        let statuses = members.compactMap { $0.process?.replica.status }
+        let newestTerm = statuses.filter { $0.raftState == .leader }.map(\.term).max() ?? 0
+        let isDeposed = { status.raftState == .leader && status.term < newestTerm }
+        let hasStalled = { [unowned self, unowned process] in
+            process.procedures.stalls.contains { $0.contains(time.now) }
+        }
+        if isDeposed(), hasStalled() { occurrences[.leaseRequestToDeposedLeader] += 1 }
+        let needed: LogIndex = if case .peer = origin { status.committed } else { 0 }
+        if status.applied < needed { occurrences[.leaseRequestBeforeApply] += 1 }
+
+        let query = LeaseQuery(request, from: origin, handler: process.handler)
+        try SimulatedDriver(query, on: member, in: self) { outcome in
+            switch outcome {
+            case .success, .failure(.leaseNotFound):
+                // A deposed leader that has ticked on time may respond (Ordering.md, *leases need a
+                // punctual leader*).
+                if isDeposed(), hasStalled() {
+                    throw Violation(
+                        description: "m\(number) answers \(request) after a pause as leader of "
+                            + "term \(status.term), although term \(newestTerm) had a leader")
+                }
+                if status.applied < needed {
+                    throw Violation(
+                        description: "m\(number) answers \(request) at index \(status.applied), "
+                            + "although \(needed) was committed when it arrived")
+                }
+            case .failure: break
+            }
+            try done(outcome)
+        }
+    }
+}

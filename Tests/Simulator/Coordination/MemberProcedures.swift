@@ -1,0 +1,79 @@
+//  The procedures that the daemon runs at a start, in the background and before a stop.
+
+import EtcdMembership
+import EtcdServer
+import Raft
+import RuntimeCore
+
+/// The corruption checks of a run.
+package struct CorruptionPlan: Sendable {
+    package var checksAtStart = false
+    package var checksPeriodically = false
+    package var checksCompactions = false
+    /// Whether the data of a member is changed. Otherwise no check may find anything.
+    package var isPlanted = false
+
+    static func draw(_ random: inout RandomSource) -> CorruptionPlan {
+        CorruptionPlan(
+            checksAtStart: random.oneIn(3), checksPeriodically: random.oneIn(3),
+            checksCompactions: random.oneIn(3))
+    }
+
+    var summary: String { " hashes=\(checksAtStart)/\(checksPeriodically)/\(checksCompactions)" }
+}
+
+extension SimulatedCluster {
+    /// Much shorter than in the daemon, since runs are short.
+    static let versionCheckMilliseconds: UInt64 = 400
+    private static let hashCheckMilliseconds: UInt64 = 700
+
+    /// Starts the procedures of a new process.
+    func startProcedures(of member: SimulatedMember) throws {
+        guard let process = member.process else { return }
+        let (handler, logger) = (process.handler, process.procedures.logger)
+        let period = SimulatedCluster.hashCheckMilliseconds
+        if plan.releases.kind != .undecided {
+            var monitor = VersionMonitor(handler: handler, holdsVersion: false, logger: logger)
+            monitor.periodMilliseconds = SimulatedCluster.versionCheckMilliseconds
+            monitor.checksV2Keys = member.release.program == .etcdSwift
+            process.procedures.versionMonitor = try SimulatedDriver(monitor, on: member, in: self)
+        }
+        if plan.corruption.checksAtStart {
+            // Unlike in the daemon, the roles run in the meantime.
+            let check = InitialCorruptionCheck(
+                among: handler.members.list, handler: handler, logger: logger)
+            try SimulatedDriver(check, on: member, in: self) { try $0.get() }
+        }
+        if plan.corruption.checksPeriodically {
+            let checker = CorruptionChecker(
+                periodMilliseconds: period, handler: handler, logger: logger)
+            try SimulatedDriver(checker, on: member, in: self)
+        }
+        if plan.corruption.checksCompactions {
+            let checker = CompactionHashChecker(
+                periodMilliseconds: period, handler: handler, logger: logger)
+            try SimulatedDriver(checker, on: member, in: self)
+        }
+    }
+
+    /// Stops a member as SIGTERM does, and starts it again, unless the faults have ended by then.
+    func restartGracefully(_ member: SimulatedMember, after nanoseconds: UInt64) throws {
+        guard let process = member.process else { return }
+        trace.add(time.now, member.number, "is asked to stop")
+        let transfer = LeadershipTransfer(
+            handler: process.handler,
+            heartbeatMilliseconds: process.replica.configuration.heartbeatMilliseconds,
+            logger: process.procedures.logger)
+        try SimulatedDriver(transfer, on: member, in: self) {
+            [unowned self, unowned member, unowned process] isTransferred in
+            if isHealed { return }
+            try dispatchProcedures(of: member, process)
+            try checkers.oracle.checkState(of: process, member: member.number, "before a stop")
+            trace.add(time.now, member.number, "stops")
+            occurrences[.gracefulStop] += 1
+            if isTransferred { occurrences[.transferBeforeStop] += 1 }
+            member.stop()
+            agenda.plan(.restart(member.number), at: time.now + nanoseconds)
+        }
+    }
+}
