@@ -7,8 +7,8 @@ import PackageDescription
 /// Whether the fuzzers are built (scripts/fuzz.sh); otherwise their seeds are a test.
 let fuzzes = Context.environment["ETCD_SWIFT_FUZZ"] != nil
 let sanitizers = "-sanitize=fuzzer,address"
-/// For our modules only; in libraries, the sanitizer checks just the calls of `memcpy` and the like.
-/// Assertions stay on, because they check the bounds of unsafe buffers.
+/// For our modules only; in libraries, the sanitizer checks just the calls of `memcpy` and the
+/// like. Assertions stay on, because they check the bounds of unsafe buffers.
 let fuzzing: [SwiftSetting] =
     fuzzes ? [.unsafeFlags([sanitizers, "-O", "-assert-config", "Debug"])] : []
 

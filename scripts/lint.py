@@ -24,6 +24,7 @@ ANYWHERE = [
     (r"\bfatalError\(", "use precondition for our bugs, errors for the world's"),
     (r"^\s*public\b", "nothing is public: we ship a program"),
     (r"\btry!", "a failure that nobody sees"),
+    (r"@Suite\b(?!.*\.oneAtATime)", "a suite needs the trait .oneAtATime"),
 ]
 UNCHECKED_LIMIT = 5
 LINES_MAX, LINES_WITHOUT_REASON = 1000, 500

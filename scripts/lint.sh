@@ -4,6 +4,9 @@
 set -euo pipefail
 cd "$(dirname "$0")/.."
 python3 scripts/lint.py
+for patch in Tests/Patches/*.patch; do
+    git apply --check "$patch" || { echo "$patch no longer applies; see Tests/README.md" >&2; exit 1; }
+done
 if [ "${1:-}" != "--no-format" ]; then
     swift format lint --strict --parallel --recursive --configuration .swift-format \
         Package.swift Sources Tests

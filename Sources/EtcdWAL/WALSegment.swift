@@ -68,8 +68,8 @@ struct HeldSegment {
     let path: String
     let file: any File
 
-    /// Makes the file durable. If that fails, drops it from the system's cache: the next start would
-    /// otherwise find records there that the disk does not have, and acknowledge them.
+    /// Makes the file durable. If that fails, drops it from the system's cache: the next start
+    /// would otherwise find records there that the disk does not have, and acknowledge them.
     func sync() throws(FileError) {
         do throws(FileError) {
             try file.sync()

@@ -64,10 +64,10 @@ package protocol File: AnyObject {
     /// Returns when content and length are durable. After a failure the caller must stop using the
     /// file.
     func sync() throws(FileError)
-    /// Lets later reads of the first `count` bytes return what the device has, or will have after the
-    /// next `sync`. When a sync fails, Linux keeps the data in its cache and considers it written, so
-    /// that even another process reads it, although no sync stores it. Has no effect on pages that
-    /// are mapped.
+    /// Lets later reads of the first `count` bytes return what the device has, or will have after
+    /// the next `sync`. When a sync fails, Linux keeps the data in its cache and considers it
+    /// written, so that even another process reads it, although no sync stores it. Has no effect on
+    /// pages that are mapped.
     func discardCache(count: Int)
     /// Starts to write a part to the device, without waiting for it. Long files are written evenly
     /// so; otherwise their sync would delay those of other files.

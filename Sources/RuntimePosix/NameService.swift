@@ -6,8 +6,8 @@ import RuntimeCore
 package enum NameService {
     /// Limits name resolution to `/etc/hosts` and DNS, in the order of `/etc/nsswitch.conf`.
     ///
-    /// Other sources are NSS modules of the host, which the portable program cannot load, because it
-    /// is linked statically. etcd's own releases resolve names in the same way. Call this before
+    /// Other sources are NSS modules of the host, which the portable program cannot load, because
+    /// it is linked statically. etcd's own releases resolve names in the same way. Call this before
     /// the first lookup.
     package static func configure() {
         let configuration = try? PosixFileSystem().contents(of: "/etc/nsswitch.conf")

@@ -5,7 +5,7 @@ import RuntimeCore
 import TestSupport
 import Testing
 
-@Suite struct CrashTests {
+@Suite(.oneAtATime) struct CrashTests {
     /// A database during a run of random commits.
     final class Run {
         let disk = SimulatedDisk()

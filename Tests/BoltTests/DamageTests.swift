@@ -8,7 +8,7 @@ import Testing
 
 @testable import Bolt
 
-@Suite struct DamageTests {
+@Suite(.oneAtATime) struct DamageTests {
     /// A file with deep trees, exactly as long as its content.
     static func soundImage(seed: UInt64) throws -> [UInt8] {
         var options = BoltOptions()

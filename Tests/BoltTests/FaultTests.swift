@@ -6,7 +6,7 @@ import Testing
 
 @testable import Bolt
 
-@Suite struct FaultTests {
+@Suite(.oneAtATime) struct FaultTests {
     static let path = "/db"
 
     /// A database with one committed key.
@@ -67,9 +67,11 @@ import Testing
         #expect(throws: BoltError.self) { try transaction.commit() }
         disk.intercept = nil
         disk.endProcess()
-        let started = contents(of: try Database.open(path: Self.path, in: disk).readTransactions.pin())
+        let started = contents(
+            of: try Database.open(path: Self.path, in: disk).readTransactions.pin())
         disk.losePower()
-        let durable = contents(of: try Database.open(path: Self.path, in: disk).readTransactions.pin())
+        let durable = contents(
+            of: try Database.open(path: Self.path, in: disk).readTransactions.pin())
         #expect(started == durable)
     }
 

@@ -8,7 +8,7 @@ import Testing
 
 @testable import Bolt
 
-@Suite struct GoldenTests {
+@Suite(.oneAtATime) struct GoldenTests {
     static let directory = URL(filePath: #filePath).deletingLastPathComponent()
         .appending(path: "testdata")
     static let names = ["etcd-3.4", "etcd-3.5", "bbolt-4096", "bbolt-8192"]

@@ -7,7 +7,7 @@ import Testing
 
 @testable import Bolt
 
-@Suite struct LargeTreeTests {
+@Suite(.oneAtATime) struct LargeTreeTests {
     private static let keys = 8 * FreeListLoader.leavesRead
     private static let pageSize = 1024
     private let disk = SimulatedDisk()

@@ -5,7 +5,7 @@ import RuntimeCore
 import TestSupport
 import Testing
 
-@Suite("Large values")
+@Suite("Large values", .oneAtATime)
 struct LargeValueTests {
     private static func value(_ number: Int, count: Int = 100_000) -> Bytes {
         Bytes([UInt8](repeating: UInt8(truncatingIfNeeded: number), count: count))

@@ -5,7 +5,7 @@ import RuntimeCore
 import TestSupport
 import Testing
 
-@Suite struct ModelTests {
+@Suite(.oneAtATime) struct ModelTests {
     static let path = "/db"
 
     /// A database and its model.

@@ -9,7 +9,7 @@ import Testing
 
 @testable import Bolt
 
-@Suite struct SnapshotTests {
+@Suite(.oneAtATime) struct SnapshotTests {
     static let path = "/db"
 
     static func put(_ database: Database, _ key: Bytes, _ value: Bytes) throws {

@@ -6,7 +6,7 @@ import Testing
 
 @testable import Bolt
 
-@Suite struct ShrinkTests {
+@Suite(.oneAtATime) struct ShrinkTests {
     static let path = "/db"
 
     /// A database of which most was deleted; the rest is spread over the whole file.

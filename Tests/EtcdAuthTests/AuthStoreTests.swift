@@ -50,7 +50,7 @@ private final class Fixture {
     }
 }
 
-@Suite("Auth store")
+@Suite("Auth store", .oneAtATime)
 struct AuthStoreTests {
     @Test("starts at revision 1 and disabled, and then permits everything")
     func beginning() throws {

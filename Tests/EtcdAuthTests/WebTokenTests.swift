@@ -3,6 +3,7 @@
 import Crypto
 import EtcdAuth
 import RuntimeCore
+import TestSupport
 import Testing
 
 private let keyPairs: [(WebTokenAlgorithm, String, String)] = [
@@ -15,7 +16,7 @@ private let keyPairs: [(WebTokenAlgorithm, String, String)] = [
     (.edDSA, TokenKeys.ed25519, TokenKeys.ed25519Public),
 ]
 
-@Suite("Signed tokens")
+@Suite("Signed tokens", .oneAtATime)
 struct WebTokenTests {
     private static let info = AuthInfo(username: "al\"ice", revision: 42)
     private static func at(_ seconds: Int64) -> WallTime {

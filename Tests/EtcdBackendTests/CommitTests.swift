@@ -7,7 +7,7 @@ import Testing
 
 @testable import EtcdBackend
 
-@Suite("Commits")
+@Suite("Commits", .oneAtATime)
 struct CommitTests {
     private let directory = TemporaryDirectory()
 

@@ -100,7 +100,7 @@ private struct Reader {
     }
 }
 
-@Suite("Concurrency")
+@Suite("Concurrency", .oneAtATime)
 struct ConcurrencyTests {
     @Test("readers find every expected revision during commits, compactions and defragmentations")
     func readersBesideTheWriter() throws {

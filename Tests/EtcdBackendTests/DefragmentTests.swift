@@ -7,7 +7,7 @@ import Testing
 
 @testable import EtcdBackend
 
-@Suite("Defragmentation")
+@Suite("Defragmentation", .oneAtATime)
 struct DefragmentTests {
     private let directory = TemporaryDirectory()
     private let files = PosixFileSystem()
@@ -190,7 +190,7 @@ struct DefragmentTests {
     }
 }
 
-@Suite("Replacement")
+@Suite("Replacement", .oneAtATime)
 struct ReplacementTests {
     private let directory = TemporaryDirectory()
     private let files = PosixFileSystem()

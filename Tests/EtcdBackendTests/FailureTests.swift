@@ -137,7 +137,7 @@ private final class FaultyLife {
     }
 }
 
-@Suite("Failures")
+@Suite("Failures", .oneAtATime)
 struct FailureTests {
     private func operationCount() throws -> Int {
         let life = FaultyLife(.other)

@@ -99,7 +99,7 @@ private struct History {
     }
 }
 
-@Suite("Model")
+@Suite("Model", .oneAtATime)
 struct ModelTests {
     @Test(
         "views show the model's content after random operations",

@@ -1,11 +1,12 @@
 //  The sorted blocks of a batch, compared with a dictionary.
 
 import RuntimeCore
+import TestSupport
 import Testing
 
 @testable import EtcdBackend
 
-@Suite("Ordered writes")
+@Suite("Ordered writes", .oneAtATime)
 struct OrderedWritesTests {
     static func write(_ key: Bytes, _ value: Bytes?) -> Write {
         Write(prefix: key.withUnsafeBytes { KeyOrder.prefix($0) }, key: key, value: value)

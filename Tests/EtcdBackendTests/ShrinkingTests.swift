@@ -6,7 +6,7 @@ import Testing
 
 @testable import EtcdBackend
 
-@Suite("Shrinking")
+@Suite("Shrinking", .oneAtATime)
 struct ShrinkingTests {
     private let disk = SimulatedDisk()
 

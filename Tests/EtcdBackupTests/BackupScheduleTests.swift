@@ -3,11 +3,12 @@
 import EtcdConfig
 import Raft
 import RuntimeCore
+import TestSupport
 import Testing
 
 @testable import EtcdBackup
 
-@Suite struct BackupScheduleTests {
+@Suite(.oneAtATime) struct BackupScheduleTests {
     private static let hour: Int64 = 3_600_000_000_000
     private static let now = WallTime(unixNanoseconds: 1_700_000_000_000_000_000)
 

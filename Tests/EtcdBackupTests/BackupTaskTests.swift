@@ -22,7 +22,7 @@ private struct WrongClock: Clock {
     }
 }
 
-@Suite struct BackupTaskTests {
+@Suite(.oneAtATime) struct BackupTaskTests {
     private static let hour: Int64 = 3_600_000_000_000
 
     private let place = TemporaryDirectory()

@@ -1,12 +1,13 @@
 //  Signatures of S3 requests.
 
 import RuntimeCore
+import TestSupport
 import Testing
 
 @testable import EtcdBackup
 
 /// The first four are examples of Amazon's documentation, the last one was signed by botocore.
-@Suite struct S3RequestTests {
+@Suite(.oneAtATime) struct S3RequestTests {
     private static let host = "examplebucket.s3.amazonaws.com"
 
     private func signature(

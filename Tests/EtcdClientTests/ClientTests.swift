@@ -5,11 +5,12 @@ import EtcdProto
 import HTTPTestSupport
 import NIOCore
 import RuntimeCore
+import TestSupport
 import Testing
 
 @testable import EtcdClient
 
-@Suite("v3 client", .timeLimit(.minutes(2)))
+@Suite("v3 client", .oneAtATime, .timeLimit(.minutes(2)))
 struct ClientTests {
     @Test("sends many calls over one connection, with their time limits")
     func unary() async throws {

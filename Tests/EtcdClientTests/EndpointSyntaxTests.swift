@@ -1,9 +1,10 @@
 //  The forms of endpoints.
 
 import EtcdClient
+import TestSupport
 import Testing
 
-@Suite("forms of endpoints")
+@Suite("forms of endpoints", .oneAtATime)
 struct EndpointSyntaxTests {
     @Test(
         "an endpoint becomes an origin",

@@ -15,7 +15,7 @@ private let serving: [String: CallScript] = [
 ]
 private let stopped = GRPCStatus(.unavailable, "etcdserver: server stopped")
 
-@Suite("v3 client: endpoints and repetitions", .timeLimit(.minutes(2)))
+@Suite("v3 client: endpoints and repetitions", .oneAtATime, .timeLimit(.minutes(2)))
 struct FailoverTests {
     @Test("spreads calls over the members")
     func spreads() async throws {

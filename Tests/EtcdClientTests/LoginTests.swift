@@ -6,6 +6,7 @@ import EtcdProto
 import HTTPTestSupport
 import NIOCore
 import RuntimeCore
+import TestSupport
 import Testing
 
 private let root = ClientSettings.User(name: "root", password: "secret")
@@ -30,7 +31,7 @@ private final class Accounts: Sendable {
     }
 }
 
-@Suite("v3 client: login", .timeLimit(.minutes(2)))
+@Suite("v3 client: login", .oneAtATime, .timeLimit(.minutes(2)))
 struct LoginTests {
     @Test(
         "logs in once for concurrent calls, and again when the token is rejected",

@@ -26,7 +26,7 @@ private func untilCancelled() async throws(GRPCStatus) {
     try await (NIODeadline.now() + .hours(1)).wait()
 }
 
-@Suite("v3 client: sessions and locks", .timeLimit(.minutes(2)))
+@Suite("v3 client: sessions and locks", .oneAtATime, .timeLimit(.minutes(2)))
 struct SessionTests {
     @Test("a renewal that hangs is overtaken by another one")
     func hedges() async throws {

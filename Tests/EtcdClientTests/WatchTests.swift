@@ -65,7 +65,7 @@ extension ClientStream<WatchResponse> {
     }
 }
 
-@Suite("v3 client: watches", .timeLimit(.minutes(2)))
+@Suite("v3 client: watches", .oneAtATime, .timeLimit(.minutes(2)))
 struct WatchTests {
     private let member = WatchScript()
 

@@ -1,10 +1,11 @@
 //  The command line of the tools: accepted arguments, and errors.
 
+import TestSupport
 import Testing
 
 @testable import EtcdCommandLine
 
-@Suite struct CommandLineTests {
+@Suite(.oneAtATime) struct CommandLineTests {
     private static let tree = ToolCommand(
         use: "tool", short: "",
         inheritedFlags: [

@@ -5,7 +5,7 @@ import Testing
 
 @testable import EtcdCommandLine
 
-@Suite struct ProgressLineTests {
+@Suite(.oneAtATime) struct ProgressLineTests {
     /// Returns the text after some seconds.
     private func text(_ done: Int, of total: Int, unit: String = "", seconds: Int) -> String {
         let clock = ManualClock()

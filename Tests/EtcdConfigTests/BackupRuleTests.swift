@@ -1,10 +1,11 @@
 //  The settings of scheduled backups.
 
+import TestSupport
 import Testing
 
 @testable import EtcdConfig
 
-@Suite struct BackupRuleTests {
+@Suite(.oneAtATime) struct BackupRuleTests {
     @Test(
         "A URL names a directory or a prefix in a bucket",
         arguments: [

@@ -1,6 +1,7 @@
 //  The local member in --initial-cluster, and its advertised addresses.
 
 import EtcdConfig
+import TestSupport
 import Testing
 
 private let three = "a=http://10.0.0.1:2380,b=http://10.0.0.2:2380,c=http://10.0.0.3:2380"
@@ -108,7 +109,7 @@ private let clusterRules: [Rejection] = [
         "--initial-cluster-state new", warning: true),
 ]
 
-@Suite("Initial cluster")
+@Suite("Initial cluster", .oneAtATime)
 struct ClusterRuleTests {
     private let host = ConfigHost(defaultAddress: { "192.0.2.7" })
 

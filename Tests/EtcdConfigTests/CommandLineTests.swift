@@ -1,6 +1,7 @@
 //  The grammar of the command line, its errors, and the precedence of sources.
 
 import EtcdConfig
+import TestSupport
 import Testing
 
 /// Arguments, and the first line that etcd 3.4.23 writes to standard error.
@@ -55,7 +56,7 @@ private let badLines: [(words: [String], message: String)] = [
     ),
 ]
 
-@Suite("Command line")
+@Suite("Command line", .oneAtATime)
 struct CommandLineTests {
     @Test("errors have etcd's text, code 2 and a hint about --help", arguments: badLines)
     func bad(_ words: [String], _ message: String) {

@@ -1,6 +1,7 @@
 //  The table of commands, and the help, manual page, completion and health checks derived from it.
 
 import EtcdConfig
+import TestSupport
 import Testing
 
 private func query(
@@ -16,7 +17,7 @@ private func query(
     return query
 }
 
-@Suite("Commands")
+@Suite("Commands", .oneAtATime)
 struct CommandTests {
     @Test("every command and option has a help text")
     func help() {
@@ -120,7 +121,7 @@ struct CommandTests {
     }
 }
 
-@Suite("Log rotation")
+@Suite("Log rotation", .oneAtATime)
 struct LogRotationTests {
     private func rotation(_ json: String) -> ServerConfig.LogRotation? {
         let outcome = load([

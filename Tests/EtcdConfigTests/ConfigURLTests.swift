@@ -1,9 +1,10 @@
 //  URLs in settings.
 
 import EtcdConfig
+import TestSupport
 import Testing
 
-@Suite("URLs in settings")
+@Suite("URLs in settings", .oneAtATime)
 struct ConfigURLTests {
     @Test("are parsed, and keep their text")
     func parts() throws {

@@ -1,9 +1,10 @@
 //  Feature gates: etcd's names, defaults and errors, and the older flags of the same features.
 
 import EtcdConfig
+import TestSupport
 import Testing
 
-@Suite("Feature gates")
+@Suite("Feature gates", .oneAtATime)
 struct FeatureGateTests {
     private func enabled(_ words: String...) -> Set<FeatureGate>? {
         started(load(words))?.featureGates

@@ -1,5 +1,6 @@
 //  The command line of `grpc-proxy start`.
 
+import TestSupport
 import Testing
 
 @testable import EtcdConfig
@@ -8,7 +9,7 @@ private func parse(_ words: String...) -> GRPCProxyOptions.Outcome {
     GRPCProxyOptions.parse(["start"] + words)
 }
 
-@Suite("gRPC proxy command line")
+@Suite("gRPC proxy command line", .oneAtATime)
 struct GRPCProxyOptionsTests {
     @Test("own flags and settings of a member can be mixed")
     func flags() throws {

@@ -1,6 +1,7 @@
 //  The settings of a member that joins a running cluster with --join.
 
 import EtcdConfig
+import TestSupport
 import Testing
 
 private let rules: [Rejection] = [
@@ -30,7 +31,7 @@ private let rules: [Rejection] = [
         "--initial-advertise-peer-urls http://10.0.0.4:2380"),
 ]
 
-@Suite("Joining a running cluster")
+@Suite("Joining a running cluster", .oneAtATime)
 struct JoinRuleTests {
     private let host = ConfigHost(defaultAddress: { "192.0.2.7" })
 

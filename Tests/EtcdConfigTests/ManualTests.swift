@@ -3,6 +3,7 @@
 
 import EtcdConfig
 import Glibc
+import TestSupport
 import Testing
 
 /// The top directory of the repository, without symbolic links.
@@ -73,7 +74,7 @@ private func manualTables() -> String {
     return text + "\n"
 }
 
-@Suite("Manual and samples")
+@Suite("Manual and samples", .oneAtATime)
 struct ManualTests {
     @Test("the manual's tables agree with the table of settings")
     func manual() throws {

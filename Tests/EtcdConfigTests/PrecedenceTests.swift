@@ -1,9 +1,10 @@
 //  Flags override variables, which override a KEY=VALUE file. A YAML file replaces all others.
 
 import EtcdConfig
+import TestSupport
 import Testing
 
-@Suite("Precedence")
+@Suite("Precedence", .oneAtATime)
 struct PrecedenceTests {
     private let file = ["/c": "# [member]\nETCD_NAME=file\nETCD_MAX_WALS='7'\n"]
 
@@ -89,7 +90,7 @@ struct PrecedenceTests {
     }
 }
 
-@Suite("Configuration files")
+@Suite("Configuration files", .oneAtATime)
 struct ConfigFileTests {
     @Test("the format is detected by the content, not by the name")
     func form() {

@@ -1,9 +1,10 @@
 //  Rules that differ for a proxy.
 
 import EtcdConfig
+import TestSupport
 import Testing
 
-@Suite("Rules for a proxy")
+@Suite("Rules for a proxy", .oneAtATime)
 struct ProxyRuleTests {
     private let cluster =
         "--initial-cluster=infra0=http://10.0.0.1:2380,infra1=http://10.0.0.2:2380"

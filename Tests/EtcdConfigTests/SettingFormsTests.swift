@@ -1,6 +1,7 @@
 //  Every setting in every format.
 
 import EtcdConfig
+import TestSupport
 import Testing
 
 /// A value that is not the default.
@@ -51,7 +52,7 @@ private func expected(_ setting: Setting) -> String {
     return "\(start)\"\(value == "77s" ? "1m17s" : value)\""
 }
 
-@Suite("Every setting")
+@Suite("Every setting", .oneAtATime)
 struct SettingFormsTests {
     @Test("can be a flag with one or two dashes, and with = or a space", arguments: Setting.all)
     func flag(_ setting: Setting) {
@@ -129,7 +130,7 @@ struct SettingFormsTests {
     }
 }
 
-@Suite("Table of settings")
+@Suite("Table of settings", .oneAtATime)
 struct SettingTableTests {
     @Test("contains every flag of etcd's documentation")
     func complete() {

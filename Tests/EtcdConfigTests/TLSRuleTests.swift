@@ -1,6 +1,7 @@
 //  Rules for TLS settings, with etcd's texts.
 
 import EtcdConfig
+import TestSupport
 import Testing
 
 private let pair = ["--cert-file=/c", "--key-file=/k"]
@@ -61,7 +62,7 @@ private let tlsRules: [([String], String)] = [
     ),
 ]
 
-@Suite("Rules for TLS")
+@Suite("Rules for TLS", .oneAtATime)
 struct TLSRuleTests {
     @Test("are equal to etcd's", arguments: tlsRules)
     func rules(words: [String], message: String) {

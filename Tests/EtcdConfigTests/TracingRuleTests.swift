@@ -1,10 +1,11 @@
 //  The settings of distributed tracing.
 
+import TestSupport
 import Testing
 
 @testable import EtcdConfig
 
-@Suite struct TracingRuleTests {
+@Suite(.oneAtATime) struct TracingRuleTests {
     private static let on = "--enable-distributed-tracing"
 
     @Test("Tracing is off by default, and has etcd's defaults")

@@ -1,6 +1,7 @@
 //  Every rule between settings, with etcd's texts and the corrected line.
 
 import EtcdConfig
+import TestSupport
 import Testing
 
 struct Rejection: Sendable, CustomTestStringConvertible {
@@ -178,7 +179,7 @@ private let addressRules: [Rejection] = [
         "--initial-advertise-peer-urls http://10.0.0.1:2380", warning: true),
 ]
 
-@Suite("Rules between settings")
+@Suite("Rules between settings", .oneAtATime)
 struct ValidationTests {
     private let host = ConfigHost(defaultAddress: { "192.0.2.7" })
 

@@ -1,9 +1,10 @@
 //  YAML files of settings, parsed as by etcd.
 
 import EtcdConfig
+import TestSupport
 import Testing
 
-@Suite("YAML files")
+@Suite("YAML files", .oneAtATime)
 struct YAMLFileTests {
     private static func outcome(_ text: String) -> ConfigOutcome {
         load(["--config-file=/c"], files: ["/c": text])

@@ -1,11 +1,12 @@
 //  Arguments and output with arbitrary bytes.
 
 import RuntimeCore
+import TestSupport
 import Testing
 
 @testable import EtcdCtl
 
-@Suite struct ArgumentTests {
+@Suite(.oneAtATime) struct ArgumentTests {
     @Test(
         "Text holds any bytes",
         arguments: [

@@ -1,6 +1,7 @@
 //  The end of a command whose task is cancelled.
 
 import Glibc
+import TestSupport
 import Testing
 
 @testable import EtcdCtl
@@ -49,7 +50,7 @@ private struct Script {
     }
 }
 
-@Suite("child processes", .timeLimit(.minutes(1)))
+@Suite("child processes", .oneAtATime, .timeLimit(.minutes(1)))
 struct ChildProcessTests {
     private static let sleeper = "sh -c 'echo $$ >>$LOG; exec sleep 600'"
 

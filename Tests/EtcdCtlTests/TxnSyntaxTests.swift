@@ -3,11 +3,12 @@
 import EtcdCommandLine
 import EtcdProto
 import RuntimeCore
+import TestSupport
 import Testing
 
 @testable import EtcdCtl
 
-@Suite struct TxnSyntaxTests {
+@Suite(.oneAtATime) struct TxnSyntaxTests {
     @Test(
         "Conditions",
         arguments: [

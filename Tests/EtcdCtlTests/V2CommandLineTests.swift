@@ -1,11 +1,12 @@
 //  The command line of etcdctl for the v2 API.
 
 import EtcdConfig
+import TestSupport
 import Testing
 
 @testable import EtcdCtl
 
-@Suite struct V2CommandLineTests {
+@Suite(.oneAtATime) struct V2CommandLineTests {
     private static let flags = [
         V2Flag("recursive", .boolean, "all", alias: "r"),
         V2Flag("ttl", .integer, "seconds", initial: "0"), V2Flag("roles", .list, "roles"),

@@ -3,11 +3,12 @@
 import EtcdCommandLine
 import EtcdProto
 import RuntimeCore
+import TestSupport
 import Testing
 
 @testable import EtcdCtl
 
-@Suite struct WatchArgumentsTests {
+@Suite(.oneAtATime) struct WatchArgumentsTests {
     private static func parse(
         _ line: String, key: String = "", rangeEnd: String = ""
     ) throws -> WatchArguments {

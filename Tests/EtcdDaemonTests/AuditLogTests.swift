@@ -10,7 +10,7 @@ import Testing
 @testable import EtcdConfig
 @testable import EtcdDaemon
 
-@Suite("Audit log")
+@Suite("Audit log", .oneAtATime)
 struct AuditLogTests {
     private let record = AuditRecord(
         api: .grpc, method: "/etcdserverpb.KV/Put", isWrite: true, user: "al\"ice",

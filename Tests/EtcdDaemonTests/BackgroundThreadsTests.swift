@@ -1,11 +1,12 @@
 //  Threads that start with the first work.
 
 import RuntimeCore
+import TestSupport
 import Testing
 
 @testable import EtcdDaemon
 
-@Suite("Background threads")
+@Suite("Background threads", .oneAtATime)
 struct BackgroundThreadsTests {
     @Test("work starts the threads, and is ignored after the shutdown", arguments: [false, true])
     func lifetime(startsLater: Bool) async {

@@ -6,6 +6,7 @@ import EtcdTransport
 import NIOCore
 import Raft
 import RuntimeCore
+import TestSupport
 import Testing
 
 import struct NIOHTTP1.HTTPHeaders
@@ -32,7 +33,7 @@ private struct PretendPeer: HTTPHandler {
     }
 }
 
-@Suite("Cluster queries", .timeLimit(.minutes(1)))
+@Suite("Cluster queries", .oneAtATime, .timeLimit(.minutes(1)))
 struct ClusterQueriesTests {
     @Test("members and versions are read, and a member with an empty list is skipped")
     func responses() async throws {

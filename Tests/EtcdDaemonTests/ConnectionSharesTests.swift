@@ -2,11 +2,12 @@
 
 import EtcdNet
 import RuntimeCore
+import TestSupport
 import Testing
 
 @testable import EtcdDaemon
 
-@Suite("Connection shares")
+@Suite("Connection shares", .oneAtATime)
 struct ConnectionSharesTests {
     @Test(
         "peers and metrics have fixed shares, and clients the rest",

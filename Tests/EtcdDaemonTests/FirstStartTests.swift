@@ -16,7 +16,7 @@ private struct SilentHandler: HTTPHandler {
     func handle(_ head: HTTPRequestHead, body: ByteBuffer, responder: any HTTPResponder) {}
 }
 
-@Suite("First start", .timeLimit(.minutes(1)))
+@Suite("First start", .oneAtATime, .timeLimit(.minutes(1)))
 struct FirstStartTests {
     private static let ports = ["listen-client-urls", "listen-metrics-urls", "listen-peer-urls"]
 

@@ -5,7 +5,7 @@ import Testing
 
 @testable import EtcdDaemon
 
-@Suite("Host names")
+@Suite("Host names", .oneAtATime)
 struct HostNamesTests {
     private let urls = ["http://m0:2380", "http://10.0.0.1:2380", "http://m1:2380"]
 

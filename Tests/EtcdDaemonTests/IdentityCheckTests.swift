@@ -2,11 +2,12 @@
 
 import EtcdMembership
 import Raft
+import TestSupport
 import Testing
 
 @testable import EtcdDaemon
 
-@Suite("Identity of a process")
+@Suite("Identity of a process", .oneAtATime)
 struct IdentityCheckTests {
     private func decision(
         _ occupants: [String: IdentityCheck.Occupant], isAddressed: Bool = false, isClaimed: Bool

@@ -6,6 +6,7 @@ import EtcdServer
 import EtcdTransport
 import Raft
 import RuntimeCore
+import TestSupport
 import Testing
 
 @testable import EtcdDaemon
@@ -91,7 +92,7 @@ private func outcome(_ plan: JoinPlan, _ change: (inout Scene) -> Void = { _ in 
     }
 }
 
-@Suite("Joining a running cluster")
+@Suite("Joining a running cluster", .oneAtATime)
 struct JoinPlanTests {
     @Test("a new member is added, and the lost one stays until it has been replaced")
     func additions() {
@@ -247,7 +248,7 @@ struct JoinPlanTests {
     }
 }
 
-@Suite("Learner that becomes a voter")
+@Suite("Learner that becomes a voter", .oneAtATime)
 struct PromotionPlanTests {
     private func outcome(replaces: Bool = true, _ change: (inout Scene) -> Void = { _ in })
         -> PromotionPlan.Step
@@ -280,7 +281,7 @@ struct PromotionPlanTests {
     }
 }
 
-@Suite("Learner that catches up")
+@Suite("Learner that catches up", .oneAtATime)
 struct CatchUpTests {
     /// The number of the first successful check.
     private func first(_ indexes: [(applied: LogIndex, committed: LogIndex)]) -> Int? {

@@ -1,11 +1,12 @@
 //  The condition for keep-alives to the service manager.
 
 import RuntimeCore
+import TestSupport
 import Testing
 
 @testable import EtcdDaemon
 
-@Suite("Liveness")
+@Suite("Liveness", .oneAtATime)
 struct LivenessTests {
     private static let cases: [(UInt64?, Int, Bool)] = [
         (nil, 0, true),

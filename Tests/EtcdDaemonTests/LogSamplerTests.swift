@@ -24,7 +24,7 @@ final class KeptLines: LogDestination {
     }
 }
 
-@Suite("Log sampling")
+@Suite("Log sampling", .oneAtATime)
 struct LogSamplerTests {
     private let clock = ManualClock()
     private let lines = KeptLines()

@@ -9,7 +9,7 @@ import Testing
 
 @testable import EtcdDaemon
 
-@Suite("Release check")
+@Suite("Release check", .oneAtATime)
 struct ReleaseCheckTests {
     private let database = emptyV3State()
 

@@ -4,6 +4,7 @@ import EtcdServer
 import RuntimeCore
 import RuntimePosix
 import Synchronization
+import TestSupport
 import Testing
 
 @testable import EtcdDaemon
@@ -37,7 +38,7 @@ private final class FickleHost: RoleHost {
     }
 }
 
-@Suite("Role threads")
+@Suite("Role threads", .oneAtATime)
 struct ThreadTests {
     @Test("all messages arrive once and in order")
     func delivers() {

@@ -36,7 +36,7 @@ private final class LogReader: ReplyPort {
     }
 }
 
-@Suite("Role wiring", .timeLimit(.minutes(1)))
+@Suite("Role wiring", .oneAtATime, .timeLimit(.minutes(1)))
 struct RoleWiringTests {
     private static let members = ClusterFormation.initialMembers(
         [("a", "http://a:1"), ("b", "http://b:1"), ("c", "http://c:1")], token: "t")

@@ -8,7 +8,7 @@ import Testing
 @testable import EtcdConfig
 @testable import EtcdDaemon
 
-@Suite("Log rotation")
+@Suite("Log rotation", .oneAtATime)
 struct RotatingLogTests {
     @Test(
         "old files are deleted after the configured number of days, however large",

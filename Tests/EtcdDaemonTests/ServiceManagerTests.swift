@@ -50,7 +50,7 @@ enum SystemdImplementation: CaseIterable, Codable {
     }
 }
 
-@Suite("systemd")
+@Suite("systemd", .oneAtATime)
 struct ServiceManagerTests {
     @Test(
         "systemd is notified of readiness and receives keep-alives",

@@ -7,7 +7,7 @@ import Testing
 
 @testable import EtcdDaemon
 
-@Suite("First log message")
+@Suite("First log message", .oneAtATime)
 struct StartLogTests {
     @Test("has etcd's names for the settings, and numbers and lists in JSON")
     func settings() throws {

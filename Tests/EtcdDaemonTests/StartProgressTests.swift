@@ -8,7 +8,7 @@ import Testing
 
 @testable import EtcdDaemon
 
-@Suite struct StartProgressTests {
+@Suite(.oneAtATime) struct StartProgressTests {
     @Test("A step that takes long logs its progress every ten seconds, until it ends")
     func steps() {
         let loop = EmbeddedEventLoop()

@@ -9,6 +9,7 @@ import NIOEmbedded
 import Raft
 import Simulator
 import Synchronization
+import TestSupport
 import Testing
 
 @testable import EtcdDaemon
@@ -20,7 +21,7 @@ private struct NoRelay: QueryRelay {
     }
 }
 
-@Suite("Requests without a reply", .timeLimit(.minutes(1)))
+@Suite("Requests without a reply", .oneAtATime, .timeLimit(.minutes(1)))
 struct UnansweredTests {
     private let replica: Replica
     private let handler: RequestHandler

@@ -3,6 +3,7 @@
 import EtcdNet
 import EtcdProto
 import RuntimeCore
+import TestSupport
 import Testing
 
 @testable import EtcdDiagnosis
@@ -275,7 +276,7 @@ private let faults: [Fault] = [
     },
 ]
 
-@Suite("Diagnosis")
+@Suite("Diagnosis", .oneAtATime)
 struct DiagnosisTests {
     @Test("names each fault, and nothing else", arguments: faults)
     fileprivate func fault(_ fault: Fault) throws {

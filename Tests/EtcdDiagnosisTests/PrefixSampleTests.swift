@@ -2,11 +2,12 @@
 
 import EtcdProto
 import RuntimeCore
+import TestSupport
 import Testing
 
 @testable import EtcdDiagnosis
 
-@Suite("Prefix samples")
+@Suite("Prefix samples", .oneAtATime)
 struct PrefixSampleTests {
     /// Responds like a member with these keys.
     private static func range(

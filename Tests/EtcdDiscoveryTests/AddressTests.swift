@@ -3,11 +3,12 @@
 import EtcdConfig
 import EtcdNet
 import RuntimeCore
+import TestSupport
 import Testing
 
 @testable import EtcdDiscovery
 
-@Suite("Discovery addresses")
+@Suite("Discovery addresses", .oneAtATime)
 struct AddressTests {
     @Test(
         "a URL consists of an address and a token",

@@ -13,7 +13,7 @@ private let you = RegisteredMember(id: "2b", value: "you=http://10.0.0.2:2380")
 private let they = RegisteredMember(
     id: "3c", value: "they=http://10.0.0.3:2380,they=http://10.0.1.3:2380")
 
-@Suite("Discovery")
+@Suite("Discovery", .oneAtATime)
 struct DiscoveryTests {
     private func discovery(
         _ registry: FakeRegistry, version: Discovery.Version = .v2, naps: Naps = Naps()

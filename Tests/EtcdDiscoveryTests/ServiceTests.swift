@@ -7,7 +7,7 @@ import Testing
 
 @testable import EtcdDiscovery
 
-@Suite("Discovery by DNS")
+@Suite("Discovery by DNS", .oneAtATime)
 struct ServiceTests {
     /// A record of a domain, and the member's name.
     private static let hosts = [

@@ -53,7 +53,7 @@ private final class ForgetfulService: HTTPHandler {
     }
 }
 
-@Suite("v2 discovery tokens", .timeLimit(.minutes(1)))
+@Suite("v2 discovery tokens", .oneAtATime, .timeLimit(.minutes(1)))
 struct V2RegistryTests {
     private func with(
         _ service: ForgetfulService, _ body: (V2Registry) async throws -> Void

@@ -8,6 +8,7 @@ import NIOEmbedded
 import Raft
 import Simulator
 import Synchronization
+import TestSupport
 import Testing
 
 @testable import EtcdServer
@@ -52,7 +53,7 @@ private final class Renewal {
     }
 }
 
-@Suite("Procedure driver")
+@Suite("Procedure driver", .oneAtATime)
 struct ProcedureDriverTests {
     @Test("a request is repeated until a leader responds")
     func repeated() {

@@ -15,7 +15,7 @@ private final class Reader: ReadIndexWaiter {
     func barrierEnded(_ failure: ServerError?) { outcomes.append(failure) }
 }
 
-@Suite("ReadIndex batches")
+@Suite("ReadIndex batches", .oneAtATime)
 struct ReadIndexBatchTests {
     private let loop = EmbeddedEventLoop()
     private let fixture = ReplicaFixture()

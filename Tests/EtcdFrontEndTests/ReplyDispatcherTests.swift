@@ -4,6 +4,7 @@ import EtcdFrontEnd
 import EtcdServer
 import NIOCore
 import NIOEmbedded
+import TestSupport
 import Testing
 
 private final class Recorder: ReplyReceiver {
@@ -19,7 +20,7 @@ private final class OpenResponse: EndlessResponse {
     func memberStops() { endings += 1 }
 }
 
-@Suite("Reply dispatcher")
+@Suite("Reply dispatcher", .oneAtATime)
 struct ReplyDispatcherTests {
     private let loop = EmbeddedEventLoop()
     private let dispatchers: ReplyDispatchers

@@ -1,11 +1,12 @@
 //  Rate limits by user and by key prefix.
 
 import RuntimeCore
+import TestSupport
 import Testing
 
 @testable import EtcdFrontEnd
 
-@Suite("Request limits")
+@Suite("Request limits", .oneAtATime)
 struct RequestLimitsTests {
     private func at(_ milliseconds: UInt64) -> Instant {
         Instant(nanoseconds: 1_000_000_000_000 + milliseconds * 1_000_000)

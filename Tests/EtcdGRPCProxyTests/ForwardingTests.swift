@@ -15,7 +15,7 @@ private let statusPath = StatusRequest.method.path
 private let snapshotPath = SnapshotRequest.method.path
 private let memberListPath = MemberListRequest.method.path
 
-@Suite("Forwarded calls", .timeLimit(.minutes(2)))
+@Suite("Forwarded calls", .oneAtATime, .timeLimit(.minutes(2)))
 struct ForwardingTests {
     /// Returns the requested key as the only one, with the number of the request as its value.
     private static func range(_ count: Counter) -> CallScript {

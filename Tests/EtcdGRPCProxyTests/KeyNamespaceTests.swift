@@ -2,11 +2,12 @@
 
 import EtcdProto
 import RuntimeCore
+import TestSupport
 import Testing
 
 @testable import EtcdGRPCProxy
 
-@Suite("Namespace")
+@Suite("Namespace", .oneAtATime)
 struct KeyNamespaceTests {
     private let namespace = KeyNamespace(Bytes("app/"))
 

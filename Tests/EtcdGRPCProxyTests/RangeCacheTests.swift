@@ -3,11 +3,12 @@
 import EtcdProto
 import NIOCore
 import RuntimeCore
+import TestSupport
 import Testing
 
 @testable import EtcdGRPCProxy
 
-@Suite("Range cache")
+@Suite("Range cache", .oneAtATime)
 struct RangeCacheTests {
     private let cache = RangeCache(ageMax: .seconds(10))
     private let one = RangeRequest(key: Bytes("b"), serializable: true)

@@ -16,7 +16,7 @@ private func put(_ key: String, revision: Int64, previous: String? = nil) -> Eve
         prevKV: previous.map { KeyValue(key: Bytes(key), value: Bytes($0)) })
 }
 
-@Suite("Shared watches", .timeLimit(.minutes(2)))
+@Suite("Shared watches", .oneAtATime, .timeLimit(.minutes(2)))
 struct WatchTests {
     private let watches = ScriptedWatches(revision: 10)
     private let key = Bytes("k")

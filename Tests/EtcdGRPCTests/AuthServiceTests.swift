@@ -9,11 +9,12 @@ import NIOCore
 import NIOEmbedded
 import Raft
 import RuntimeCore
+import TestSupport
 import Testing
 
 @testable import EtcdGRPC
 
-@Suite("Auth service", .timeLimit(.minutes(1)))
+@Suite("Auth service", .oneAtATime, .timeLimit(.minutes(1)))
 struct AuthServiceTests {
     private static let range = "/etcdserverpb.KV/Range"
     private static let watch = "/etcdserverpb.Watch/Watch"

@@ -8,11 +8,12 @@ import LoneMember
 import NIOCore
 import NIOEmbedded
 import RuntimeCore
+import TestSupport
 import Testing
 
 @testable import EtcdGRPC
 
-@Suite("gRPC server with random input", .timeLimit(.minutes(2)))
+@Suite("gRPC server with random input", .oneAtATime, .timeLimit(.minutes(2)))
 struct CallFuzzTests {
     private static let paths = [
         "/etcdserverpb.KV/Put", "/etcdserverpb.KV/Range", "/etcdserverpb.KV/RangeStream",

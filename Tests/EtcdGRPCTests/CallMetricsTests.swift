@@ -2,11 +2,12 @@
 
 import EtcdProto
 import EtcdServer
+import TestSupport
 import Testing
 
 @testable import EtcdGRPC
 
-@Suite("Call metrics")
+@Suite("Call metrics", .oneAtATime)
 struct CallMetricsTests {
     private static let methods: [MethodDescriptor] = [
         .unary("etcdserverpb.KV", "Put") { (_: PutRequest, call: ServerCall<PutResponse>) in

@@ -4,6 +4,7 @@ import EtcdProto
 import EtcdServer
 import HTTPTestSupport
 import LoneMember
+import TestSupport
 import Testing
 
 @testable import EtcdGRPC
@@ -21,7 +22,7 @@ extension RecipeFixture {
     }
 }
 
-@Suite struct ElectionTests {
+@Suite(.oneAtATime) struct ElectionTests {
     @Test("the first candidate is elected, and can change its value")
     func elects() throws {
         let fixture = try RecipeFixture(leases: [1_000])

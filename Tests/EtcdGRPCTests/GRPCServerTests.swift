@@ -10,6 +10,7 @@ import NIOCore
 import NIOEmbedded
 import RuntimeCore
 import Synchronization
+import TestSupport
 import Testing
 
 @testable import EtcdGRPC
@@ -42,7 +43,7 @@ private final class EchoReceiver: RequestStreamHandler {
     func closed() { held.log.append("closed") }
 }
 
-@Suite("gRPC server", .timeLimit(.minutes(1)))
+@Suite("gRPC server", .oneAtATime, .timeLimit(.minutes(1)))
 struct GRPCServerTests {
     private static let head = ":status: 200, content-type: application/grpc"
     private static let put = "/etcdserverpb.KV/Put"

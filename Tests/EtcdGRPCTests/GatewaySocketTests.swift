@@ -6,6 +6,7 @@ import HTTPTestSupport
 import LoneMember
 import NIOCore
 import NIOEmbedded
+import TestSupport
 import Testing
 
 import struct NIOHTTP1.HTTPHeaders
@@ -43,7 +44,7 @@ private final class RecordingWriter: WebSocketWriter {
     func abort() { finish() }
 }
 
-@Suite struct GatewaySocketTests {
+@Suite(.oneAtATime) struct GatewaySocketTests {
     private static let fields = [
         ("Connection", "Upgrade"), ("Upgrade", "websocket"), ("Sec-WebSocket-Version", "13"),
         ("Sec-WebSocket-Key", "dGhlIHNhbXBsZSBub25jZQ=="),

@@ -15,7 +15,7 @@ import Testing
 
 @testable import EtcdGRPC
 
-@Suite struct GatewayTests {
+@Suite(.oneAtATime) struct GatewayTests {
     private static let header =
         "{\"cluster_id\":\"193\",\"member_id\":\"42\",\"revision\":\"REV\",\"raft_term\":\"2\"}"
 

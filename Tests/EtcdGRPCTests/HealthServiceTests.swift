@@ -9,7 +9,7 @@ import Testing
 
 @testable import EtcdGRPC
 
-@Suite("Health service")
+@Suite("Health service", .oneAtATime)
 struct HealthServiceTests {
     private static let head = ":status: 200, content-type: application/grpc"
 

@@ -8,6 +8,7 @@ import LoneMember
 import NIOCore
 import NIOEmbedded
 import RuntimeCore
+import TestSupport
 import Testing
 
 @testable import EtcdGRPC
@@ -34,7 +35,7 @@ private final class Pausing: RequestStreamHandler {
     func closed() {}
 }
 
-@Suite("Unfinished requests", .timeLimit(.minutes(1)))
+@Suite("Unfinished requests", .oneAtATime, .timeLimit(.minutes(1)))
 struct HeldRequestTests {
     private static let put = "/etcdserverpb.KV/Put"
     private static let message = ServiceFixture.bytes(

@@ -14,7 +14,7 @@ import Testing
 @testable import EtcdGRPC
 @testable import EtcdServer
 
-@Suite("KV service", .timeLimit(.minutes(1)))
+@Suite("KV service", .oneAtATime, .timeLimit(.minutes(1)))
 struct KVServiceTests {
     private static let range = "/etcdserverpb.KV/Range"
     private static let all = RangeRequest(key: [0], rangeEnd: [0])

@@ -5,6 +5,7 @@ import EtcdNet
 import NIOCore
 import NIOEmbedded
 import Synchronization
+import TestSupport
 import Testing
 
 @testable import EtcdGRPC
@@ -15,7 +16,7 @@ private final class WatchedCall: InterruptibleCall {
     func interrupt(_ status: GRPCStatus) { interruptions += 1 }
 }
 
-@Suite("Leader loss monitor", .timeLimit(.minutes(1)))
+@Suite("Leader loss monitor", .oneAtATime, .timeLimit(.minutes(1)))
 struct LeaderLossMonitorTests {
     @Test("ticks without a leader do not count while there are no calls")
     func idleTime() {

@@ -8,12 +8,13 @@ import LoneMember
 import NIOCore
 import NIOEmbedded
 import RuntimeCore
+import TestSupport
 import Testing
 
 @testable import EtcdGRPC
 @testable import EtcdServer
 
-@Suite("Lease service", .timeLimit(.minutes(1)))
+@Suite("Lease service", .oneAtATime, .timeLimit(.minutes(1)))
 struct LeaseServiceTests {
     private static let prefix = "/etcdserverpb.Lease/"
 

@@ -7,6 +7,7 @@ import HTTPTestSupport
 import LoneMember
 import Protobuf
 import RuntimeCore
+import TestSupport
 import Testing
 
 @testable import EtcdGRPC
@@ -55,7 +56,7 @@ struct RecipeFixture {
     }
 }
 
-@Suite struct LockTests {
+@Suite(.oneAtATime) struct LockTests {
     @Test("the first client receives the lock, and again with the same lease")
     func givesLock() throws {
         let fixture = try RecipeFixture(leases: [1_000])

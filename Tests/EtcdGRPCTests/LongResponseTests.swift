@@ -12,7 +12,7 @@ import Testing
 @testable import EtcdGRPC
 @testable import EtcdNet
 
-@Suite("Long responses", .timeLimit(.minutes(1)))
+@Suite("Long responses", .oneAtATime, .timeLimit(.minutes(1)))
 struct LongResponseTests {
     private static let range = "/etcdserverpb.KV/Range"
     private static let all = RangeRequest(key: [0], rangeEnd: [0])

@@ -4,11 +4,12 @@ import EtcdProto
 import EtcdServer
 import LoneMember
 import RuntimeCore
+import TestSupport
 import Testing
 
 @testable import EtcdGRPC
 
-@Suite("Maintenance service")
+@Suite("Maintenance service", .oneAtATime)
 struct MaintenanceServiceTests {
     private static let path = "/etcdserverpb.Maintenance/"
     private let fixture: ServiceFixture

@@ -6,11 +6,12 @@ import EtcdProto
 import HTTPTestSupport
 import LoneMember
 import RuntimeCore
+import TestSupport
 import Testing
 
 @testable import EtcdGRPC
 
-@Suite("Calls during the stop", .timeLimit(.minutes(1)))
+@Suite("Calls during the stop", .oneAtATime, .timeLimit(.minutes(1)))
 struct MemberStopTests {
     @Test(
         "open streams fail as unavailable, and so do later ones",

@@ -12,7 +12,7 @@ import Testing
 @testable import EtcdGRPC
 @testable import EtcdMVCC
 
-@Suite("Watchers of recipes")
+@Suite("Watchers of recipes", .oneAtATime)
 struct RecipeWatchTests {
     @Test("a watcher that cannot tell the hub of its room ends, instead of waiting forever")
     func fullMailbox() throws {

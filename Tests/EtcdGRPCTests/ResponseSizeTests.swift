@@ -5,11 +5,12 @@ import EtcdNet
 import EtcdProto
 import HTTPTestSupport
 import RuntimeCore
+import TestSupport
 import Testing
 
 @testable import EtcdGRPC
 
-@Suite("Response size", .timeLimit(.minutes(1)))
+@Suite("Response size", .oneAtATime, .timeLimit(.minutes(1)))
 struct ResponseSizeTests {
     private static let head = ":status: 200, content-type: application/grpc"
 

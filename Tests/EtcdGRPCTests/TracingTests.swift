@@ -9,7 +9,7 @@ import Testing
 
 @testable import EtcdGRPC
 
-@Suite("Distributed tracing")
+@Suite("Distributed tracing", .oneAtATime)
 struct TracingTests {
     private static let parent = "00f067aa0ba902b7"
     private static let trace = "4bf92f3577b34da6a3ce929d0e0e4736"

@@ -7,11 +7,12 @@ import LoneMember
 import NIOCore
 import NIOEmbedded
 import RuntimeCore
+import TestSupport
 import Testing
 
 @testable import EtcdGRPC
 
-@Suite("Watch service", .timeLimit(.minutes(1)))
+@Suite("Watch service", .oneAtATime, .timeLimit(.minutes(1)))
 struct WatchServiceTests {
     private static let path = "/etcdserverpb.Watch/Watch"
 

@@ -104,7 +104,7 @@ extension Fixture {
     }
 }
 
-@Suite("v2 users and roles")
+@Suite("v2 users and roles", .oneAtATime)
 struct AuthTests {
     @Test("are stored in the tree in etcd's format and order")
     func records() throws {

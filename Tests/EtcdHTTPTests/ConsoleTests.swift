@@ -11,6 +11,7 @@ import Protobuf
 import Raft
 import RuntimeCore
 import Synchronization
+import TestSupport
 import Testing
 
 import struct NIOHTTP1.HTTPHeaders
@@ -31,7 +32,7 @@ private final class FakePeerStatus: PeerStatusSource {
     }
 }
 
-@Suite("Console")
+@Suite("Console", .oneAtATime)
 struct ConsoleTests {
     private let peers = FakePeerStatus()
     private let fixture: Fixture

@@ -1,10 +1,11 @@
 //  Numbers in Go's format.
 
+import TestSupport
 import Testing
 
 @testable import EtcdHTTP
 
-@Suite struct GoTextTests {
+@Suite(.oneAtATime) struct GoTextTests {
     static let numbers: [(Double, String)] = [
         (0, "0"), (1, "1"), (-1.5, "-1.5"), (0.25, "0.25"), (100, "100"), (0.000001, "0.000001"),
         (0.0000001, "1e-7"), (1.25e-9, "1.25e-9"), (1e20, "100000000000000000000"),

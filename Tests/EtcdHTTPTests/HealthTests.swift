@@ -4,6 +4,7 @@ import EtcdServer
 import HTTPTestSupport
 import Raft
 import RuntimeCore
+import TestSupport
 import Testing
 
 import struct NIOHTTP1.HTTPHeaders
@@ -11,7 +12,7 @@ import struct NIOHTTP1.HTTPHeaders
 @testable import EtcdHTTP
 @testable import EtcdServer
 
-@Suite struct HealthTests {
+@Suite(.oneAtATime) struct HealthTests {
     private static let good = "{\"health\":\"true\",\"reason\":\"\"}"
 
     @Test func isHealthyAfterALinearizableRead() {

@@ -29,7 +29,7 @@ private func setEvent(_ value: String, previous: V2NodeView? = nil) -> V2Event {
     V2Event(action: .set, node: node("/message", value), previous: previous, storeIndex: 7)
 }
 
-@Suite struct KeysTests {
+@Suite(.oneAtATime) struct KeysTests {
     @Test func writesThroughTheLog() throws {
         let fixture = Fixture()
         let response = fixture.put("/message", "value=Hello+world&ttl=5")

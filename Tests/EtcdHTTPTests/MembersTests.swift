@@ -7,6 +7,7 @@ import EtcdServer
 import HTTPTestSupport
 import Raft
 import RuntimeCore
+import TestSupport
 import Testing
 
 import struct NIOHTTP1.HTTPHeaders
@@ -16,7 +17,7 @@ import struct NIOHTTP1.HTTPHeaders
 
 private let json = [("Content-Type", "application/json")]
 
-@Suite struct MembersTests {
+@Suite(.oneAtATime) struct MembersTests {
     @Test func listsMembers() {
         let response = Fixture().send("GET", "/v2/members/")
         #expect(response.status == 200)

@@ -4,6 +4,7 @@
 import EtcdProto
 import EtcdV2Store
 import RuntimeCore
+import TestSupport
 import Testing
 
 @testable import EtcdHTTP
@@ -23,7 +24,7 @@ private func parse(
     }
 }
 
-@Suite struct ParameterTests {
+@Suite(.oneAtATime) struct ParameterTests {
     /// Query of a PUT, error code, cause.
     static let rejections: [(String, Int, String)] = [
         ("prevIndex=x", 203, "invalid value for \"prevIndex\""),

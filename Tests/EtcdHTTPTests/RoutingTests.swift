@@ -4,13 +4,14 @@
 import EtcdProto
 import HTTPTestSupport
 import RuntimeCore
+import TestSupport
 import Testing
 
 import struct NIOHTTP1.HTTPHeaders
 
 @testable import EtcdHTTP
 
-@Suite struct RoutingTests {
+@Suite(.oneAtATime) struct RoutingTests {
     struct Route: Sendable {
         let method: String
         let target: String

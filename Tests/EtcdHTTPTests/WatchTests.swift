@@ -7,6 +7,7 @@ import HTTPTestSupport
 import NIOCore
 import NIOEmbedded
 import RuntimeCore
+import TestSupport
 import Testing
 
 import struct NIOHTTP1.HTTPHeaders
@@ -36,7 +37,7 @@ extension Fixture {
     }
 }
 
-@Suite struct WatchTests {
+@Suite(.oneAtATime) struct WatchTests {
     @Test func beginsAtOnceAndEndsWithTheFirstEvent() {
         let fixture = Fixture()
         let response = fixture.send("GET", "/v2/keys/a?wait=true")

@@ -4,9 +4,10 @@ import EtcdBackend
 import EtcdLease
 import EtcdProto
 import RuntimeCore
+import TestSupport
 import Testing
 
-@Suite("Lease grants")
+@Suite("Lease grants", .oneAtATime)
 struct LeaseGrantTests {
     @Test(
         "TTLs below the minimum are raised, and those above the maximum rejected",

@@ -4,9 +4,10 @@ import EtcdLease
 import EtcdProto
 import RuntimeCore
 import Synchronization
+import TestSupport
 import Testing
 
-@Suite("Lease model")
+@Suite("Lease model", .oneAtATime)
 struct LeaseModelTests {
     @Test("responses, expirations and rows are equal to the model's", arguments: 1...60)
     func agreement(seed: UInt64) throws {
@@ -218,7 +219,7 @@ private struct ModelRun {
     }
 }
 
-@Suite("Concurrent lease renewals")
+@Suite("Concurrent lease renewals", .oneAtATime)
 struct LeaseConcurrencyTests {
     /// What renewals have reported, and a clock that only advances.
     private final class Shared: Sendable {

@@ -3,9 +3,10 @@
 import EtcdLease
 import EtcdProto
 import RuntimeCore
+import TestSupport
 import Testing
 
-@Suite("Lease expiration")
+@Suite("Lease expiration", .oneAtATime)
 struct LeaseTimeTests {
     private static func primary(checkpoints: Bool = false) throws -> LeaseFixture {
         let fixture = try LeaseFixture(checkpoints: checkpoints)
@@ -186,7 +187,7 @@ struct LeaseTimeTests {
     }
 }
 
-@Suite("Lease checkpoints")
+@Suite("Lease checkpoints", .oneAtATime)
 struct LeaseCheckpointTests {
     private static func primary() throws -> LeaseFixture {
         let fixture = try LeaseFixture(checkpoints: true)

@@ -4,9 +4,10 @@ import EtcdBackend
 import EtcdMVCC
 import EtcdProto
 import RuntimeCore
+import TestSupport
 import Testing
 
-@Suite("Compaction")
+@Suite("Compaction", .oneAtATime)
 struct CompactionTests {
     /// a: put 2, put 3, delete 4; b: put 5, put 6; a: put 7.
     private func makeStore() throws -> StoreFixture {

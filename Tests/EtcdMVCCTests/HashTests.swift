@@ -3,11 +3,12 @@
 import EtcdBackend
 import EtcdProto
 import RuntimeCore
+import TestSupport
 import Testing
 
 @testable import EtcdMVCC
 
-@Suite("HashKV and damaged databases")
+@Suite("HashKV and damaged databases", .oneAtATime)
 struct HashTests {
     @Test("future and compacted revisions have no hash, except for the compact revision")
     func bounds() throws {

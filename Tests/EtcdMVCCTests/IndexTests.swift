@@ -1,11 +1,12 @@
 //  The key index, compared with a dictionary of revision lists.
 
 import RuntimeCore
+import TestSupport
 import Testing
 
 @testable import EtcdMVCC
 
-@Suite("Key index")
+@Suite("Key index", .oneAtATime)
 struct IndexTests {
     @Test(
         "lookups, ranges, counts and compactions agree with the model",

@@ -1,11 +1,12 @@
 //  The compact list of revisions, compared with an array.
 
 import RuntimeCore
+import TestSupport
 import Testing
 
 @testable import EtcdMVCC
 
-@Suite("Packed revisions")
+@Suite("Packed revisions", .oneAtATime)
 struct PackedRevisionsTests {
     @Test(
         "appending, removing and searching agree with an array",

@@ -2,11 +2,12 @@
 
 import EtcdProto
 import RuntimeCore
+import TestSupport
 import Testing
 
 @testable import EtcdMVCC
 
-@Suite("Sorted ranges")
+@Suite("Sorted ranges", .oneAtATime)
 struct RangeSelectionTests {
     @Test("a selection has the first elements of the sorted list", arguments: [false, true])
     func selection(isDescending: Bool) {

@@ -2,11 +2,12 @@
 
 import EtcdProto
 import RuntimeCore
+import TestSupport
 import Testing
 
 @testable import EtcdMVCC
 
-@Suite("Response limits")
+@Suite("Response limits", .oneAtATime)
 struct ResponseBudgetTests {
     /// Writes one key, reads another one twice, and deletes a third with its value.
     private static var request: TxnRequest {

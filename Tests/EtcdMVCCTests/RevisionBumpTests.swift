@@ -3,11 +3,12 @@
 import EtcdBackend
 import EtcdProto
 import RuntimeCore
+import TestSupport
 import Testing
 
 @testable import EtcdMVCC
 
-@Suite("Raised revision")
+@Suite("Raised revision", .oneAtATime)
 struct RevisionBumpTests {
     private let fixture: StoreFixture
 

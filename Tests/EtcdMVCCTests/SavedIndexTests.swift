@@ -9,7 +9,7 @@ import Testing
 
 @testable import EtcdMVCC
 
-@Suite("Saved index")
+@Suite("Saved index", .oneAtATime)
 struct SavedIndexTests {
     @Test(
         "after a crash at any time, the index is that of the database",

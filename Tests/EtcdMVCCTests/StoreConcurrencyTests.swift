@@ -5,9 +5,10 @@ import EtcdMVCC
 import EtcdProto
 import RuntimeCore
 import Synchronization
+import TestSupport
 import Testing
 
-@Suite("Concurrent reads")
+@Suite("Concurrent reads", .oneAtATime)
 struct StoreConcurrencyTests {
     /// Shared by the writer and the readers.
     private final class Stage: Sendable {

@@ -4,9 +4,10 @@ import EtcdBackend
 import EtcdMVCC
 import EtcdProto
 import RuntimeCore
+import TestSupport
 import Testing
 
-@Suite("Store model")
+@Suite("Store model", .oneAtATime)
 struct StoreModelTests {
     @Test(
         "responses, records, events, leases and hashes are equal, also after crashes",

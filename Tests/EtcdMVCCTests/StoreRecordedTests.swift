@@ -8,9 +8,10 @@ import Protobuf
 import RuntimeCore
 import RuntimePosix
 import Scenario
+import TestSupport
 import Testing
 
-@Suite("Recorded responses and databases")
+@Suite("Recorded responses and databases", .oneAtATime)
 struct StoreRecordedTests {
     @Test(
         "all responses and hashes are equal",

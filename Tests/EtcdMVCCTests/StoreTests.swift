@@ -4,9 +4,10 @@ import EtcdBackend
 import EtcdMVCC
 import EtcdProto
 import RuntimeCore
+import TestSupport
 import Testing
 
-@Suite("MVCC store")
+@Suite("MVCC store", .oneAtATime)
 struct StoreTests {
     @Test("a transaction has one revision, with sub-revisions in order of execution")
     func subRevisions() throws {

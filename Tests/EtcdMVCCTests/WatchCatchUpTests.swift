@@ -2,11 +2,12 @@
 
 import EtcdProto
 import RuntimeCore
+import TestSupport
 import Testing
 
 @testable import EtcdMVCC
 
-@Suite("Watch catch-up")
+@Suite("Watch catch-up", .oneAtATime)
 struct WatchCatchUpTests {
     private static func filled(
         _ revisions: Int64, _ change: (inout WatchHub.Settings) -> Void = { _ in }
@@ -198,7 +199,7 @@ struct WatchCatchUpTests {
     }
 }
 
-@Suite("Watch progress")
+@Suite("Watch progress", .oneAtATime)
 struct WatchProgressTests {
     private static func fixture(_ milliseconds: UInt64 = 1_000) -> WatchFixture {
         let fixture = WatchFixture(WatchHub.Settings(progressMilliseconds: milliseconds))

@@ -2,11 +2,12 @@
 
 import EtcdProto
 import RuntimeCore
+import TestSupport
 import Testing
 
 @testable import EtcdMVCC
 
-@Suite("Watch index")
+@Suite("Watch index", .oneAtATime)
 struct WatchIndexTests {
     /// Few different keys, so that ranges touch, nest and repeat.
     private static func key(_ random: inout RandomSource) -> Bytes {
@@ -156,7 +157,7 @@ struct WatchIndexTests {
     }
 }
 
-@Suite("Number table")
+@Suite("Number table", .oneAtATime)
 struct NumberTableTests {
     /// Few different hashes, at the end of the table as well, so that searches wrap around.
     @Test("finds the same numbers as a dictionary", arguments: 1...20)
@@ -186,7 +187,7 @@ struct NumberTableTests {
     }
 }
 
-@Suite("Encoded watch events")
+@Suite("Encoded watch events", .oneAtATime)
 struct EncodedEventsTests {
     private func frames(_ sizes: [Int]) -> EncodedEvents {
         EncodedEvents(sizes.map { Bytes([UInt8](repeating: 1, count: $0)) })

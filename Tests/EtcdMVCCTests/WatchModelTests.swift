@@ -4,9 +4,10 @@
 import EtcdMVCC
 import EtcdProto
 import RuntimeCore
+import TestSupport
 import Testing
 
-@Suite("Watch guarantees")
+@Suite("Watch guarantees", .oneAtATime)
 struct WatchModelTests {
     @Test("events are ordered, unique and complete", arguments: 1...60)
     func guarantees(seed: UInt64) {

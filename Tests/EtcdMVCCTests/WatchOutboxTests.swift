@@ -2,11 +2,12 @@
 
 import EtcdProto
 import RuntimeCore
+import TestSupport
 import Testing
 
 @testable import EtcdMVCC
 
-@Suite("Slow watch streams")
+@Suite("Slow watch streams", .oneAtATime)
 struct WatchOutboxTests {
     /// Two deliveries and one for each watcher, or a few hundred bytes.
     private static func small() -> WatchHub.Settings {

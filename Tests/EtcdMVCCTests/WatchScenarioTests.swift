@@ -4,9 +4,10 @@ import EtcdMVCC
 import EtcdProto
 import RuntimeCore
 import Scenario
+import TestSupport
 import Testing
 
-@Suite("Watch scenarios")
+@Suite("Watch scenarios", .oneAtATime)
 struct WatchScenarioTests {
     private static let folder = "testdata/watch"
 

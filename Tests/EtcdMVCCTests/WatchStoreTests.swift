@@ -4,9 +4,10 @@ import EtcdBackend
 import EtcdMVCC
 import EtcdProto
 import RuntimeCore
+import TestSupport
 import Testing
 
-@Suite("Watches of a store")
+@Suite("Watches of a store", .oneAtATime)
 struct WatchStoreTests {
     /// A store with a hub that receives every write.
     private final class Watched {

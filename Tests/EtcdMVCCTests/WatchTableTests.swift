@@ -3,6 +3,7 @@
 import EtcdMVCC
 import EtcdProto
 import RuntimeCore
+import TestSupport
 import Testing
 
 /// A request after the history `a=1#2 b=1#3 a=2#4 -b#5`, compacted at 3, and its deliveries at once
@@ -92,7 +93,7 @@ private let cases: [WatchCase] = [
         ["created 0 @5", "events 0 @7 in fragments: b=2#7"]),
 ]
 
-@Suite("Watch table")
+@Suite("Watch table", .oneAtATime)
 struct WatchTableTests {
     @Test("each request has the deliveries in the table", arguments: cases)
     func table(_ each: WatchCase) {

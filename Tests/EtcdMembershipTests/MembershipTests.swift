@@ -3,9 +3,10 @@
 import EtcdMembership
 import Raft
 import RuntimeCore
+import TestSupport
 import Testing
 
-@Suite("Member and cluster ids")
+@Suite("Member and cluster ids", .oneAtATime)
 struct IdentityTests {
     @Test(
         "member ids depend on address and token",
@@ -41,7 +42,7 @@ struct IdentityTests {
     }
 }
 
-@Suite("Membership changes")
+@Suite("Membership changes", .oneAtATime)
 struct ClusterTests {
     private let cluster = Cluster(
         members: [
@@ -123,7 +124,7 @@ struct ClusterTests {
     }
 }
 
-@Suite("Cluster version")
+@Suite("Cluster version", .oneAtATime)
 struct VersionTests {
     private func versions(_ texts: [String?]) -> [SemanticVersion?] {
         texts.map { $0.flatMap { SemanticVersion($0) } }

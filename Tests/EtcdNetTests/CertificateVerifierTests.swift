@@ -4,6 +4,7 @@
 import Crypto
 import Foundation
 import SwiftASN1
+import TestSupport
 import Testing
 import X509
 
@@ -39,7 +40,7 @@ private struct RecordedCertificates: Decodable {
     }
 }
 
-@Suite("Certificate verification")
+@Suite("Certificate verification", .oneAtATime)
 struct CertificateVerifierTests {
     private let recorded: RecordedCertificates
     private let verifier: CertificateVerifier

@@ -5,6 +5,7 @@ import EtcdProto
 import Protobuf
 import Raft
 import RuntimeCore
+import TestSupport
 import Testing
 
 func bytes(_ hex: String) -> Bytes {
@@ -15,7 +16,7 @@ func bytes(_ hex: String) -> Bytes {
         })
 }
 
-@Suite("Codecs")
+@Suite("Codecs", .oneAtATime)
 struct CodecTests {
     @Test("an entry always has its scalar fields, in order of their numbers")
     func entryGolden() throws {
@@ -117,7 +118,7 @@ struct CodecTests {
     }
 }
 
-@Suite("Entry payloads")
+@Suite("Entry payloads", .oneAtATime)
 struct PayloadTests {
     @Test(
         "a plain v2 request is distinguished from the union by its method",
@@ -238,7 +239,7 @@ struct PayloadTests {
     }
 }
 
-@Suite("JSON")
+@Suite("JSON", .oneAtATime)
 struct JSONTests {
     @Test("strings are escaped as in Go")
     func escaping() {

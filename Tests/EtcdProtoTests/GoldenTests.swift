@@ -3,6 +3,7 @@
 import EtcdProto
 import Protobuf
 import RuntimeCore
+import TestSupport
 import Testing
 
 /// The parts of `name hex… ~ json…`, without the white space.
@@ -18,7 +19,7 @@ private func records(_ text: String) -> [[String]] {
     return records
 }
 
-@Suite("Golden data")
+@Suite("Golden data", .oneAtATime)
 struct GoldenTests {
     @Test("every message has the same bytes and JSON as in protobuf's own library")
     func messages() throws {

@@ -2,9 +2,10 @@
 
 import Protobuf
 import RuntimeCore
+import TestSupport
 import Testing
 
-@Suite struct JSONScannerTests {
+@Suite(.oneAtATime) struct JSONScannerTests {
     /// The values, then the error if there is one.
     private func scan(_ text: String) -> [String] {
         var scanner = JSONScanner()

@@ -3,6 +3,7 @@
 import EtcdProto
 import Protobuf
 import RuntimeCore
+import TestSupport
 import Testing
 
 private func json<M: ProtobufMessage>(_ message: M) -> String {
@@ -15,7 +16,7 @@ private func read<M: ProtobufMessage>(_ text: String) throws -> M {
     try M(json: try JSONValue.parse(Bytes(text)))
 }
 
-@Suite("JSON form of messages")
+@Suite("JSON form of messages", .oneAtATime)
 struct MessageJSONTests {
     @Test("every message survives a round trip through JSON")
     func roundTrips() throws {

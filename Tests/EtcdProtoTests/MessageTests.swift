@@ -3,6 +3,7 @@
 import EtcdProto
 import Protobuf
 import RuntimeCore
+import TestSupport
 import Testing
 
 func encoded<M: ProtobufMessage>(_ message: M) -> Bytes {
@@ -11,7 +12,7 @@ func encoded<M: ProtobufMessage>(_ message: M) -> Bytes {
     return Bytes(output)
 }
 
-@Suite("Messages of the API")
+@Suite("Messages of the API", .oneAtATime)
 struct MessageTests {
     @Test("every message has its own name")
     func names() {
@@ -239,7 +240,7 @@ struct MessageTests {
     }
 }
 
-@Suite("Lists of key values")
+@Suite("Lists of key values", .oneAtATime)
 struct KeyValueListTests {
     private let first = KeyValue(key: Bytes("a"), modRevision: 2, value: Bytes("x"))
     private let second = KeyValue(

@@ -3,6 +3,7 @@
 import EtcdProto
 import Protobuf
 import RuntimeCore
+import TestSupport
 import Testing
 
 private func read<M: ProtobufMessage>(_ text: String) throws -> M {
@@ -13,7 +14,7 @@ private func read<M: ProtobufMessage>(_ text: Bytes) throws -> M {
     try M(json: try JSONValue.parse(text), in: text)
 }
 
-@Suite("JSON form of messages since etcd 3.6")
+@Suite("JSON form of messages since etcd 3.6", .oneAtATime)
 struct ProtoJSONTests {
     @Test("every message survives a round trip through JSON")
     func roundTrips() throws {

@@ -2,11 +2,12 @@
 
 import EtcdConfig
 import RuntimeCore
+import TestSupport
 import Testing
 
 @testable import EtcdProxy
 
-@Suite("Gateway targets")
+@Suite("Gateway targets", .oneAtATime)
 struct GatewayTargetsTests {
     /// A generator with a known sequence.
     private struct Steps: RandomNumberGenerator {
@@ -83,7 +84,7 @@ struct GatewayTargetsTests {
     }
 }
 
-@Suite("Gateway command line")
+@Suite("Gateway command line", .oneAtATime)
 struct GatewayOptionsTests {
     @Test("flags can have = or a separate value, and other words are ignored")
     func flags() {

@@ -65,7 +65,7 @@ private final class Counter: ChannelInboundHandler {
     }
 }
 
-@Suite("TCP gateway", .timeLimit(.minutes(2)))
+@Suite("TCP gateway", .oneAtATime, .timeLimit(.minutes(2)))
 struct GatewayTests {
     private let loops = EventLoops(count: 2)
 

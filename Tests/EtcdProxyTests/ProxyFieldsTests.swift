@@ -2,11 +2,12 @@
 
 import EtcdNet
 import NIOHTTP1
+import TestSupport
 import Testing
 
 @testable import EtcdProxy
 
-@Suite("Proxy header fields")
+@Suite("Proxy header fields", .oneAtATime)
 struct ProxyFieldsTests {
     func forMember(_ fields: HTTPHeaders, from client: String = "10.1.2.3:5555") -> [String] {
         let head = EtcdNet.HTTPRequestHead(

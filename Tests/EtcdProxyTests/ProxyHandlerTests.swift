@@ -10,7 +10,7 @@ import Testing
 
 @testable import EtcdProxy
 
-@Suite("Proxy requests", .timeLimit(.minutes(2)))
+@Suite("Proxy requests", .oneAtATime, .timeLimit(.minutes(2)))
 struct ProxyHandlerTests {
     @Test("method, target, fields and body are forwarded unchanged, and so is the response")
     func forwarding() async throws {

@@ -13,7 +13,7 @@ import Testing
 
 @testable import EtcdProxy
 
-@Suite("Proxy endpoints")
+@Suite("Proxy endpoints", .oneAtATime)
 struct ProxyDirectorTests {
     @Test("a failed endpoint is skipped for a while, and a new list resets failures")
     func failures() async throws {
@@ -40,7 +40,7 @@ struct ProxyDirectorTests {
     }
 }
 
-@Suite("Proxy membership")
+@Suite("Proxy membership", .oneAtATime)
 struct ProxyMembershipTests {
     private final class World: Sendable {
         let response = Mutex<[Member]?>(nil)
@@ -152,7 +152,7 @@ struct ProxyMembershipTests {
     }
 }
 
-@Suite("Proxy metrics")
+@Suite("Proxy metrics", .oneAtATime)
 struct ProxyMetricsTests {
     private func page(_ metrics: ProxyMetrics) -> String {
         var text = MetricsText()

@@ -5,7 +5,7 @@ import Synchronization
 import TestSupport
 import Testing
 
-@Suite("Bounded executor")
+@Suite("Bounded executor", .oneAtATime)
 struct BoundedExecutorTests {
     @Test("work beyond the limit is rejected until a task has ended")
     func bound() {

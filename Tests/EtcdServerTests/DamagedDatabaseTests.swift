@@ -13,7 +13,7 @@ import Testing
 
 @testable import EtcdServer
 
-@Suite("Damaged database")
+@Suite("Damaged database", .oneAtATime)
 struct DamagedDatabaseTests {
     private static let pageBytes = 4_096
 

@@ -11,7 +11,7 @@ import Testing
 
 @testable import EtcdServer
 
-@Suite("Database records")
+@Suite("Database records", .oneAtATime)
 struct DatabaseRecordsTests {
     private let backend: Backend
     private let old = Cluster(

@@ -3,11 +3,12 @@
 
 import EtcdProto
 import RuntimeCore
+import TestSupport
 import Testing
 
 @testable import EtcdServer
 
-@Suite("Duplicate key check", .timeLimit(.minutes(1)))
+@Suite("Duplicate key check", .oneAtATime, .timeLimit(.minutes(1)))
 struct DuplicateKeyCheckTests {
     private static func put(_ key: String) -> RequestOp {
         RequestOp(request: .put(PutRequest(key: Bytes(key), value: Bytes("v"))))

@@ -11,7 +11,7 @@ import Testing
 
 @testable import EtcdServer
 
-@Suite("First start of a replica")
+@Suite("First start of a replica", .oneAtATime)
 struct FirstStartTests {
     private static let initialMembers = ClusterFormation.initialMembers(
         [("a", "http://a:1"), ("b", "http://b:1"), ("c", "http://c:1")], token: "t")

@@ -11,7 +11,7 @@ import Testing
 
 @testable import EtcdServer
 
-@Suite("Full database disk")
+@Suite("Full database disk", .oneAtATime)
 struct FullDatabaseTests {
     private let disk = SimulatedDisk()
 

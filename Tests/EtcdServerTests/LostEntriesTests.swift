@@ -8,7 +8,7 @@ import Testing
 
 @testable import EtcdServer
 
-@Suite("Lost entries")
+@Suite("Lost entries", .oneAtATime)
 struct LostEntriesTests {
     @Test("a member without its acknowledged entries does not participate any more, and stops")
     func ends() throws {

@@ -9,7 +9,7 @@ import Testing
 
 @testable import EtcdServer
 
-@Suite("Starts of members")
+@Suite("Starts of members", .oneAtATime)
 struct MemberStartTests {
     @Test("are recorded once and in order, and discarded when a new history begins")
     func record() throws {

@@ -7,7 +7,7 @@ import Testing
 
 @testable import EtcdServer
 
-@Suite("Password queue")
+@Suite("Password queue", .oneAtATime)
 struct PasswordQueueTests {
     private final class Order: Sendable {
         let numbers = Mutex<[Int]>([])

@@ -10,7 +10,7 @@ import Testing
 
 @testable import EtcdServer
 
-@Suite("Received database at start")
+@Suite("Received database at start", .oneAtATime)
 struct ReceivedDatabaseTests {
     private let disk = SimulatedDisk()
     private let directory = DataDirectory(root: "/data", walDirectory: "")

@@ -11,7 +11,7 @@ import Testing
 
 @testable import EtcdServer
 
-@Suite("v2 keys in received databases")
+@Suite("v2 keys in received databases", .oneAtATime)
 struct ReceivedV2KeysTests {
     private static let received = "/data/member/snap/received"
     private static let epoch = WallTime(unixNanoseconds: 0)

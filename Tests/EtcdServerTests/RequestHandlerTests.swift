@@ -10,7 +10,7 @@ import Testing
 
 @testable import EtcdServer
 
-@Suite("Request handler")
+@Suite("Request handler", .oneAtATime)
 struct RequestHandlerTests {
     private static let long = Instant(nanoseconds: 1)
     private static let short = Instant(

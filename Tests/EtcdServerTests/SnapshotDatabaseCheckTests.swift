@@ -10,7 +10,7 @@ import Testing
 
 @testable import EtcdServer
 
-@Suite("Received database")
+@Suite("Received database", .oneAtATime)
 struct SnapshotDatabaseCheckTests {
     private let disk = SimulatedDisk()
 

@@ -12,7 +12,7 @@ import Testing
 
 @testable import EtcdServer
 
-@Suite("Space")
+@Suite("Space", .oneAtATime)
 struct SpaceTests {
     private static let quota = 2_000_000
     private static let ownAlarm = AlarmMember(memberID: 1, alarm: .nospace)

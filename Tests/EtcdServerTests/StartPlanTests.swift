@@ -13,7 +13,7 @@ import Testing
 
 @testable import EtcdServer
 
-@Suite("What a start checks")
+@Suite("What a start checks", .oneAtATime)
 struct StartPlanTests {
     private let disk = SimulatedDisk()
     private let directory = DataDirectory(root: "/data", walDirectory: "")

@@ -21,7 +21,7 @@ private struct Peers: PeerConnectivity {
     func v2Keys(of id: MemberID) -> PeerV2Keys { keys[id] ?? .unknown }
 }
 
-@Suite("Copies of v2 keys")
+@Suite("Copies of v2 keys", .oneAtATime)
 struct V2KeysCopyTests {
     private let put = V2Request(method: .put, path: Bytes("/1/a"), value: Bytes("v"))
 

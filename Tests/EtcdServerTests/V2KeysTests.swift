@@ -13,7 +13,7 @@ import Testing
 
 @testable import EtcdServer
 
-@Suite("v2 keys")
+@Suite("v2 keys", .oneAtATime)
 struct V2KeysTests {
     private let put = V2Request(method: .put, path: Bytes("/1/a"), value: Bytes("v"))
 

@@ -46,7 +46,7 @@ private struct VersionFixture {
     }
 }
 
-@Suite("Versions of cluster and database")
+@Suite("Versions of cluster and database", .oneAtATime)
 struct VersionTests {
     @Test("the schema of the database follows the cluster version")
     func schema() {
@@ -163,7 +163,7 @@ struct VersionTests {
     }
 }
 
-@Suite("Downgrade requests")
+@Suite("Downgrade requests", .oneAtATime)
 struct DowngradeRequestTests {
     @Test(
         "a target is accepted if it is one minor version below the cluster",

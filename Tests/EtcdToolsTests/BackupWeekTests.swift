@@ -110,7 +110,7 @@ private final class Week {
     }
 }
 
-@Suite struct BackupWeekTests {
+@Suite(.oneAtATime) struct BackupWeekTests {
     @Test("After a wrong clock, the latest backup is that of the last entry, and no time selects")
     func wrongClock() throws {
         let backups = [("2026", 1), ("2099", 2), ("2027", 3)].compactMap { year, index in

@@ -8,11 +8,12 @@ import EtcdWAL
 import Raft
 import RuntimeCore
 import RuntimePosix
+import TestSupport
 import Testing
 
 @testable import EtcdTools
 
-@Suite struct DirectoryCheckTests {
+@Suite(.oneAtATime) struct DirectoryCheckTests {
     private let place: ToolDirectory
 
     init() throws {

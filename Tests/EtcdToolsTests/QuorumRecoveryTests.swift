@@ -8,11 +8,12 @@ import EtcdWAL
 import Raft
 import RuntimeCore
 import RuntimePosix
+import TestSupport
 import Testing
 
 @testable import EtcdTools
 
-@Suite struct QuorumRecoveryTests {
+@Suite(.oneAtATime) struct QuorumRecoveryTests {
     private let place: ToolDirectory
     private let local = ToolDirectory.local.id
 

@@ -1,11 +1,12 @@
 //  Results in the formats of etcd's tools.
 
 import EtcdCommandLine
+import TestSupport
 import Testing
 
 @testable import EtcdTools
 
-@Suite struct ResultFormatTests {
+@Suite(.oneAtATime) struct ResultFormatTests {
     private static let result = ToolResult(values: [
         ToolResult.Field(
             json: "hash", fields: "Hash", table: "hash", shown: "af3c97df",

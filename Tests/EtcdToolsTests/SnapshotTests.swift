@@ -16,7 +16,7 @@ import Testing
 
 @testable import EtcdTools
 
-@Suite struct SnapshotTests {
+@Suite(.oneAtATime) struct SnapshotTests {
     private let place: ToolDirectory
 
     init() throws { place = ToolDirectory() }

@@ -8,11 +8,12 @@ import EtcdServer
 import EtcdWAL
 import Raft
 import RuntimeCore
+import TestSupport
 import Testing
 
 @testable import EtcdTools
 
-@Suite struct StorageMigrationTests {
+@Suite(.oneAtATime) struct StorageMigrationTests {
     private let place = ToolDirectory()
 
     init() throws {

@@ -4,9 +4,10 @@ import EtcdTransport
 import NIOCore
 import Raft
 import RuntimeCore
+import TestSupport
 import Testing
 
-@Suite("Message stream")
+@Suite("Message stream", .oneAtATime)
 struct MessageStreamTests {
     @Test("decodes etcd's messages")
     func readsEtcd() throws {
@@ -71,7 +72,7 @@ struct MessageStreamTests {
     }
 }
 
-@Suite("Append stream")
+@Suite("Append stream", .oneAtATime)
 struct AppendStreamTests {
     @Test("decodes etcd's messages")
     func readsEtcd() throws {

@@ -10,7 +10,7 @@ import RuntimeCore
 import TestSupport
 import Testing
 
-@Suite("Two members over loopback", .timeLimit(.minutes(1)))
+@Suite("Two members over loopback", .oneAtATime, .timeLimit(.minutes(1)))
 struct LoopbackTests {
     private func appends(_ count: Int, bytes: Int) -> [Message] {
         (0..<UInt64(count)).map { index in

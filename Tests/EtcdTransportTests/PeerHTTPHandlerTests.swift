@@ -141,7 +141,7 @@ private let rejections: [Rejection] = [
         text: "[{\"id\":11,\"peerURLs\":[\"http://127.0.0.1:1\"]}]\n"),
 ]
 
-@Suite("Peer port", .timeLimit(.minutes(1)))
+@Suite("Peer port", .oneAtATime, .timeLimit(.minutes(1)))
 struct PeerHTTPHandlerTests {
     let group = MultiThreadedEventLoopGroup.singleton
     let delegate = RecordingDelegate()

@@ -10,6 +10,7 @@ import NIOPosix
 import Raft
 import RuntimeCore
 import Synchronization
+import TestSupport
 import Testing
 
 struct ServiceResponse: Sendable, CustomTestStringConvertible {
@@ -120,7 +121,7 @@ private let responses: [ServiceResponse] = [
     rejected("/downgrade/enabled", 405, "Method Not Allowed"),
 ]
 
-@Suite("Peer services", .timeLimit(.minutes(1)))
+@Suite("Peer services", .oneAtATime, .timeLimit(.minutes(1)))
 struct PeerServicesTests {
     @Test("responses are equal to etcd's", arguments: responses)
     func wire(_ expected: ServiceResponse) async throws {
@@ -170,7 +171,7 @@ struct PeerServicesTests {
     }
 }
 
-@Suite("Peer service client", .timeLimit(.minutes(1)))
+@Suite("Peer service client", .oneAtATime, .timeLimit(.minutes(1)))
 struct PeerServiceClientTests {
     /// A member and a client of it.
     private func withLeader(

@@ -17,7 +17,7 @@ import Testing
 
 @testable import EtcdTransport
 
-@Suite("Peer stream writer")
+@Suite("Peer stream writer", .oneAtATime)
 struct PeerStreamWriterTests {
     let loop = EmbeddedEventLoop()
     let responder: RecordingResponder

@@ -11,7 +11,7 @@ import Testing
 
 @testable import EtcdTransport
 
-@Suite("Transport details")
+@Suite("Transport details", .oneAtATime)
 struct SmallPartsTests {
     @Test("each disagreement is logged once a minute, for a limited number of members")
     func disagreements() {

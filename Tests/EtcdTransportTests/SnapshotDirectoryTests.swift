@@ -7,7 +7,7 @@ import Synchronization
 import TestSupport
 import Testing
 
-@Suite("Snapshot directory")
+@Suite("Snapshot directory", .oneAtATime)
 struct SnapshotDirectoryTests {
     private let disk = SimulatedDisk()
 

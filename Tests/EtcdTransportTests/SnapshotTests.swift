@@ -26,7 +26,7 @@ private func framed(_ message: Message) -> [UInt8] {
     return bytes
 }
 
-@Suite("Snapshots with databases", .timeLimit(.minutes(1)))
+@Suite("Snapshots with databases", .oneAtATime, .timeLimit(.minutes(1)))
 struct SnapshotTests {
     /// Two members; the first one knows the second.
     private func withMembers(

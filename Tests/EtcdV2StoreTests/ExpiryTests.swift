@@ -2,9 +2,10 @@
 
 import EtcdV2Store
 import RuntimeCore
+import TestSupport
 import Testing
 
-@Suite("Expiry")
+@Suite("Expiry", .oneAtATime)
 struct ExpiryTests {
     @Test(
         "the remaining seconds are rounded up",

@@ -2,9 +2,10 @@
 
 import EtcdV2Store
 import RuntimeCore
+import TestSupport
 import Testing
 
-@Suite("Response JSON")
+@Suite("Response JSON", .oneAtATime)
 struct JSONTests {
     @Test(
         "the node is omitted if the client knows it",

@@ -2,9 +2,10 @@
 
 import EtcdV2Store
 import RuntimeCore
+import TestSupport
 import Testing
 
-@Suite("Store model")
+@Suite("Store model", .oneAtATime)
 struct ModelTests {
     @Test("results, errors, trees, expirations and events agree", arguments: 1...40)
     func agreement(seed: UInt64) throws {

@@ -3,9 +3,10 @@
 import EtcdV2Store
 import RuntimeCore
 import Scenario
+import TestSupport
 import Testing
 
-@Suite("Recorded responses")
+@Suite("Recorded responses", .oneAtATime)
 struct RecordedTests {
     @Test("all responses and events are equal", arguments: try ScenarioRunner.files())
     func recorded(path: String) throws {

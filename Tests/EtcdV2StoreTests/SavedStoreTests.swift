@@ -3,9 +3,10 @@
 import EtcdV2Store
 import Foundation
 import RuntimeCore
+import TestSupport
 import Testing
 
-@Suite("Saved stores")
+@Suite("Saved stores", .oneAtATime)
 struct SavedStoreTests {
     /// Written by etcd 3.4 (testdata/record.py).
     static let sample: [UInt8] = {

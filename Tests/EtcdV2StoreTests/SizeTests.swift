@@ -2,9 +2,10 @@
 
 import EtcdV2Store
 import RuntimeCore
+import TestSupport
 import Testing
 
-@Suite("Size of the store")
+@Suite("Size of the store", .oneAtATime)
 struct SizeTests {
     private func copy(of store: V2Store) throws -> V2Store {
         let copy = V2Store()

@@ -2,9 +2,10 @@
 
 import EtcdV2Store
 import RuntimeCore
+import TestSupport
 import Testing
 
-@Suite("Watches")
+@Suite("Watches", .oneAtATime)
 struct WatchTests {
     @Test("a stream from the past receives its history, and then new events")
     func stream() throws {

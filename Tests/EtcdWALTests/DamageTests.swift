@@ -9,7 +9,7 @@ import Testing
 
 @testable import EtcdWAL
 
-@Suite struct DamageTests {
+@Suite(.oneAtATime) struct DamageTests {
     /// Small entries, then one over three sectors, then a hard state.
     static func fixture() throws -> LogFixture {
         let fixture = LogFixture()

@@ -9,7 +9,7 @@ import Testing
 
 @testable import EtcdWAL
 
-@Suite struct GoldenTests {
+@Suite(.oneAtATime) struct GoldenTests {
     static let directory = URL(filePath: #filePath).deletingLastPathComponent()
         .appending(path: "testdata")
     static let log = "0000000000000000-0000000000000000.wal"

@@ -10,7 +10,7 @@ import Testing
 
 @testable import EtcdWAL
 
-@Suite struct OrderTests {
+@Suite(.oneAtATime) struct OrderTests {
     @Test func aCrashDuringCreationLeavesACompleteLogOrNone() throws {
         let fixture = LogFixture()
         fixture.disk.intercept = { _ in

@@ -8,7 +8,7 @@ import RuntimeCore
 import TestSupport
 import Testing
 
-@Suite struct RoundTripTests {
+@Suite(.oneAtATime) struct RoundTripTests {
     @Test func aNewLogHasOnlyItsHead() throws {
         let fixture = LogFixture()
         let wal = try fixture.create()

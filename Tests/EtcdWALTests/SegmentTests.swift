@@ -8,7 +8,7 @@ import Testing
 
 @testable import EtcdWAL
 
-@Suite struct SegmentTests {
+@Suite(.oneAtATime) struct SegmentTests {
     /// 40 entries over several segments.
     static func filled(_ fixture: LogFixture, prepares: Bool = false) throws -> WAL {
         let wal = try fixture.create()

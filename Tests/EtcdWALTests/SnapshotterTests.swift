@@ -8,7 +8,7 @@ import RuntimePosix
 import TestSupport
 import Testing
 
-@Suite struct SnapshotterTests {
+@Suite(.oneAtATime) struct SnapshotterTests {
     let disk = SimulatedDisk()
     let snapshotter: Snapshotter
 

@@ -1,9 +1,10 @@
 //  Replays all seeds, including every input that ever caused a crash.
 
 import Glibc
+import TestSupport
 import Testing
 
-@Suite("Fuzzer seeds", .timeLimit(.minutes(5)))
+@Suite("Fuzzer seeds", .oneAtATime, .timeLimit(.minutes(5)))
 struct SeedTests {
     private static let folder: String = {
         var parts = #filePath.split(separator: "/").map(String.init)

@@ -1,11 +1,12 @@
 //  Membership changes: properties over random sequences, and errors.
 
 import RuntimeCore
+import TestSupport
 import Testing
 
 @testable import Raft
 
-@Suite("Configuration changes")
+@Suite("Configuration changes", .oneAtATime)
 struct ConfChangeTests {
     /// A model of the rules with sets, and one role for each half.
     private struct Model: Equatable {

@@ -3,9 +3,10 @@
 
 import Raft
 import RuntimeCore
+import TestSupport
 import Testing
 
-@Suite("Raft paper: elections")
+@Suite("Raft paper: elections", .oneAtATime)
 struct ElectionPaperTests {
     @Test("5.1: a member that receives a later term becomes a follower in it", arguments: 0..<3)
     func laterTerm(role: Int) {

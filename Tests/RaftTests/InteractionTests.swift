@@ -1,9 +1,10 @@
 //  The scenario files in `testdata`, and their language.
 
 import Scenario
+import TestSupport
 import Testing
 
-@Suite("Interaction scenarios")
+@Suite("Interaction scenarios", .oneAtATime)
 struct InteractionTests {
     @Test("each scenario file has the expected output", arguments: try ScenarioRunner.files())
     func scenario(path: String) throws {
@@ -18,7 +19,7 @@ struct InteractionTests {
     }
 }
 
-@Suite("Scenario language")
+@Suite("Scenario language", .oneAtATime)
 struct ScenarioLanguageTests {
     @Test("arguments are words, values and lists")
     func arguments() throws {

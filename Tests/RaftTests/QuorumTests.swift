@@ -1,11 +1,12 @@
 //  Quorums, compared with simple models.
 
 import RuntimeCore
+import TestSupport
 import Testing
 
 @testable import Raft
 
-@Suite("Quorum")
+@Suite("Quorum", .oneAtATime)
 struct QuorumTests {
     private static func voters(_ random: inout RandomSource, atMost: Int) -> [MemberID] {
         (1...9).filter { _ in random.oneIn(2) }.prefix(atMost).map { MemberID(UInt64($0)) }

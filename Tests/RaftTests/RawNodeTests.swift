@@ -2,9 +2,10 @@
 
 import Raft
 import RuntimeCore
+import TestSupport
 import Testing
 
-@Suite("RawNode")
+@Suite("RawNode", .oneAtATime)
 struct RawNodeTests {
     /// A leader of a cluster of one, without pending work.
     private static func alone(

@@ -3,9 +3,10 @@
 
 import Raft
 import RuntimeCore
+import TestSupport
 import Testing
 
-@Suite("Raft paper: replication")
+@Suite("Raft paper: replication", .oneAtATime)
 struct ReplicationPaperTests {
     @Test("5.3: a leader appends a proposal and sends it to all members")
     func append() throws {

@@ -4,6 +4,7 @@
 
 import Raft
 import RuntimeCore
+import TestSupport
 import Testing
 
 /// The faults of a run, drawn from its seed. Most are absent in most runs, so that each also occurs
@@ -373,7 +374,7 @@ private final class ChaosCluster {
     }
 }
 
-@Suite("Safety under faults")
+@Suite("Safety under faults", .oneAtATime)
 struct SafetyTests {
     static func run(seed: UInt64, steps: Int) throws -> (applied: LogIndex, reads: Int) {
         let cluster = ChaosCluster(seed: seed)

@@ -1,10 +1,11 @@
 //  CRC-32C by the processor's instruction and by tables.
 
+import TestSupport
 import Testing
 
 @testable import RuntimeCore
 
-@Suite struct ChecksumTests {
+@Suite(.oneAtATime) struct ChecksumTests {
     @Test("the check values of RFC 3720 B.4")
     func knownValues() {
         #expect(CRC32C.checksum(Bytes(Array(repeating: 0, count: 32))) == 0x8A91_36AA)

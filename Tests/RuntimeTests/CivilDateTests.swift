@@ -2,9 +2,10 @@
 
 import RuntimeCore
 import RuntimePosix
+import TestSupport
 import Testing
 
-@Suite("Dates")
+@Suite("Dates", .oneAtATime)
 struct CivilDateTests {
     static let pairs: [(String, Int64)] = [
         ("1970-01-01T00:00:00Z", 0), ("1969-12-31T23:59:59.999999999Z", -1),

@@ -1,9 +1,10 @@
 //  Decompression of samples made by gzip, and of damaged ones.
 
 import RuntimeCore
+import TestSupport
 import Testing
 
-@Suite("gzip")
+@Suite("gzip", .oneAtATime)
 struct GzipTests {
     /// `printf '…' | gzip -n`, in hexadecimal.
     private static let samples: [(text: String, gzip: String)] = [

@@ -1,11 +1,12 @@
 //  Properties of the host: name services and threads.
 
 import RuntimeCore
+import TestSupport
 import Testing
 
 @testable import RuntimePosix
 
-@Suite("Host")
+@Suite("Host", .oneAtATime)
 struct HostTests {
     @Test(
         "names are resolved by files and DNS, in the host's order",

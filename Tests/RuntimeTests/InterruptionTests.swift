@@ -1,11 +1,12 @@
 //  System calls that are interrupted by signals.
 
 import Glibc
+import TestSupport
 import Testing
 
 @testable import RuntimePosix
 
-@Suite("Interrupted calls")
+@Suite("Interrupted calls", .oneAtATime)
 struct InterruptionTests {
     @Test("are repeated a limited number of times")
     func again() {

@@ -7,7 +7,7 @@ import Synchronization
 import TestSupport
 import Testing
 
-@Suite("Files")
+@Suite("Files", .oneAtATime)
 struct FileTests {
     private let directory = TemporaryDirectory()
     private let files = PosixFileSystem()

@@ -1,9 +1,10 @@
 //  Versions of programs, clusters and database schemas.
 
 import RuntimeCore
+import TestSupport
 import Testing
 
-@Suite("Versions")
+@Suite("Versions", .oneAtATime)
 struct SemanticVersionTests {
     @Test("are compared by number, and have no suffix")
     func comparison() throws {

@@ -1,9 +1,10 @@
 //  Durations and sizes in the formats of Go and etcd.
 
 import RuntimeCore
+import TestSupport
 import Testing
 
-@Suite("Texts")
+@Suite("Texts", .oneAtATime)
 struct TextTests {
     static let durations: [(UInt64, String)] = [
         (0, "0s"), (1, "1ns"), (1_100, "1.1µs"), (2_200_000, "2.2ms"), (3_300_000_000, "3.3s"),

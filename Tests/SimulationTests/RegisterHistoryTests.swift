@@ -3,9 +3,10 @@
 import EtcdProto
 import RuntimeCore
 import Simulator
+import TestSupport
 import Testing
 
-@Suite("Register histories")
+@Suite("Register histories", .oneAtATime)
 struct RegisterHistoryTests {
     private func operation(
         _ action: KVRegisterOperation.Action, _ times: ClosedRange<UInt64>,

@@ -2,9 +2,10 @@
 //  the plans of found bugs and all planted bugs, in an optimised build.
 
 import Simulator
+import TestSupport
 import Testing
 
-@Suite("Simulation")
+@Suite("Simulation", .oneAtATime)
 struct SimulationTests {
     @Test("a run with faults violates no guarantee, and can be repeated", arguments: 1...4)
     func seedHolds(_ seed: Int) {

@@ -4,9 +4,9 @@ import TestSupport
 
 /// A bug that the simulator has found, with the part of the plan that it needs.
 ///
-/// A seed alone cannot guard against the return of a bug: it leads to another run after nearly every
-/// change of the program. So the options that matter are fixed here, and `etcd-sim --found-bugs`
-/// runs them with many seeds.
+/// A seed alone cannot guard against the return of a bug: it leads to another run after nearly
+/// every change of the program. So the options that matter are fixed here, and `etcd-sim
+/// --found-bugs` runs them with many seeds.
 package enum FoundBug: String, Sendable, CaseIterable {
     /// A leader that had lost its last commit index sent a database that was ahead of its snapshot.
     case databaseAheadOfSnapshot
@@ -17,8 +17,8 @@ package enum FoundBug: String, Sendable, CaseIterable {
     case v2KeysInLoweredCluster
     /// After a failed sync, the next start relied on data that existed only in the system's cache.
     case failedSync
-    /// A leader that was deposed while it waited for a membership change to be applied reported that
-    /// it led in the new term.
+    /// A leader that was deposed while it waited for a membership change to be applied reported
+    /// that it led in the new term.
     case deposedDuringMembershipChange
 
     func shape(_ plan: inout SimulationPlan) {

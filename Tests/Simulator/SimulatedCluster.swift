@@ -142,7 +142,10 @@ final class SimulatedCluster {
         else { return nil }
         if process.pausedUntil <= time.now { return process }
         // Clients may be served before the process has read what peers have sent during its pause.
-        let delay = if case .deliver = event { UInt64(plan.latencyMicrosecondsMax) * 1_000 } else { UInt64(0) }
+        let delay =
+            if case .deliver = event { UInt64(plan.latencyMicrosecondsMax) * 1_000 } else {
+                UInt64(0)
+            }
         agenda.plan(event, at: process.pausedUntil + delay)
         return nil
     }

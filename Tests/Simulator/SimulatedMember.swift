@@ -287,7 +287,9 @@ final class SimulatedMember {
         if written.index > 0 {
             (promise.index, promise.lastTerm) = (written.index, written.lastTerm)
         }
-        if written.term >= promise.term { (promise.term, promise.vote) = (written.term, written.vote) }
+        if written.term >= promise.term {
+            (promise.term, promise.vote) = (written.term, written.vote)
+        }
     }
 
     /// A client has received the response to the entry at `index`.

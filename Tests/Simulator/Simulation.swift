@@ -62,7 +62,8 @@ package struct Simulation {
         var violation: String?
         var simulation: Simulation?
         do {
-            simulation = try Simulation(seed: seed, mutation: mutation, bug: bug, isVerbose: isVerbose)
+            simulation = try Simulation(
+                seed: seed, mutation: mutation, bug: bug, isVerbose: isVerbose)
             try simulation!.run()
         } catch {
             violation = "\(error)"

@@ -192,7 +192,9 @@ package final class SimulatedDisk: FileSystem, @unchecked Sendable {
     /// Ends the process that uses the disk: its open files become invalid, unsynced data stays.
     package func endProcess() {
         generation += 1
-        for case .file(let inode) in entries.values { (inode.isLocked, inode.mappings) = (false, []) }
+        for case .file(let inode) in entries.values {
+            (inode.isLocked, inode.mappings) = (false, [])
+        }
     }
 
     /// Loses all unsynced data.

@@ -79,8 +79,8 @@ package struct RoleMailboxes: Sendable {
     package let log = Mailbox<LogInput>(capacity: Limits.roleQueueMax)
     package let apply: Mailbox<ApplyInput>
 
-    /// - Parameter capacity: the number of waiting messages from which on those of clients and peers
-    ///   are rejected; `nil` for the limits of the daemon.
+    /// - Parameter capacity: the number of waiting messages from which on those of clients and
+    ///   peers are rejected; `nil` for the limits of the daemon.
     package init(capacity: Int? = nil) {
         consensus = Mailbox(capacity: capacity ?? Limits.proposalQueueMax)
         apply = Mailbox(capacity: capacity ?? Limits.roleQueueMax)

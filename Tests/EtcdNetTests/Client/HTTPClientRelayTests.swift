@@ -4,6 +4,7 @@ import EtcdNet
 import NIOCore
 import NIOHTTP1
 import NIOPosix
+import TestSupport
 import Testing
 
 /// Records the calls. Use on its event loop only.
@@ -37,7 +38,7 @@ private final class RelayLog: HTTPClientStreamDelegate {
     }
 }
 
-@Suite("HTTP client relays", .timeLimit(.minutes(1)))
+@Suite("HTTP client relays", .oneAtATime, .timeLimit(.minutes(1)))
 struct HTTPClientRelayTests {
     let loop = MultiThreadedEventLoopGroup.singleton.next()
     let client: HTTPClient

@@ -4,6 +4,7 @@ import EtcdNet
 import NIOCore
 import NIOHTTP1
 import NIOPosix
+import TestSupport
 import Testing
 
 /// Records the calls. Use on its event loop only.
@@ -34,7 +35,7 @@ private final class StreamLog: HTTPClientStreamDelegate {
     }
 }
 
-@Suite("HTTP client streams", .timeLimit(.minutes(1)))
+@Suite("HTTP client streams", .oneAtATime, .timeLimit(.minutes(1)))
 struct HTTPClientStreamTests {
     let loop = MultiThreadedEventLoopGroup.singleton.next()
 

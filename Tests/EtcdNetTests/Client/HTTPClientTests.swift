@@ -3,6 +3,7 @@
 import NIOCore
 import NIOHTTP1
 import NIOPosix
+import TestSupport
 import Testing
 
 @testable import EtcdNet
@@ -11,7 +12,7 @@ private func ok(_ body: String, _ headers: String = "") -> String {
     "HTTP/1.1 200 OK\r\n\(headers)Content-Length: \(body.utf8.count)\r\n\r\n\(body)"
 }
 
-@Suite("HTTP client", .timeLimit(.minutes(1)))
+@Suite("HTTP client", .oneAtATime, .timeLimit(.minutes(1)))
 struct HTTPClientTests {
     let loop = MultiThreadedEventLoopGroup.singleton.next()
     let client: HTTPClient

@@ -4,6 +4,7 @@ import NIOCore
 import NIOHTTP1
 import NIOPosix
 import Synchronization
+import TestSupport
 import Testing
 
 @testable import EtcdNet
@@ -39,7 +40,7 @@ private final class ListSource: HTTPClientBodySource {
     }
 }
 
-@Suite("HTTP client upload", .timeLimit(.minutes(1)))
+@Suite("HTTP client upload", .oneAtATime, .timeLimit(.minutes(1)))
 struct HTTPClientUploadTests {
     let loop = MultiThreadedEventLoopGroup.singleton.next()
     let client: HTTPClient

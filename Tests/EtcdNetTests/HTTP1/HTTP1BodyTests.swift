@@ -3,11 +3,12 @@
 import NIOCore
 import NIOEmbedded
 import NIOHTTP1
+import TestSupport
 import Testing
 
 @testable import EtcdNet
 
-@Suite("HTTP/1.1 bodies and connection ends", .timeLimit(.minutes(1)))
+@Suite("HTTP/1.1 bodies and connection ends", .oneAtATime, .timeLimit(.minutes(1)))
 struct HTTP1BodyTests {
     private func put(_ path: String, _ body: String) -> String {
         "PUT \(path) HTTP/1.1\r\nHost: a\r\nContent-Length: \(body.utf8.count)\r\n\r\n" + body

@@ -4,11 +4,12 @@ import NIOCore
 import NIOEmbedded
 import NIOHTTP1
 import RuntimeCore
+import TestSupport
 import Testing
 
 @testable import EtcdNet
 
-@Suite("HTTP/1.1 errors", .timeLimit(.minutes(2)))
+@Suite("HTTP/1.1 errors", .oneAtATime, .timeLimit(.minutes(2)))
 struct HTTP1ErrorResponseTests {
     private static let malformed = "400 Bad Request"
     private static let name = "400 Bad Request: invalid header name"

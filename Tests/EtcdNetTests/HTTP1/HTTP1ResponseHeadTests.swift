@@ -2,11 +2,12 @@
 
 import NIOCore
 import NIOHTTP1
+import TestSupport
 import Testing
 
 @testable import EtcdNet
 
-@Suite("HTTP/1.1 response heads", .timeLimit(.minutes(1)))
+@Suite("HTTP/1.1 response heads", .oneAtATime, .timeLimit(.minutes(1)))
 struct HTTP1ResponseHeadTests {
     private static let date = "Thu, 01 Jan 1970 00:00:00 GMT"
 

@@ -3,11 +3,12 @@
 import NIOCore
 import NIOEmbedded
 import NIOHTTP1
+import TestSupport
 import Testing
 
 @testable import EtcdNet
 
-@Suite("HTTP/1.1 server", .timeLimit(.minutes(1)))
+@Suite("HTTP/1.1 server", .oneAtATime, .timeLimit(.minutes(1)))
 struct HTTP1ServerTests {
     /// A body without a Content-Type.
     static let sniffed = "Content-Type: text/plain; charset=utf-8\r\n"

@@ -7,11 +7,12 @@ import NIOCore
 import NIOEmbedded
 import NIOHTTP1
 import RuntimeCore
+import TestSupport
 import Testing
 
 @testable import EtcdNet
 
-@Suite("HTTP server with random input", .timeLimit(.minutes(2)))
+@Suite("HTTP server with random input", .oneAtATime, .timeLimit(.minutes(2)))
 struct HTTPServerFuzzTests {
     private static let http1Seeds: [[UInt8]] = {
         let targets = ["/hello", "/later", "/stream", "/ignore", "/limit", "/sink", "/patient"]

@@ -5,6 +5,7 @@ import NIOCore
 import NIOEmbedded
 import NIOHTTP1
 import RuntimeCore
+import TestSupport
 import Testing
 
 @testable import EtcdNet
@@ -141,7 +142,7 @@ final class CallClient {
     }
 }
 
-@Suite("gRPC calls over HTTP/2", .timeLimit(.minutes(1)))
+@Suite("gRPC calls over HTTP/2", .oneAtATime, .timeLimit(.minutes(1)))
 struct RemoteCallTests {
     private static let head = "1 :status: 200, content-type: application/grpc"
 

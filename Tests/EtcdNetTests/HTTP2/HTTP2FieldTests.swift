@@ -4,11 +4,12 @@
 import HTTPTestSupport
 import NIOCore
 import NIOEmbedded
+import TestSupport
 import Testing
 
 @testable import EtcdNet
 
-@Suite("HTTP/2 fields", .timeLimit(.minutes(1)))
+@Suite("HTTP/2 fields", .oneAtATime, .timeLimit(.minutes(1)))
 struct HTTP2FieldTests {
     /// The parts of a request, so that a test can change one.
     struct Request: Sendable, CustomTestStringConvertible {

@@ -6,11 +6,12 @@ import NIOEmbedded
 import NIOHTTP1
 import RuntimeCore
 import Synchronization
+import TestSupport
 import Testing
 
 @testable import EtcdNet
 
-@Suite("Unfinished HTTP/2 requests", .timeLimit(.minutes(1)))
+@Suite("Unfinished HTTP/2 requests", .oneAtATime, .timeLimit(.minutes(1)))
 struct HTTP2HeldRequestTests {
     private static let message = String(repeating: "x", count: 400)
 

@@ -1,11 +1,12 @@
 //  Limits for pings, and the timeout of silent clients.
 
 import NIOCore
+import TestSupport
 import Testing
 
 @testable import EtcdNet
 
-@Suite("HTTP/2 pings")
+@Suite("HTTP/2 pings", .oneAtATime)
 struct HTTP2KeepAliveTests {
     private static func at(_ milliseconds: Int64) -> NIODeadline {
         .uptimeNanoseconds(1_000_000_000) + .milliseconds(milliseconds)

@@ -4,11 +4,12 @@ import HTTPTestSupport
 import NIOCore
 import NIOEmbedded
 import NIOHTTP1
+import TestSupport
 import Testing
 
 @testable import EtcdNet
 
-@Suite("HTTP/2 server", .timeLimit(.minutes(1)))
+@Suite("HTTP/2 server", .oneAtATime, .timeLimit(.minutes(1)))
 struct HTTP2ServerTests {
     /// The first byte of a field block: `:status: 200` and `204` in the static table.
     private static let status200: UInt8 = 0x88

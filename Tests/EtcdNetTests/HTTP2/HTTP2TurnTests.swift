@@ -59,7 +59,7 @@ private final class BusyConnection: ServerConnection {
     func connectionLost() {}
 }
 
-@Suite("Turns of HTTP/2 connections", .timeLimit(.minutes(1)))
+@Suite("Turns of HTTP/2 connections", .oneAtATime, .timeLimit(.minutes(1)))
 struct HTTP2TurnTests {
     private let client: CallClient
     private var eventLoop: EmbeddedEventLoop { client.channel.embeddedEventLoop }

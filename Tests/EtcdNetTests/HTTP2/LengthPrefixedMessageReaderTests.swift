@@ -1,11 +1,12 @@
 //  Length-prefixed messages, split anywhere.
 
 import RuntimeCore
+import TestSupport
 import Testing
 
 @testable import EtcdNet
 
-@Suite("gRPC message framing")
+@Suite("gRPC message framing", .oneAtATime)
 struct LengthPrefixedMessageReaderTests {
     private static func framed(_ message: [UInt8], flags: UInt8 = 0) -> [UInt8] {
         [flags, 0, 0, UInt8(message.count >> 8), UInt8(message.count & 0xFF)] + message

@@ -91,7 +91,7 @@ private final class BlockingClient {
     }
 }
 
-@Suite("Listener", .serialized, .timeLimit(.minutes(1)))
+@Suite("Listener", .oneAtATime, .timeLimit(.minutes(1)))
 struct ListenerTests {
     private func withListener(
         _ address: ListenAddress = .tcp(host: "127.0.0.1", port: 0), inherited: CInt? = nil,

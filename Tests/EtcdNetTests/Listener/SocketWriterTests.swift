@@ -4,6 +4,7 @@ import Glibc
 import NIOCore
 import NIOEmbedded
 import NIOPosix
+import TestSupport
 import Testing
 
 @testable import EtcdNet
@@ -22,7 +23,7 @@ private final class Bypass: ChannelOutboundHandler {
     }
 }
 
-@Suite("Socket writer", .timeLimit(.minutes(1)))
+@Suite("Socket writer", .oneAtATime, .timeLimit(.minutes(1)))
 struct SocketWriterTests {
     /// Returns a channel with a `Bypass`, and the descriptor of the other end.
     private func connect() async throws -> (any Channel, CInt) {

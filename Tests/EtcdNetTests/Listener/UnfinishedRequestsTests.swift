@@ -4,11 +4,12 @@ import HTTPTestSupport
 import NIOCore
 import NIOEmbedded
 import Synchronization
+import TestSupport
 import Testing
 
 @testable import EtcdNet
 
-@Suite("Unfinished requests")
+@Suite("Unfinished requests", .oneAtATime)
 struct UnfinishedRequestsTests {
     private static let kilobyte = String(repeating: "x", count: 1_024)
     private static let http2 =

@@ -1,11 +1,12 @@
 //  Targets, forms, paths and dates, compared with Go.
 
 import RuntimeCore
+import TestSupport
 import Testing
 
 @testable import EtcdNet
 
-@Suite("Request targets")
+@Suite("Request targets", .oneAtATime)
 struct RequestTargetTests {
     @Test(
         "paths are decoded as in Go",

@@ -1,10 +1,11 @@
 //  The names of an address, one of which must be in a member's certificate.
 
+import TestSupport
 import Testing
 
 @testable import EtcdNet
 
-@Suite("Address names")
+@Suite("Address names", .oneAtATime)
 struct AddressNamesTests {
     @Test("include all names in the hosts file, of every line")
     func hosts() {

@@ -9,7 +9,7 @@ import X509
 
 @testable import EtcdNet
 
-@Suite("Peer certificates")
+@Suite("Peer certificates", .oneAtATime)
 struct TLSCertificateTests {
     private func certificate(
         _ name: String = "alice", _ dnsNames: [String] = [], _ addresses: [[UInt8]] = []
@@ -101,7 +101,7 @@ struct TLSCertificateTests {
     }
 }
 
-@Suite("Revocation lists")
+@Suite("Revocation lists", .oneAtATime)
 struct RevocationListTests {
     @Test("contain serial numbers, in DER or PEM, with or without a next update")
     func content() throws {
@@ -136,7 +136,7 @@ struct RevocationListTests {
     }
 }
 
-@Suite("Generated certificates")
+@Suite("Generated certificates", .oneAtATime)
 struct SelfSignedCertificateTests {
     @Test("have etcd's form: P-521, for servers, with each given host once")
     func content() throws {

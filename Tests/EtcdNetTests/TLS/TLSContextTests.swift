@@ -9,7 +9,7 @@ import Testing
 
 @testable import EtcdNet
 
-@Suite("TLS files")
+@Suite("TLS files", .oneAtATime)
 struct TLSContextTests {
     private func failure(_ options: TLSOptions) throws -> String {
         do throws(TLSError) {

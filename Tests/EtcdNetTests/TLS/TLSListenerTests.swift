@@ -91,7 +91,7 @@ private final class NotedBox: Sendable {
     func note(_ reason: String) { noted?(reason) }
 }
 
-@Suite("TLS connections")
+@Suite("TLS connections", .oneAtATime)
 struct TLSListenerTests {
     private let directory: TemporaryDirectory
     private let authority: TestAuthority
@@ -237,7 +237,7 @@ struct TLSListenerTests {
 }
 
 /// Handshakes without sockets, with manual time.
-@Suite("Unfinished TLS handshakes")
+@Suite("Unfinished TLS handshakes", .oneAtATime)
 struct TLSHandshakeTests {
     private final class Reasons: Sendable {
         let all = Mutex<[String]>([])

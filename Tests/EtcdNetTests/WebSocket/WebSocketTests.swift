@@ -4,13 +4,14 @@
 import NIOCore
 import NIOEmbedded
 import RuntimeCore
+import TestSupport
 import Testing
 
 import struct NIOHTTP1.HTTPHeaders
 
 @testable import EtcdNet
 
-@Suite("WebSocket", .timeLimit(.minutes(1)))
+@Suite("WebSocket", .oneAtATime, .timeLimit(.minutes(1)))
 struct WebSocketTests {
     private static let fields =
         "Host: a\r\nUpgrade: websocket\r\nConnection: Upgrade\r\n"

@@ -46,7 +46,7 @@ private struct ScriptedHashes {
     }
 }
 
-@Suite("Corruption checker")
+@Suite("Corruption checker", .oneAtATime)
 struct CorruptionCheckerTests {
     private let log = RecordedLog()
     private let cluster = Member.voters(3)

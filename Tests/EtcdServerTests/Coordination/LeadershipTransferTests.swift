@@ -9,7 +9,7 @@ import Testing
 
 @testable import EtcdServer
 
-@Suite("Leadership transfer before a stop")
+@Suite("Leadership transfer before a stop", .oneAtATime)
 struct LeadershipTransferTests {
     /// Three voters and the learner 4.
     ///

@@ -12,7 +12,7 @@ import Testing
 @testable import EtcdServer
 
 /// Member 1 of three leads, and has lease 5 of ten seconds.
-@Suite("Lease queries")
+@Suite("Lease queries", .oneAtATime)
 struct LeaseQueryTests {
     private static let requests: [LeaseQuery.Request] = [
         .renew(5), .timeToLive(5, withKeys: false),

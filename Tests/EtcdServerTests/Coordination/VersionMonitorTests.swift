@@ -10,7 +10,7 @@ import Testing
 
 @testable import EtcdServer
 
-@Suite("Version monitor")
+@Suite("Version monitor", .oneAtATime)
 struct VersionMonitorTests {
     private let fixture = ReplicaFixture(members: Member.voters(3))
     private let log = RecordedLog()

@@ -12,7 +12,7 @@ import Testing
 
 @testable import EtcdServer
 
-@Suite("Apply role")
+@Suite("Apply role", .oneAtATime)
 struct ApplyRoleTests {
     private func run(
         _ role: inout ApplyRole, _ inputs: [ApplyInput], afterMilliseconds: UInt64 = 0
@@ -213,7 +213,7 @@ struct ApplyRoleTests {
     }
 }
 
-@Suite("Metrics")
+@Suite("Metrics", .oneAtATime)
 struct MetricsTests {
     @Test("a histogram has cumulative counts and etcd's text")
     func histogram() {
@@ -236,7 +236,7 @@ struct MetricsTests {
     }
 }
 
-@Suite struct SnapshotScheduleTests {
+@Suite(.oneAtATime) struct SnapshotScheduleTests {
     @Test("few large entries cause a snapshot, unless the v2 keys to save are larger still")
     func largeEntries() {
         let members = ReplicaFixture(disk: SimulatedDisk()).replica.members

@@ -1,11 +1,12 @@
 //  When automatic compaction drops revisions, and which.
 
 import RuntimeCore
+import TestSupport
 import Testing
 
 @testable import EtcdServer
 
-@Suite("Automatic compaction")
+@Suite("Automatic compaction", .oneAtATime)
 struct AutoCompactorTests {
     private static let minute: UInt64 = 60_000
 

@@ -11,7 +11,7 @@ import Testing
 
 @testable import EtcdServer
 
-@Suite("Compaction schedule")
+@Suite("Compaction schedule", .oneAtATime)
 struct CompactionScheduleTests {
     private func entry(_ index: LogIndex, _ kind: InternalRaftRequest.Kind) -> Entry {
         var bytes: [UInt8] = []

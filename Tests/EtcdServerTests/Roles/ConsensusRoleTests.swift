@@ -7,7 +7,7 @@ import RuntimeCore
 import TestSupport
 import Testing
 
-@Suite("Consensus role")
+@Suite("Consensus role", .oneAtATime)
 struct ConsensusRoleTests {
     // MARK: the log in memory
 

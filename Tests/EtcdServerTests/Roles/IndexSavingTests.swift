@@ -10,7 +10,7 @@ import Testing
 
 @testable import EtcdServer
 
-@Suite("Saving the key index")
+@Suite("Saving the key index", .oneAtATime)
 struct IndexSavingTests {
     /// Returns the seconds in which saves were completed, under a steady load of half a minute. A
     /// save begins after 100 changes.

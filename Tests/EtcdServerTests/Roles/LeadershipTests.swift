@@ -78,7 +78,7 @@ private struct Voter: ~Copyable {
     }
 }
 
-@Suite("Leadership")
+@Suite("Leadership", .oneAtATime)
 struct LeadershipTests {
     @Test("a leader is trusted for half of an election timeout after a tick")
     func trust() {
@@ -207,7 +207,7 @@ struct LeadershipTests {
     }
 }
 
-@Suite("Leases on a leader")
+@Suite("Leases on a leader", .oneAtATime)
 struct LeaseLeadershipTests {
     private let fixture = ReplicaFixture()
     private let now = ManualClock.start.monotonic

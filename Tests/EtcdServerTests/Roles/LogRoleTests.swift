@@ -76,7 +76,7 @@ private final class LogBench {
     }
 }
 
-@Suite("Log role")
+@Suite("Log role", .oneAtATime)
 struct LogRoleTests {
     /// An entry without a commit index.
     private func append(_ number: UInt64, bytes count: Int, commit: LogIndex = 0) -> LogInput {

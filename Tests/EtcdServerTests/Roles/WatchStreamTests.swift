@@ -10,7 +10,7 @@ import Testing
 
 @testable import EtcdServer
 
-@Suite("Watch streams")
+@Suite("Watch streams", .oneAtATime)
 struct WatchStreamTests {
     @Test("a stream whose close does not fit into the queue is closed later")
     func lostClose() throws {

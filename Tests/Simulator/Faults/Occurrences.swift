@@ -1,4 +1,5 @@
-//  Counts of what has really happened. A fault that is planned but never takes effect tests nothing.
+//  Counts of what has really happened. A fault that is planned but never takes effect tests
+//  nothing.
 
 /// A fault, or a rare situation, that every few hundred seeds must contain (`etcd-sim --seeds`).
 package enum Occurrence: String, Sendable, CaseIterable {
