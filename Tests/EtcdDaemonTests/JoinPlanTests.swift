@@ -2,14 +2,13 @@
 
 import EtcdMembership
 import EtcdNet
-import EtcdServer
-import EtcdTransport
 import Raft
 import RuntimeCore
 import TestSupport
 import Testing
 
 @testable import EtcdDaemon
+@testable import EtcdServer
 
 private func member(
     _ id: UInt64, _ name: String, at host: String? = nil, isLearner: Bool = false
@@ -40,8 +39,9 @@ private struct Scene {
     mutating func survey() -> JoinSurvey {
         seconds += 1
         var survey = JoinSurvey(
-            time: Instant(nanoseconds: seconds * 1_000_000_000), members: members, leader: leader,
-            reports: [:], links: [:], hasLearners: hasLearners)
+            time: Instant(nanoseconds: seconds * 1_000_000_000),
+            cluster: RunningCluster(members: members, clusterID: 1), leader: leader,
+            hasLearners: hasLearners)
         for id in running { received[id, default: 0] += 100 }
         for id in running.subtracting(hidden) {
             survey.reports[id] = PeerReport(member: id, receivedBytes: received)
@@ -237,14 +237,14 @@ struct JoinPlanTests {
 
     @Test("errors of the cluster are recognised by their texts, and come with advice")
     func advice() {
-        let down = GRPCStatus(.unavailable, "etcdserver: unhealthy cluster")
-        #expect(down.reports(.unhealthyCluster) && down.isTemporary)
-        #expect(down.withAdvice.contains("--replace"))
-        let joining = GRPCStatus(
-            .failedPrecondition, "etcdserver: too many learner members in cluster")
-        #expect(joining.isTemporary && joining.withAdvice.contains("etcdctl member remove"))
-        let denied = GRPCStatus(.permissionDenied, "etcdserver: permission denied")
-        #expect(!denied.isTemporary && denied.withAdvice.contains("--join-user"))
+        let down = JoinFailure(GRPCStatus(.unavailable, "etcdserver: unhealthy cluster"))
+        #expect(down.isUnhealthyCluster && down.isTemporary)
+        #expect(down.description.contains("--replace"))
+        let joining = JoinFailure(
+            GRPCStatus(.failedPrecondition, "etcdserver: too many learner members in cluster"))
+        #expect(joining.isTemporary && joining.description.contains("etcdctl member remove"))
+        let denied = JoinFailure(GRPCStatus(.permissionDenied, "etcdserver: permission denied"))
+        #expect(!denied.isTemporary && denied.description.contains("--join-user"))
     }
 }
 

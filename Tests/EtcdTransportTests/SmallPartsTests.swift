@@ -1,5 +1,6 @@
 //  Versions, statistics and queues, without a network.
 
+import EtcdMembership
 import EtcdNet
 import NIOCore
 import NIOEmbedded

@@ -12,19 +12,6 @@ import Raft
 import RuntimePosix
 
 extension BootstrapDecision {
-    /// At one a second, enough for an election, for the five seconds for which etcd requires
-    /// members to be connected before a change, and for the check that a member is lost.
-    private static let pausesMax = 25
-
-    /// The state of a start that joins.
-    private struct Progress {
-        var plan: JoinPlan
-        let links: PeerLinkTest
-        var pauses = 0
-        /// The reason of the last pause.
-        var obstacle = ""
-    }
-
     /// Adds this member to the cluster as a learner. Creates no log: if the start fails, the next
     /// one continues.
     ///
@@ -35,17 +22,15 @@ extension BootstrapDecision {
                 description: "--force-new-cluster needs a data directory with a log; remove it to "
                     + "join a cluster")
         }
-        let peerURLs = config.initialAdvertisePeerURLs.map(\.text)
-        var progress = Progress(
-            plan: JoinPlan(
-                name: config.name, peerURLs: peerURLs, replaces: join.replaces,
-                replacement: try config.replacementFile.read(for: join.replaces),
-                maxLearners: config.maxLearners, electionMilliseconds: config.electionMilliseconds),
-            links: PeerLinkTest(peerURLs: peerURLs, serverVersion: ownVersion))
-        let listeners = try await servePeers(progress.links)
+        let newcomer = Newcomer(join, config)
+        var role = JoinRole(
+            newcomer, replacement: try config.replacementFile.read(for: join.replaces),
+            logger: logger)
+        let links = PeerLinkTest(peerURLs: newcomer.peerURLs, serverVersion: ownVersion)
+        let listeners = try await servePeers(links)
         let result: Result<BootstrapMode, any Error>
         do {
-            result = .success(try await attempt(join, &progress))
+            result = .success(try await run(&role, join, links))
         } catch {
             result = .failure(error)
         }
@@ -53,48 +38,72 @@ extension BootstrapDecision {
         return try result.get()
     }
 
-    /// Tries the endpoints in turn while errors are temporary.
-    private func attempt(_ join: JoinSettings, _ progress: inout Progress) async throws
-        -> BootstrapMode
+    private func run(_ role: inout JoinRole, _ join: JoinSettings, _ links: PeerLinkTest)
+        async throws -> BootstrapMode
     {
-        var failures = 0
-        while true {
+        var client: JoinClient?
+        defer { client?.close() }
+        try await role.drive { request in
             do {
-                return try await JoinClient.withClient(
-                    join, config, attempt: failures, loop: queries.loop
-                ) { try await proceed(&progress, $0) }
+                return try await perform(request, &client, join, links)
             } catch let status as GRPCStatus {
-                let text = "--join \(join.endpoints.joined(separator: ",")): \(status.withAdvice)"
-                guard status.isTemporary else { throw BootstrapError(description: text) }
-                if let mode = try await enterIfAwaited(join, attempt: failures, progress.links) {
-                    return mode
-                }
-                failures += 1
-                try await pause(&progress, because: text)
+                return .failed(JoinFailure(status))
             }
         }
+        guard let admission = try role.outcome?.get() else {
+            preconditionFailure("the role has ended without an outcome")
+        }
+        let cluster = admission.cluster
+        if admission.mayBeRunning {
+            try await checkNotRunning(admission.member, clusterID: cluster.clusterID)
+        }
+        var local = admission.member
+        local.name = config.name
+        return try enter(local, cluster.members, clusterID: cluster.clusterID)
     }
 
-    /// Starts as the voter at this address that has never run, if the cluster has no leader. It may
-    /// need this voter for its quorum, and until then no survey succeeds.
-    private func enterIfAwaited(_ join: JoinSettings, attempt: Int, _ links: PeerLinkTest)
-        async throws -> BootstrapMode?
+    private func perform(
+        _ request: JoinRole.Output, _ client: inout JoinClient?, _ join: JoinSettings,
+        _ links: PeerLinkTest
+    ) async throws -> JoinRole.Input {
+        switch (request, client) {
+        case (.connect(let attempt), _):
+            client.take()?.close()
+            client = try JoinClient(join, config, attempt: attempt, loop: queries.loop)
+        case (.survey, let client?):
+            discovery.systemd.starting(status: "joining a running cluster", moreSeconds: 60)
+            let survey = try await client.survey(peers: queries) {
+                await links.run(
+                    $0.members, clusterID: $0.clusterID, client: queries.client, loop: queries.loop)
+            }
+            return .survey(survey)
+        case (.prepare(let peerURLs, let replacement), _):
+            try await checkVersions(peerURLs)
+            if let replacement { try config.replacementFile.write(replacement) }
+        case (.remove(let id), let client?):
+            try await client.remove(id)
+        case (.add, let client?):
+            let (member, cluster) = try await client.add(
+                config.initialAdvertisePeerURLs.map(\.text))
+            return .added(member, cluster)
+        case (.readLeaderless(let attempt), _):
+            return .leaderless(await clusterWithoutLeader(join, attempt: attempt, links))
+        default:
+            preconditionFailure("\(request) needs a connection")
+        }
+        return .done
+    }
+
+    private func clusterWithoutLeader(_ join: JoinSettings, attempt: Int, _ links: PeerLinkTest)
+        async -> RunningCluster?
     {
-        let cluster: RunningCluster? = try? await JoinClient.withClient(
-            join, config, attempt: attempt, loop: queries.loop
-        ) { client in
+        try? await JoinClient.withClient(join, config, attempt: attempt, loop: queries.loop) {
+            client -> RunningCluster? in
             // A login needs the quorum as well.
             if !join.user.isEmpty { return await callingCluster(links, client) }
             guard try await client.status().leader == 0 else { return nil }
             return try await client.members(linearizable: false)
         }
-        let peerURLs = Set(config.initialAdvertisePeerURLs.map(\.text))
-        guard let cluster,
-            let member = cluster.members.first(where: { Set($0.peerURLs) == peerURLs }),
-            !member.isStarted, !member.isLearner
-        else { return nil }
-        try await checkNotRunning(member, clusterID: cluster.clusterID)
-        return try enter(cluster, as: member)
     }
 
     /// Returns the members of the cluster of `--join` from the peer port of one that has connected
@@ -112,76 +121,6 @@ extension BootstrapDecision {
             }
         }
         return nil
-    }
-
-    /// Executes the steps of the plan until this process is a member.
-    private func proceed(_ progress: inout Progress, _ client: JoinClient) async throws
-        -> BootstrapMode
-    {
-        while true {
-            discovery.systemd.starting(status: "joining a running cluster", moreSeconds: 60)
-            let (survey, cluster) = try await client.survey(peers: queries) {
-                [links = progress.links] in
-                await links.run(
-                    $0.members, clusterID: $0.clusterID, client: queries.client, loop: queries.loop)
-            }
-            switch try progress.plan.nextStep(survey) {
-            case .wait(let reason):
-                try await pause(&progress, because: reason)
-            case .start(let member):
-                return try enter(cluster, as: member)
-            case .remove(let member):
-                try await prepareChange(progress.plan, survey)
-                try await client.remove(member.id)
-                logger.info(
-                    member.id == progress.plan.replacement?.lost
-                        ? "removed the lost member" : "removed the entry of an earlier start",
-                    metadata: ["removed-member-id": "\(member.id)", "name": "\(member.name)"])
-            case .add:
-                guard survey.hasLearners || config.join?.promotes == true else {
-                    throw BootstrapError(
-                        description: "--auto-promote-learners=false: a cluster at version 3.3 has "
-                            + "no learners. Raise its version, or omit the setting to add a voter")
-                }
-                try await prepareChange(progress.plan, survey)
-                do {
-                    let (member, enlarged) = try await client.add(
-                        config.initialAdvertisePeerURLs.map(\.text))
-                    return try enter(enlarged, as: member)
-                } catch let status as GRPCStatus where status.reports(.unhealthyCluster) {
-                    guard progress.plan.additionWasRejected() else { throw status }
-                }
-            }
-        }
-    }
-
-    /// Checks that this release can join, and saves what a later start needs to continue.
-    private func prepareChange(_ plan: JoinPlan, _ survey: JoinSurvey) async throws {
-        let reachable = survey.members.filter { survey.links[$0.id]?.outbound == true }
-        try await checkVersions(reachable.flatMap(\.peerURLs))
-        if let replacement = plan.replacement { try config.replacementFile.write(replacement) }
-    }
-
-    /// Waits a second, or ends the start if it has waited too often.
-    private func pause(_ progress: inout Progress, because reason: String) async throws {
-        progress.pauses += 1
-        // The check that a member is lost takes longer with a long election timeout.
-        if progress.pauses > Self.pausesMax + Int(clamping: config.electionMilliseconds / 1_000) {
-            throw BootstrapError(description: reason)
-        }
-        if reason != progress.obstacle {
-            logger.warning("cannot join yet", metadata: ["error": "\(reason)"])
-        }
-        progress.obstacle = reason
-        try await Task.sleep(for: .seconds(1))
-    }
-
-    private func enter(_ cluster: RunningCluster, as member: Member) throws(BootstrapError)
-        -> BootstrapMode
-    {
-        var local = member
-        local.name = config.name
-        return try enter(local, cluster.members, clusterID: cluster.clusterID)
     }
 
     /// Rejects data that a single member of another cluster has left, such as a service that was

@@ -25,37 +25,27 @@ struct JoinClient: Sendable {
     private let ownURLs: [String]
 
     /// Calls `body` with a client, which is closed afterwards.
+    static func withClient<Value: Sendable>(
+        _ join: JoinSettings, _ config: ServerConfig, attempt: Int = 0, loop: any EventLoop,
+        _ body: (JoinClient) async throws -> Value
+    ) async throws -> Value {
+        let client = try JoinClient(join, config, attempt: attempt, loop: loop)
+        defer { client.close() }
+        return try await body(client)
+    }
+
+    /// The caller must close the client.
     ///
     /// - Parameters:
     ///   - known: client URLs to try before those of `--join`.
     ///   - attempt: each attempt uses another endpoint.
-    static func withClient<Value: Sendable>(
-        _ join: JoinSettings, _ config: ServerConfig, known: [String] = [], attempt: Int = 0,
-        loop: any EventLoop, _ body: (JoinClient) async throws -> Value
-    ) async throws -> Value {
-        let own = config.advertiseClientURLs.map(\.text)
-        let endpoints = (known + join.endpoints.filter { !known.contains($0) })
-            .filter { !own.contains($0) }
-        guard !endpoints.isEmpty else {
-            throw BootstrapError(description: "--join has only the client URLs of this member")
-        }
-        let first = attempt % endpoints.count
-        let client = try JoinClient(
-            Array(endpoints[first...] + endpoints[..<first]), join, config, loop: loop)
-        defer { client.metrics.client.shutdown() }
-        do {
-            let value = try await body(client)
-            client.client.close()
-            return value
-        } catch {
-            client.client.close()
-            throw error
-        }
-    }
-
-    private init(
-        _ endpoints: [String], _ join: JoinSettings, _ config: ServerConfig, loop: any EventLoop
+    init(
+        _ join: JoinSettings, _ config: ServerConfig, known: [String] = [], attempt: Int,
+        loop: any EventLoop
     ) throws {
+        ownURLs = config.advertiseClientURLs.map(\.text)
+        endpoints = try Newcomer(join, config).endpoints(
+            attempt: attempt, known: known, own: ownURLs)
         var settings = ClientSettings(endpoints: [endpoints[0]])
         settings.tls = MemberTLS.optionsAsClient(config) ?? TLSOptions(config.peerTLS)
         // They restrict the certificates of clients.
@@ -69,8 +59,11 @@ struct JoinClient: Sendable {
         settings.tls.dials = true
         metrics = ClusterQueries(
             client: HTTPClient(loops: loop, tls: try TLSContext(settings.tls)), loop: loop)
-        self.endpoints = endpoints
-        ownURLs = config.advertiseClientURLs.map(\.text)
+    }
+
+    func close() {
+        client.close()
+        metrics.client.shutdown()
     }
 
     private static func password(in path: String) throws(BootstrapError) -> String {
@@ -98,7 +91,7 @@ struct JoinClient: Sendable {
     ///   - links: returns the state of the connections to the members.
     func survey(
         peers: ClusterQueries, links: @Sendable (RunningCluster) async -> [MemberID: PeerLink]
-    ) async throws(GRPCStatus) -> (JoinSurvey, RunningCluster) {
+    ) async throws(GRPCStatus) -> JoinSurvey {
         // The endpoint may not have applied the removal that another one has acknowledged, or may
         // still follow a lost leader. Before 3.5, only a read of a key waits for the cluster.
         let release = SemanticVersion(try await status().version) ?? .etcd37
@@ -113,10 +106,9 @@ struct JoinClient: Sendable {
         async let reported = reports(of: cluster.members, peers: peers)
         let linked = await links(cluster)
         let version = await versions?.cluster?.settled ?? release
-        let survey = JoinSurvey(
-            time: SystemClock().monotonic(), members: cluster.members, leader: leader,
+        return JoinSurvey(
+            time: SystemClock().monotonic(), cluster: cluster, leader: leader,
             reports: await reported, links: linked, hasLearners: version >= .etcd34)
-        return (survey, cluster)
     }
 
     private func reports(of members: [Member], peers: ClusterQueries) async
@@ -185,6 +177,24 @@ struct JoinClient: Sendable {
         _ request: Request
     ) async throws(GRPCStatus) -> Request.Response {
         try await client.call(request, timeout: JoinClient.timeout)
+    }
+}
+
+extension JoinFailure {
+    /// Recognises errors by their texts, which are those of etcd.
+    init(_ status: GRPCStatus) {
+        self.init(
+            status.message, isUnavailable: [.unavailable, .deadlineExceeded].contains(status.code)
+        ) { status.message == GRPCStatus($0).message }
+    }
+}
+
+extension Newcomer {
+    init(_ join: JoinSettings, _ config: ServerConfig) {
+        self.init(
+            name: config.name, peerURLs: config.initialAdvertisePeerURLs.map(\.text),
+            endpoints: join.endpoints, replaces: join.replaces, promotes: join.promotes,
+            maxLearners: config.maxLearners, electionMilliseconds: config.electionMilliseconds)
     }
 }
 

@@ -10,12 +10,10 @@ import Glibc
 import Logging
 import Raft
 import RuntimeCore
+import RuntimePosix
 
-/// Reports how far the member has caught up, and then executes the steps of `PromotionPlan`. A
-/// restart continues: only learners have anything left to do.
+/// Executes the requests of `PromotionRole`, and reports how far the member has caught up.
 struct JoinCompletion: Sendable {
-    private static let pauseAfterFailure = Duration.seconds(3)
-
     let join: JoinSettings
     let config: ServerConfig
     let parts: MemberComponents
@@ -24,110 +22,55 @@ struct JoinCompletion: Sendable {
 
     /// Returns when the member is a voter, or has caught up and is to remain a learner.
     func run() async {
-        // A cluster without learners has added this member as a voter.
-        defer { if isVoter { config.replacementFile.remove() } }
-        var failures = 0
-        var reported = ""
-        while (try? await Task.sleep(for: .seconds(1))) != nil, !isVoter {
+        var role = PromotionRole(
+            Newcomer(join, config), replica: parts.replica, now: parts.clock.monotonic(),
+            logger: logger, isConnected: { parts.transport.activeSince($0) != nil })
+        var client: JoinClient?
+        defer { client?.close() }
+        try? await role.drive { output in
             do {
-                try await withClient(failures) { try await waitUntilCaughtUp($0) }
-                return try await withClient(failures) { try await finish($0) }
+                return try await perform(output, &client)
             } catch {
-                let text = (error as? GRPCStatus)?.withAdvice ?? "\(error)"
-                if text != reported, !Task.isCancelled {
-                    logger.warning("cannot become a voter yet", metadata: ["error": "\(text)"])
-                }
-                reported = text
-                failures += 1
-                try? await Task.sleep(for: Self.pauseAfterFailure)
+                client.take()?.close()
+                return .failed((error as? GRPCStatus).map { "\(JoinFailure($0))" } ?? "\(error)")
             }
         }
     }
 
-    /// False until the log shows what the member is.
-    private var isVoter: Bool { parts.members.local.map { !$0.isLearner } ?? false }
-
-    /// Prefers the leader: other members of etcd cannot forward a promotion if there are users.
-    private func withClient(
-        _ attempt: Int, _ body: (JoinClient) async throws -> Void
-    ) async throws {
-        let leader = parts.replica.status.leader
-        let running = parts.members.list.filter {
-            !$0.isLearner && parts.transport.activeSince($0.id) != nil
-        }
-        let known = running.filter { $0.id == leader } + running.filter { $0.id != leader }
-        try await JoinClient.withClient(
-            join, config, known: known.flatMap(\.clientURLs), attempt: attempt,
-            loop: parts.loops.next(), body)
-    }
-
-    private func waitUntilCaughtUp(_ client: JoinClient) async throws {
-        var catchUp = CatchUp()
-        var seconds = 0
-        while !isVoter {
-            let cluster = try await client.status()
-            let applied = parts.replica.status.applied
-            let isLevel = catchUp.check(applied: applied, committed: LogIndex(cluster.raftIndex))
-            if isLevel, parts.members.local?.isStarted == true { return }
-            seconds += 1
+    private func perform(_ output: PromotionRole.Output, _ client: inout JoinClient?) async throws
+        -> PromotionRole.Input?
+    {
+        switch (output, client) {
+        case (.connect(let attempt, let known), _):
+            client.take()?.close()
+            client = try JoinClient(
+                join, config, known: known, attempt: attempt, loop: parts.loops.next())
+        case (.status, let client?): return .status(try await client.status())
+        case (.readReplacement, _):
+            return .replacement(try config.replacementFile.read(for: join.replaces))
+        case (.survey, let client?):
+            return .survey(try await client.survey(peers: parts.queries) { links(to: $0) })
+        case (.remove(let id), let client?): try await client.remove(id)
+        case (.promote(let id), let client?): try await client.promote(id)
+        case (.progress(let applied, let cluster, let seconds), _):
             report(applied, cluster, after: seconds)
-            try await Task.sleep(for: .seconds(1))
+            return nil
+        case (.removeReplacement, _):
+            config.replacementFile.remove()
+            return nil
+        default: preconditionFailure("\(output) needs a connection")
         }
+        return .done
     }
 
-    private func finish(_ client: JoinClient) async throws {
-        if isVoter { return }
-        let local = parts.members.localID
-        guard join.promotes else {
-            logger.info(
-                "caught up with the cluster; remaining a learner",
-                metadata: ["to-promote": "etcdctl member promote \(local)"])
-            return
+    private func links(to cluster: RunningCluster) -> [MemberID: PeerLink] {
+        var links: [MemberID: PeerLink] = [:]
+        for id in cluster.members.map(\.id) {
+            links[id] = PeerLink(
+                outbound: parts.transport.activeSince(id) != nil,
+                inbound: parts.transport.streamCount(id) > 0)
         }
-        var plan = PromotionPlan(
-            local: local, replacement: try config.replacementFile.read(for: join.replaces),
-            electionMilliseconds: config.electionMilliseconds)
-        var reported = ""
-        while !isVoter {
-            switch plan.nextStep(try await survey(client)) {
-            case .wait(let reason):
-                if reason != reported {
-                    logger.warning("cannot become a voter yet", metadata: ["error": "\(reason)"])
-                }
-                reported = reason
-                try await Task.sleep(for: .seconds(1))
-            case .remove(let lost):
-                try Task.checkCancellation()
-                try await client.remove(lost.id)
-                logger.info(
-                    "removed the lost member",
-                    metadata: ["removed-member-id": "\(lost.id)", "name": "\(lost.name)"])
-            case .promote:
-                try await client.promote(local)
-                config.replacementFile.remove()
-                logger.info(
-                    "caught up with the cluster; promoted to a voter",
-                    metadata: ["local-member-id": "\(local)"])
-                return
-            }
-        }
-    }
-
-    private func survey(_ client: JoinClient) async throws -> JoinSurvey {
-        let transport = parts.transport
-        let (survey, cluster) = try await client.survey(peers: parts.queries) { cluster in
-            var links: [MemberID: PeerLink] = [:]
-            for id in cluster.members.map(\.id) {
-                links[id] = PeerLink(
-                    outbound: transport.activeSince(id) != nil,
-                    inbound: transport.streamCount(id) > 0)
-            }
-            return links
-        }
-        guard cluster.clusterID == parts.members.clusterID else {
-            throw BootstrapError(description: "--join has a client URL of another cluster")
-        }
-        return survey
+        return links
     }
 
     /// More often on a terminal than in a log file.

@@ -3,18 +3,13 @@
 
 import EtcdMembership
 import EtcdNet
+import EtcdServer
 import EtcdTransport
 import NIOCore
 import NIOHTTP1
 import Protobuf
 import Raft
 import RuntimeCore
-
-/// The members of a running cluster, as reported by one of them.
-struct RunningCluster: Sendable {
-    let members: [Member]
-    let clusterID: UInt64
-}
 
 /// The versions that a member reports.
 struct MemberVersions: Sendable {

@@ -9,19 +9,6 @@ package import Raft
 package import RuntimeCore
 import Synchronization
 
-/// The directions in which connections between this process and a member work.
-package struct PeerLink: Sendable, Hashable {
-    /// This process can connect to the member.
-    package let outbound: Bool
-    /// The member can connect to this process.
-    package let inbound: Bool
-
-    package init(outbound: Bool, inbound: Bool) {
-        self.outbound = outbound
-        self.inbound = inbound
-    }
-}
-
 /// Makes members connect to the peer URLs of this process, without a change of the cluster. It must
 /// be the handler of the peer port meanwhile.
 ///

@@ -1,5 +1,7 @@
 //  Parses request targets of the peer port (Protocol/peer-and-disk.md 2).
 
+import EtcdMembership
+
 enum PeerPath: Equatable {
     case message
     case stream(PeerStreamKind?, from: Substring)

@@ -1,30 +1,17 @@
-//  What a member reports about itself and the traffic from its peers.
+//  The text in which a member reports about itself and the traffic from its peers.
 
-package import Raft
+package import EtcdMembership
+import Raft
 
-/// A member's id, and the bytes that it has received from each peer since its start.
-///
 /// The format is that of `/metrics`, because etcd reports these values nowhere else. Members of
 /// this program also serve them on the peer port.
-package struct PeerReport: Sendable, Hashable {
+extension PeerReport {
     /// The path on the peer port; 404 in etcd.
     package static let path = "/members/activity"
 
     private static let memberPrefix = "etcd_server_id{server_id=\""
     private static let processPrefix = "etcd_swift_process{id=\""
     private static let receivedPrefix = "etcd_network_peer_received_bytes_total{From=\""
-
-    package let member: MemberID
-    /// A random number for each start, which distinguishes two processes with one member id. Only
-    /// on the peer port.
-    package let process: UInt64?
-    package let receivedBytes: [MemberID: Double]
-
-    package init(member: MemberID, process: UInt64? = nil, receivedBytes: [MemberID: Double]) {
-        self.member = member
-        self.process = process
-        self.receivedBytes = receivedBytes
-    }
 
     /// Returns `nil` if the page names no member, as that of a proxy.
     package init?(metrics page: [UInt8]) {

@@ -1,8 +1,6 @@
 //  The steps by which a member without data becomes a learner of a running cluster.
 
 import EtcdMembership
-import EtcdServer
-import EtcdTransport
 import Raft
 import RuntimeCore
 
@@ -87,7 +85,9 @@ struct JoinPlan: Sendable {
             throw BootstrapError(description: problem)
         }
         unlinkedSince = nil
-        if others.count(where: \.isLearner) >= maxLearners { return .wait(JoinAdvice.otherLearner) }
+        if others.count(where: \.isLearner) >= maxLearners {
+            return .wait(JoinFailure.otherLearner)
+        }
         // The voters reach this process at the remnant's address, so the remnant is not there.
         if let remnant { return .remove(remnant) }
         guard let lost else { return .add }

@@ -1,32 +1,33 @@
 //  What to do about an error of the cluster that a member joins.
 
 import EtcdAuth
-import EtcdGRPC
-import EtcdNet
-import EtcdServer
 
-enum JoinAdvice {
+/// The error of a request of a newcomer.
+package struct JoinFailure: Sendable, CustomStringConvertible {
     static let otherLearner =
         "another member is joining. Wait until it is a voter, or remove it: etcdctl member remove "
         + "ID"
-}
-
-extension GRPCStatus {
-    func reports(_ error: ServerError) -> Bool { message == GRPCStatus(error).message }
-
-    /// Whether the request may succeed some seconds later, or on another member.
-    var isTemporary: Bool {
-        [.unavailable, .deadlineExceeded].contains(code)
-            // Another member is joining, the member list was outdated, or this is a learner.
-            || [.tooManyLearners, .memberNotFound(0), .peerURLExists, .learnerNotSupported]
-                .contains(where: reports)
-    }
 
     /// The error with the next step of the operator.
-    var withAdvice: String {
-        let advice = GRPCStatus.advice.first { $0.errors.contains(where: reports) }?.text
-        return "\(message): "
+    package let description: String
+    /// Whether the request may succeed some seconds later, or on another member.
+    let isTemporary: Bool
+    let isUnhealthyCluster: Bool
+
+    /// - Parameters:
+    ///   - isUnavailable: whether the member is unavailable, or has not responded in time.
+    ///   - reports: returns whether the response stands for an error, apart from ids in it.
+    package init(_ message: String, isUnavailable: Bool, reports: (ServerError) -> Bool) {
+        let advice = Self.advice.first { $0.errors.contains(where: reports) }?.text
+        description =
+            "\(message): "
             + (advice ?? "check that --join has client URLs of running members, and the TLS files")
+        // Another member is joining, the member list was outdated, or this is a learner.
+        let temporary: [ServerError] = [
+            .tooManyLearners, .memberNotFound(0), .peerURLExists, .learnerNotSupported,
+        ]
+        isTemporary = temporary.contains(where: reports) || isUnavailable
+        isUnhealthyCluster = reports(.unhealthyCluster)
     }
 
     private static let advice: [(errors: [ServerError], text: String)] = [
@@ -34,7 +35,7 @@ extension GRPCStatus {
             [.unhealthyCluster],
             "a member is down. Start it, or if it is lost, add --replace with its name"
         ),
-        ([.tooManyLearners], JoinAdvice.otherLearner),
+        ([.tooManyLearners], otherLearner),
         (
             [.notEnoughStartedMembers],
             "a member has been added but not started. Start it, or remove it: etcdctl member "

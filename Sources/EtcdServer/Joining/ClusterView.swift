@@ -1,22 +1,36 @@
 //  Which members run, according to the cluster, and whether a newcomer is connected to them.
 
-import EtcdMembership
-import EtcdTransport
-import Raft
-import RuntimeCore
+package import EtcdMembership
+package import Raft
+package import RuntimeCore
 
 /// What a newcomer observes of the cluster at one time.
-struct JoinSurvey: Sendable {
-    var time: Instant
+package struct JoinSurvey: Sendable {
+    package var time: Instant
     /// The result of a linearizable read.
-    var members: [Member]
-    var leader: MemberID
+    package var cluster: RunningCluster
+    package var leader: MemberID
     /// The reports of the members that have responded.
-    var reports: [MemberID: PeerReport]
+    package var reports: [MemberID: PeerReport]
     /// The connections between the newcomer and each member.
-    var links: [MemberID: PeerLink]
+    package var links: [MemberID: PeerLink]
     /// False at cluster version 3.3, where a member that is added as a learner is a voter.
-    var hasLearners = true
+    var hasLearners: Bool
+
+    var members: [Member] { cluster.members }
+
+    package init(
+        time: Instant, cluster: RunningCluster, leader: MemberID,
+        reports: [MemberID: PeerReport] = [:], links: [MemberID: PeerLink] = [:],
+        hasLearners: Bool = true
+    ) {
+        self.time = time
+        self.cluster = cluster
+        self.leader = leader
+        self.reports = reports
+        self.links = links
+        self.hasLearners = hasLearners
+    }
 }
 
 /// Derives from successive surveys which members run. Has no clock and no I/O.
@@ -34,7 +48,8 @@ struct ClusterView: Sendable {
     /// The time for which a lost member must be silent.
     let silenceMilliseconds: UInt64
     private var survey = JoinSurvey(
-        time: Instant(nanoseconds: 0), members: [], leader: .none, reports: [:], links: [:])
+        time: Instant(nanoseconds: 0), cluster: RunningCluster(members: [], clusterID: 0),
+        leader: .none)
     /// The last report of each member.
     private var reports: [MemberID: PeerReport] = [:]
     private var lastActive: [MemberID: Instant] = [:]
@@ -107,5 +122,5 @@ struct ClusterView: Sendable {
 
 extension Member {
     /// The name and id, for messages.
-    var title: String { isStarted ? "\(name) (\(id))" : "\(id)" }
+    package var title: String { isStarted ? "\(name) (\(id))" : "\(id)" }
 }

@@ -1,13 +1,12 @@
 //  The record of a replacement in progress, by which a later start continues it.
 
 import EtcdMembership
-import EtcdServer
 import Raft
-import RuntimeCore
+package import RuntimeCore
 
 /// The member that `--replace` named when the replacement began. A learner removes only this id:
 /// by then, the name may belong to another member.
-struct Replacement: Sendable, Hashable {
+package struct Replacement: Sendable, Hashable {
     /// The value of `--replace`.
     let setting: String
     let lost: MemberID
@@ -24,14 +23,19 @@ struct Replacement: Sendable, Hashable {
 
 /// The file `member/replacement`, which exists from before the first change of the cluster until
 /// the member is a voter.
-struct ReplacementFile: Sendable {
+package struct ReplacementFile: Sendable {
     let directory: DataDirectory
     let files: any FileSystem & Sendable
+
+    package init(directory: DataDirectory, files: any FileSystem & Sendable) {
+        self.directory = directory
+        self.files = files
+    }
 
     private var path: String { "\(directory.member)/replacement" }
 
     /// Returns `nil` if there is no valid record for this value of `--replace`.
-    func read(for setting: String) throws(FileError) -> Replacement? {
+    package func read(for setting: String) throws(FileError) -> Replacement? {
         guard try files.info(path) != nil else { return nil }
         let words = String(decoding: try files.contents(of: path), as: UTF8.self)
             .split(separator: " ", maxSplits: 2)
@@ -42,7 +46,7 @@ struct ReplacementFile: Sendable {
     }
 
     /// The record is durable on return.
-    func write(_ record: Replacement) throws(FileError) {
+    package func write(_ record: Replacement) throws(FileError) {
         try files.createDirectory(directory.member, permissions: 0o700)
         try files.replaceAtomically(
             path, temporary: "\(path).tmp",
@@ -51,5 +55,5 @@ struct ReplacementFile: Sendable {
     }
 
     /// A file that remains does no harm, because a removed id is never used again.
-    func remove() { try? files.remove(path) }
+    package func remove() { try? files.remove(path) }
 }
