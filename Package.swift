@@ -150,7 +150,7 @@ let package = Package(
             [
                 "Bolt", "EtcdAuth", "EtcdBackend", "EtcdLease", "EtcdMVCC", "EtcdMembership",
                 "EtcdProto", "EtcdV2Store", "EtcdWAL", "Protobuf", "Raft", "RuntimeCore", deque,
-                logging,
+                logging, .product(name: "Crypto", package: "swift-crypto"),
             ]),
         module(
             "EtcdNet",

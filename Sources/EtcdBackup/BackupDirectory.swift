@@ -1,5 +1,6 @@
 //  Backups in a directory, which may be a network file system that the members share.
 
+import EtcdServer
 import Glibc
 import NIOPosix
 import RuntimeCore

@@ -1,7 +1,7 @@
 //  The interface of the places where backups are.
 
 package import EtcdConfig
-import RuntimeCore
+package import EtcdServer
 
 /// Files below one URL. Each method may be called from any task.
 package protocol BackupStore: Sendable {
@@ -35,34 +35,6 @@ extension BackupStore {
     /// Returns the backups of all lines, sorted by the times in their names.
     package func backups() async throws(BackupError) -> [StoredBackup] {
         try await list(prefix: "etcd-").compactMap { StoredBackup($0) }
-    }
-}
-
-/// Why a backup cannot be written, read or found, with the place.
-package struct BackupError: Error, Sendable, Hashable, CustomStringConvertible {
-    enum Kind: Sendable {
-        /// The store has no room.
-        case full
-        /// The store responds, but the file is not intact.
-        case damaged
-        case other
-    }
-
-    package let description: String
-    let kind: Kind
-
-    package init(_ description: String) { self.init(description, kind: .other) }
-
-    init(_ description: String, kind: Kind) {
-        self.description = description
-        self.kind = kind
-    }
-
-    /// Keeps the reason of another error.
-    init(_ place: String, _ error: any Error) {
-        let cause = (error as? FileError)?.kind
-        let kind: Kind = cause == .noSpace ? .full : cause == .inputOutput ? .damaged : .other
-        self = error as? BackupError ?? BackupError("\(place): \(error)", kind: kind)
     }
 }
 

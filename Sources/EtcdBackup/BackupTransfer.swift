@@ -1,6 +1,7 @@
 //  Writes databases as backups, and reads backups back with a check.
 
 import Crypto
+package import EtcdServer
 
 /// A state of the database that does not change while it is saved.
 package struct BackupImage: Sendable {
@@ -26,8 +27,6 @@ package struct BackupImage: Sendable {
 package enum BackupTransfer {
     /// S3 accepts parts from 5 MiB on, and 10 000 of them.
     static let partBytes = 8 << 20
-    /// How much of the earlier backups is read again after each new one, but at least one of them.
-    static let checkedBytesMax = 256 << 20
     package static let digestBytes = 32
     static let sectorBytes = 512
 }

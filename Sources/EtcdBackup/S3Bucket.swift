@@ -2,6 +2,7 @@
 
 import EtcdConfig
 import EtcdNet
+import EtcdServer
 import NIOCore
 import NIOHTTP1
 import NIOPosix

@@ -1,5 +1,6 @@
 //  The keys for an S3-compatible store.
 
+import EtcdServer
 import Glibc
 import RuntimeCore
 import RuntimePosix

@@ -3,6 +3,7 @@
 import EtcdBackup
 import EtcdCommandLine
 import EtcdConfig
+import EtcdServer
 import RuntimeCore
 
 /// A backup in a directory or an S3-compatible store.

@@ -2,6 +2,7 @@
 
 import EtcdBackup
 import EtcdCommandLine
+import EtcdServer
 import RuntimeCore
 
 enum SnapshotList {

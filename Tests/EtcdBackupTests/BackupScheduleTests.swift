@@ -7,6 +7,7 @@ import TestSupport
 import Testing
 
 @testable import EtcdBackup
+@testable import EtcdServer
 
 @Suite(.oneAtATime) struct BackupScheduleTests {
     private static let hour: Int64 = 3_600_000_000_000
@@ -68,7 +69,8 @@ import Testing
         func kept(_ text: String, after hours: Int64 = 0) throws -> Int {
             let now = Self.now.advanced(byNanoseconds: hours * Self.hour)
             let schedule = BackupSchedule(intervalNanoseconds: Self.hour)
-            return 10 - (try BackupRetention(text)).expired(backups, by: schedule, at: now).count
+            let retention = BackupSchedule.Retention(try BackupRetention(text))
+            return 10 - retention.expired(backups, by: schedule, at: now).count
         }
         #expect(try kept("0") == 10)
         #expect(try kept("3") == 3)

@@ -1,7 +1,6 @@
 //  Scheduled backups of several members in one directory, by a manual clock.
 
 import EtcdConfig
-import EtcdServer
 import Logging
 import Raft
 import RuntimeCore
@@ -10,6 +9,7 @@ import TestSupport
 import Testing
 
 @testable import EtcdBackup
+@testable import EtcdServer
 
 private struct WrongClock: Clock {
     let right: ManualClock

@@ -3,9 +3,6 @@
 import EtcdBackend
 import EtcdBackup
 import EtcdConfig
-import EtcdMVCC
-import EtcdMembership
-import EtcdProto
 import EtcdServer
 import EtcdTransport
 import Logging
@@ -15,9 +12,6 @@ import RuntimeCore
 import RuntimePosix
 
 extension MemberComponents {
-    /// The longest sleep, because the wall clock may be set in the meantime.
-    private static let pauseMaxNanoseconds: Int64 = 60_000_000_000
-
     /// Returns when the calling task is cancelled, without waiting for a backup in progress.
     ///
     /// - Parameter isPublished: whether the log has this start of the member. Until then, a copy of
@@ -38,37 +32,28 @@ extension MemberComponents {
             var task = BackupTask(
                 settings, store: store,
                 member: BackupTask.Member(
-                    turn: { isPublished() ? backupTurn() : nil },
-                    suspects: { replica.v3.alarms.list(.corrupt).map(\.memberID) },
+                    turn: {
+                        guard isPublished() else { return nil }
+                        return replica.backupTurn { transport.activeSince($0) != nil }
+                    },
+                    suspects: { replica.backupSuspects },
                     history: { try await backupHistory() }, open: { try await openBackup() }),
                 arrival: place.arrival, recordArrival: { place.record(arrival: $0) },
                 metrics: metrics, clock: clock, logger: logger)
             while !Task.isCancelled {
-                let next = await task.run().unixNanoseconds
-                let pause = next - clock.now().wall.unixNanoseconds
-                try? await Task.sleep(
-                    for: .nanoseconds(min(max(0, pause), Self.pauseMaxNanoseconds)))
+                await task.run()
+                let pause = task.wakeAt?.nanoseconds(since: clock.monotonic()) ?? 0
+                try? await Task.sleep(for: .nanoseconds(pause))
             }
             return nil
         }
-    }
-
-    private func backupTurn() -> (position: Int, voters: Int)? {
-        let voters = members.list.filter { !$0.isLearner }.map(\.id)
-        return BackupSchedule.position(
-            of: members.localID, voters: voters, leader: replica.status.leader,
-            isReachable: { transport.activeSince($0) != nil }
-        ).map { ($0, voters.count) }
     }
 
     private func backupHistory() async throws -> BackupHistory {
         guard await memberQueries().barrier() else {
             throw BackupError("this member has no connection to the cluster's leader")
         }
-        return BackupHistory(
-            cluster: members.clusterID, member: members.localID.rawValue,
-            index: replica.status.applied.rawValue, revision: replica.v3.reader.currentRevision,
-            starts: MemberStart.all(in: replica.v3.backend.view()))
+        return replica.backupHistory
     }
 
     private func openBackup() async throws -> BackupImage {

@@ -1,7 +1,6 @@
 //  Lines of history: which backups continue each other, and which of them a member continues.
 
 import Crypto
-package import EtcdServer
 import RuntimeCore
 
 /// Backups that continue each other. All with the names of earlier releases form one line, although
@@ -33,7 +32,7 @@ package struct BackupHistory: Sendable {
     let index: UInt64
     let revision: Int64
     /// Oldest first. The methods need at least one.
-    var starts: [MemberStart]
+    package var starts: [MemberStart]
 
     /// - Parameter starts: read after `index` and `revision`.
     package init(

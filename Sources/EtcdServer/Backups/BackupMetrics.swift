@@ -1,6 +1,5 @@
 //  Metrics of scheduled backups.
 
-package import EtcdServer
 import RuntimeCore
 import Synchronization
 

@@ -1,6 +1,5 @@
 //  When backups are due, which member makes them, and which old ones are removed.
 
-import EtcdConfig
 package import Raft
 package import RuntimeCore
 
@@ -10,6 +9,13 @@ package import RuntimeCore
 /// turn, and makes the backup only if it is missing. Thus another member takes over if the first
 /// one is down or cannot reach the store.
 package struct BackupSchedule: Sendable {
+    /// Which backups are kept after a new one.
+    package enum Retention: Sendable, Hashable {
+        case all
+        case newest(Int)
+        case age(nanoseconds: Int64)
+    }
+
     /// The longest time from one member's turn to the next.
     private static let turnNanosecondsMax: Int64 = 600_000_000_000
 
@@ -51,7 +57,7 @@ extension WallTime {
     }
 }
 
-extension BackupRetention {
+extension BackupSchedule.Retention {
     /// The number of backups that is kept in any case.
     static let minimum = 2
 

@@ -15,7 +15,7 @@ package struct BackupName: Sendable, Hashable, CustomStringConvertible {
         /// The id of the last `MemberStart` before it.
         let start: UInt64
         /// The backup contains at least this log entry.
-        let index: UInt64
+        package let index: UInt64
     }
 
     /// In whole seconds.
