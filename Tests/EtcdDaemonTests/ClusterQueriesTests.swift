@@ -2,6 +2,7 @@
 
 import EtcdMembership
 import EtcdNet
+import EtcdServer
 import EtcdTransport
 import NIOCore
 import Raft

@@ -167,6 +167,16 @@ struct JoinPlanTests {
         #expect(states(5) == Array(silence.dropFirst()))
     }
 
+    @Test("the time that a survey takes after the leader's report is no silence")
+    func slowSurvey() {
+        var (view, scene) = (ClusterView(electionMilliseconds: 1_000), Scene())
+        view.add(scene.survey())
+        var slow = scene.survey()
+        slow.time = slow.time.advanced(byMilliseconds: 10_000)
+        view.add(slow)
+        #expect(view.state(of: 3) == .unknown)
+    }
+
     @Test("nothing changes without connections to all running voters", arguments: ["", "c"])
     func links(_ replaces: String) {
         let joining = plan(replaces.isEmpty ? "d" : "c", replaces: replaces)

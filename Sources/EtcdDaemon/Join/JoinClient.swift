@@ -102,13 +102,16 @@ struct JoinClient: Sendable {
         let cluster = try await members(linearizable: true)
         let leader = MemberID(try await status().leader)
         let leaderURLs = cluster.members.first { $0.id == leader }?.peerURLs ?? []
+        let began = SystemClock().monotonic()
         async let versions = peers.versions(from: leaderURLs, timeout: Self.reportTimeout)
         async let reported = reports(of: cluster.members, peers: peers)
         let linked = await links(cluster)
         let version = await versions?.cluster?.settled ?? release
-        return JoinSurvey(
-            time: SystemClock().monotonic(), cluster: cluster, leader: leader,
-            reports: await reported, links: linked, hasLearners: version >= .etcd34)
+        var survey = JoinSurvey(
+            time: began, cluster: cluster, leader: leader, reports: await reported, links: linked,
+            hasLearners: version >= .etcd34)
+        survey.time = SystemClock().monotonic()
+        return survey
     }
 
     private func reports(of members: [Member], peers: ClusterQueries) async
@@ -168,7 +171,7 @@ struct JoinClient: Sendable {
     /// Returns the status of a voter.
     func status() async throws(GRPCStatus) -> StatusResponse {
         let response = try await call(StatusRequest())
-        if response.isLearner { throw GRPCStatus(ServerError.learnerNotSupported) }
+        if response.isLearner { throw GRPCStatus(.learnerNotSupported, of: .etcd37) }
         return response
     }
 
@@ -185,7 +188,7 @@ extension JoinFailure {
     init(_ status: GRPCStatus) {
         self.init(
             status.message, isUnavailable: [.unavailable, .deadlineExceeded].contains(status.code)
-        ) { status.message == GRPCStatus($0).message }
+        ) { status.message == GRPCStatus($0, of: .etcd37).message }
     }
 }
 

@@ -6,6 +6,8 @@ package import RuntimeCore
 
 /// What a newcomer observes of the cluster at one time.
 package struct JoinSurvey: Sendable {
+    /// The reports were read between these two times.
+    package var began: Instant
     package var time: Instant
     /// The result of a linearizable read.
     package var cluster: RunningCluster
@@ -24,6 +26,7 @@ package struct JoinSurvey: Sendable {
         reports: [MemberID: PeerReport] = [:], links: [MemberID: PeerLink] = [:],
         hasLearners: Bool = true
     ) {
+        began = time
         self.time = time
         self.cluster = cluster
         self.leader = leader
@@ -81,7 +84,10 @@ struct ClusterView: Sendable {
     func state(of id: MemberID) -> State {
         if lastActive[id] == survey.time { return .running }
         guard let observedSince, survey.reports[survey.leader] != nil else { return .unknown }
-        return isRecent(max(observedSince, lastActive[id] ?? observedSince)) ? .unknown : .lost
+        // Only the time from the end of one survey to the beginning of another is surely silent.
+        let silentSince = max(observedSince, lastActive[id] ?? observedSince)
+        let end = silentSince.advanced(byMilliseconds: silenceMilliseconds)
+        return survey.began < end ? .unknown : .lost
     }
 
     /// Explains the state `unknown` of a member.

@@ -166,8 +166,15 @@ package struct JoinRole: Role, Sendable {
     /// Returns the voter at this address that has never run. A cluster without a leader may need it
     /// for its quorum, and until then no survey succeeds.
     private func awaitedVoter(in cluster: RunningCluster) -> Member? {
-        let member = cluster.members.first { Set($0.peerURLs) == Set(newcomer.peerURLs) }
-        return member.flatMap { $0.isStarted || $0.isLearner ? nil : $0 }
+        guard
+            let member = cluster.members.first(where: {
+                Set($0.peerURLs) == Set(newcomer.peerURLs)
+            }), !member.isStarted, !member.isLearner
+        else { return nil }
+        if newcomer.replaces.isEmpty { return member }
+        // The lost member looks the same if the list lacks its publication. Its id must not be used
+        // again, because it has voted and acknowledged entries. Only the record tells them apart.
+        return plan.replacement.flatMap { $0.lost == member.id ? nil : member }
     }
 
     /// Waits a second, or ends the start if it has waited too often.

@@ -427,6 +427,19 @@ def test_permanent_learner(newcomer):
         assert ids(cluster.members[0]) == before
 
 
+def test_endpoint_is_a_learner(newcomer):
+    """That is a reason to try the next endpoint, not to end the start."""
+    with harness.Cluster(1) as cluster:
+        reader = newcomer(cluster, "reader", "--auto-promote-learners=false").start().wait_ready()
+        member = newcomer(cluster, "second")
+        member.urls = [reader.client]
+        member.start()
+        harness.eventually(lambda: "cannot join yet" in member.log() or "cannot start" in member.log(),
+                           40, "a response of the learner")
+        assert "cannot join yet" in member.log(), member.log_tail()
+        assert "this is a member without a vote" in member.log(), member.log_tail()
+
+
 @pytest.mark.skipif(not GO[-1].available, reason="needs etcd 3.7")
 def test_replace_in_newest_etcd(newcomer):
     with GO[-1].cluster(3) as cluster:
