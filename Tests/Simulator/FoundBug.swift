@@ -15,6 +15,8 @@ package enum FoundBug: String, Sendable, CaseIterable {
     /// In a cluster that was lowered to 3.5, a snapshot with v2 keys stopped a member of etcd 3.6,
     /// and the keys were lost beside an etcd 3.7.
     case v2KeysInLoweredCluster
+    /// A replacement took the id of the lost member from the list of a cluster without a leader.
+    case replacementWithLostID
     /// After a failed sync, the next start relied on data that existed only in the system's cache.
     case failedSync
     /// A leader that was deposed while it waited for a membership change to be applied reported
@@ -33,6 +35,9 @@ package enum FoundBug: String, Sendable, CaseIterable {
         case .renewalBeforeGrant:
             (plan.kv.leases, plan.kv.pauseMilliseconds) = (true, 15)
             (plan.transfersLeadership, plan.interruptions.pausesRoles) = (true, true)
+        case .replacementWithLostID:
+            plan.joining = JoiningPlan(purpose: .replacement, takesAddress: true)
+            (plan.crashes, plan.interruptions.crashesAtDisk) = (true, true)
         case .v2KeysInLoweredCluster:
             plan.releases = ReleasePlan(
                 kind: .mixed, firstMinor: 6, lowers: true, pauseMilliseconds: 500)

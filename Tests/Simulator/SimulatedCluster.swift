@@ -32,6 +32,8 @@ enum SimulationEvent {
     case releaseChange
     case restart(Int)
     case diskHasRoom(Int)
+    /// A step of a task beside the roles (`SimulatedHost`).
+    case action(() throws -> Void)
 }
 
 /// A violated guarantee; the run ends with the first.
@@ -177,6 +179,8 @@ final class SimulatedCluster {
             observe(outputs, of: members[number])
             process.router.route(outputs)
             try dispatch(from: members[number], process)
+        case .action(let action):
+            try action()
         case .interruption:
             interrupt()
         case .restart(let number):
@@ -409,6 +413,7 @@ final class SimulatedCluster {
             if target.diskFaults.crashImage != nil { return crashAtDisk(target) }
             if stored == nil { return }
         }
+        process.received[from] = ((process.received[from]?.bytes ?? 0) + bytes.count, time.now)
         process.connectivity.set(from, Instant(nanoseconds: 0))
         if let sender = member(from) { process.connectivity.note(sender) }
         if !process.mailboxes.consensus.post(.messages([message])) {

@@ -106,6 +106,8 @@ final class SimulatedMember {
         private(set) var blockedUntil: [UInt64] = [0, 0, 0]
         /// The time of the run before which the whole process does nothing.
         private(set) var pausedUntil: UInt64 = 0
+        /// The bytes from each peer, and the time of the run at which the last ones arrived.
+        var received: [MemberID: (bytes: Int, time: UInt64)] = [:]
         /// The last state of the v2 keys in the trace.
         var tracedV2Keys = "writable"
         /// Whether clients know this start of the member.

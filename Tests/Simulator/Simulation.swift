@@ -41,6 +41,8 @@ package struct Simulation {
     private var membershipToken: UInt64 = 0
     private let admin = SimulatedReplyPort(number: 999)
     private var joining: Member?
+    private var newcomer: SimulatedNewcomer?
+    private var backups: SimulatedBackups?
 
     private init(seed: UInt64, mutation: Mutation?, bug: FoundBug?, isVerbose: Bool) throws {
         self.seed = seed
@@ -51,6 +53,12 @@ package struct Simulation {
         kv = KVWorkload(plan: plan, random: &random)
         watching = WatchWorkload(plan: plan, random: &random)
         releases = ReleaseChanges(plan: plan, random: &random)
+        if let part = plan.joining {
+            newcomer = SimulatedNewcomer(plan: part, cluster: cluster, random: &random)
+        }
+        if let part = plan.backups {
+            backups = SimulatedBackups(plan: part, cluster: cluster, random: &random)
+        }
     }
 
     /// Runs a seed to its end. Errors are part of the result.
@@ -287,6 +295,10 @@ package struct Simulation {
     /// value, every watch receives all events, and every lease without renewals expires.
     private mutating func settle() throws {
         let limit = cluster.time.now + Simulation.livenessNanoseconds
+        try wait(until: limit, "the newcomer does not become a voter: ") {
+            $0.newcomer?.isComplete ?? true
+        }
+        try wait(until: limit, "no new backup appears: ") { $0.backups?.hasNewBackup ?? true }
         try wait(until: limit, "not settled: ") { $0.isSettled }
         if plan.releases.kind != .undecided { try writeLast(limit) }
         try readLast(limit)
@@ -308,10 +320,9 @@ package struct Simulation {
         until limit: UInt64, _ complaint: String, _ isDone: (Simulation) -> Bool
     ) throws {
         while !isDone(self) {
-            guard cluster.time.now < limit else {
+            guard cluster.time.now < limit, try stepQuietly(until: limit) else {
                 throw Violation(description: complaint + describeMembers())
             }
-            _ = try stepQuietly(until: limit)
         }
     }
 

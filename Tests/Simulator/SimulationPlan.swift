@@ -40,6 +40,22 @@ package enum Mutation: String, Sendable, CaseIterable {
     case watchForgetsPrevious
     /// One member does not apply the revocation of a permission.
     case keepsRevokedRights
+    /// The reports by which a newcomer decides that a member is lost show no traffic.
+    case reportsNoTraffic
+    /// The time that a survey takes after the leader's report counts as silence of a member.
+    case countsSurveyAsSilence
+    /// A replacement is added as a voter beside the lost member.
+    case joinsAsVoter
+    /// The promotion of a newcomer is confirmed, but has no effect.
+    case promotesNothing
+    /// Damaged backups pass their checks.
+    case trustsDamagedBackups
+    /// The members keep fewer backups than the plan says.
+    case keepsTooFewBackups
+    /// The members take the backups of a copy of the cluster for their own.
+    case continuesOtherLine
+    /// A member makes no more backups after a failure.
+    case stopsBackups
     /// v2 requests stay bare in clusters of version 3.6 or later.
     case writesBareRequests
     /// v2 writes continue while a member cannot store v2 keys.
@@ -151,6 +167,8 @@ package struct SimulationPlan: Sendable {
     package var usesTTL: Bool
     package var kv: KVPlan
     package var releases = ReleasePlan(kind: .undecided)
+    var joining: JoiningPlan?
+    var backups: BackupPlan?
     package var preVote = true
     /// One member crashes repeatedly while the other two compete for its vote.
     package var restartsQuickly = false
@@ -190,7 +208,16 @@ package struct SimulationPlan: Sendable {
         plan.kv.usesAuth = random.oneIn(3)
         plan.releases = ReleasePlan.draw(&random)
         if mutation == nil { plan.drawRareOptions(&random) } else { plan.provoke(&random) }
+        if bug == nil {
+            plan.joining = JoiningPlan.draw(&random, for: plan)
+            plan.backups = BackupPlan.draw(&random, for: plan)
+        }
         bug?.shape(&plan)
+        if let joining = plan.joining { joining.shape(&plan) }
+        // Both wait until a member has published its attributes, which takes a cluster version.
+        if plan.joining != nil || plan.backups != nil {
+            plan.releases = ReleasePlan(kind: .uniform)
+        }
         if plan.releases.kind == .mixed { plan.mixReleases() }
         return plan
     }
@@ -294,6 +321,8 @@ package struct SimulationPlan: Sendable {
         }
     }
 
+    private var otherTasks: String { (joining?.summary ?? "") + (backups?.summary ?? "") }
+
     package var summary: String {
         "members=\(memberCount) clients=\(clientCount) keys=\(keyCount) segment=\(segmentBytes) "
             + "snapshot=\(snapshotCount)/\(catchUpEntries) latency=\(latencyMicrosecondsMax)us "
@@ -303,6 +332,6 @@ package struct SimulationPlan: Sendable {
             + "\(addsLearners ? "/learners" : "") "
             + "transfer=\(transfersLeadership) ttl=\(usesTTL) drift=\(clockDriftPerMille) "
             + "mailbox=\(mailboxCapacity ?? 0) " + kv.summary + releases.summary
-            + interruptions.summary + corruption.summary
+            + interruptions.summary + corruption.summary + otherTasks
     }
 }

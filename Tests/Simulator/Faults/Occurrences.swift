@@ -33,6 +33,15 @@ package enum Occurrence: String, Sendable, CaseIterable {
     case comparedCompaction = "compactions that all members have compared"
     case gracefulStop = "graceful stops"
     case transferBeforeStop = "transfers of leadership before a stop"
+    case lostDisk = "lost disks"
+    case interruptedJoin = "starts with --join that ended early"
+    case replacement = "removals by --replace"
+    case promotion = "promotions of newcomers"
+    case savedBackup = "saved backups"
+    case damagedBackup = "damaged backups"
+    case storeError = "errors of the backup store"
+    case expiredBackup = "backups removed by the retention"
+    case earlyRemoval = "backups removed from a full store"
 }
 
 /// How often each `Occurrence` has happened.

@@ -1,0 +1,49 @@
+//  The part of a plan in which a newcomer starts with `--join`.
+
+import RuntimeCore
+
+struct JoiningPlan: Sendable {
+    enum Purpose {
+        case addition
+        /// `--replace` names a member whose disk is lost.
+        case replacement
+        /// `--replace` names a member that runs. The operator corrects that when the faults end.
+        case mistake
+    }
+
+    var purpose: Purpose
+    /// The newcomer has the peer URL of the lost member.
+    var takesAddress = false
+    /// The cluster adds no member while a voter is down or has just connected, as etcd does.
+    var isStrict = false
+
+    /// Returns `nil` for a run without a newcomer.
+    static func draw(_ random: inout RandomSource, for plan: SimulationPlan) -> JoiningPlan? {
+        switch plan.mutation {
+        case .reportsNoTraffic?: return JoiningPlan(purpose: .mistake, isStrict: true)
+        case .countsSurveyAsSilence?: return JoiningPlan(purpose: .replacement, takesAddress: true)
+        case .joinsAsVoter?: return JoiningPlan(purpose: .replacement)
+        case .promotesNothing?: return JoiningPlan(purpose: .addition)
+        case nil where plan.releases.kind != .mixed && random.oneIn(5):
+            let purpose = [Purpose.addition, .replacement, .replacement, .mistake][random.below(4)]
+            return JoiningPlan(
+                purpose: purpose, takesAddress: purpose == .replacement && random.oneIn(3),
+                isStrict: random.oneIn(3))
+        default: return nil
+        }
+    }
+
+    /// Leaves changes of the membership to the newcomer, and time for its checks.
+    func shape(_ plan: inout SimulationPlan) {
+        if purpose != .addition { plan.memberCount = max(plan.memberCount, 3) }
+        if plan.mutation != nil {
+            (plan.crashes, plan.partitions, plan.transfersLeadership) = (false, false, false)
+            plan.kv.silence()
+        }
+        plan.changesMembership = false
+        plan.safetyMilliseconds += 12_000
+        plan.kv.pauseMilliseconds = max(plan.kv.pauseMilliseconds, 200)
+    }
+
+    var summary: String { " join=\(purpose) sameAddress=\(takesAddress) strict=\(isStrict)" }
+}
