@@ -11,7 +11,7 @@ as_root() { if [ "$EUID" -eq 0 ]; then "$@"; else sudo "$@"; fi; }
 has() { command -v "$1" >/dev/null; }
 
 install_by_apt() {
-    local missing=() package
+    local missing=() package service
     for package; do
         [[ $(dpkg-query -W -f='${Status}' "$package" 2>/dev/null) == "install ok installed" ]] ||
             missing+=("$package")
@@ -22,10 +22,9 @@ install_by_apt() {
     as_root env DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends \
         "${missing[@]}" >/dev/null
     # The tests start these programs themselves, so no service of a new package may keep running.
-    for package in "${missing[@]}"; do
-        [ -x "/etc/init.d/$package" ] || continue
-        { as_root invoke-rc.d "$package" stop && as_root update-rc.d "$package" disable; } \
-            >/dev/null 2>&1 || echo "could not stop and disable the service $package" >&2
+    for service in $(dpkg -L "${missing[@]}" | sed -n 's|^/etc/init.d/||p'); do
+        { as_root invoke-rc.d "$service" stop && as_root update-rc.d "$service" disable; } \
+            >/dev/null 2>&1 || echo "could not stop and disable the service $service" >&2
     done
 }
 

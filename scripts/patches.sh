@@ -9,6 +9,7 @@
 set -euo pipefail
 cd "$(dirname "$0")/.."
 [ $# -gt 0 ] || set -- $(basename -s .patch Tests/Patches/*.patch)
+mkdir -p .build
 log=.build/patches.log
 applied=
 trap '[ -z "$applied" ] || git apply --reverse "$applied"' EXIT
@@ -61,7 +62,8 @@ for name; do
         echo "$name: SURVIVES $kind $arguments"
         survivors=$((survivors + 1))
     else
-        reason=$(grep -m1 -E '^(✘ Test .* recorded|FAILED|etcd-sim .*--seed)|Precondition failed' "$log")
+        failure='^(✘ Test .* recorded|FAILED|ERROR|etcd-sim .*--seed)|Precondition failed|Fatal error'
+        reason=$(grep -am1 -E "$failure" "$log" || tail -1 "$log")
         echo "$name: rejected by $kind $arguments: ${reason:0:200}"
     fi
     git apply --reverse "$patch"

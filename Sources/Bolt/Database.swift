@@ -92,11 +92,9 @@ package final class Database {
                 // If a process was killed, its last meta page may exist only in the system's cache.
                 // Without a sync, pages that it has freed could be overwritten before that meta
                 // page is durable.
-                // If the sync of that page has failed, it will never be durable.
-                if !options.isReadOnly {
-                    try file.sync()
-                    file.discardCache(count: metaCacheBytes)
-                }
+                if !options.isReadOnly { try file.sync() }
+                // If the sync of that page has failed before, it will never be durable.
+                file.discardCache(count: metaCacheBytes)
             }
             return try open(file, path: path, options: options)
         } catch {

@@ -9,7 +9,7 @@ import Testing
 
 @testable import EtcdServer
 
-@Suite("Start with --join")
+@Suite("Start with --join", .oneAtATime)
 struct JoinRoleTests {
     private let clock = ManualClock()
     private var role = Self.makeRole()

@@ -336,7 +336,7 @@ final class SimulatedCluster {
             member.isRetired = true
             member.kill()
         case .failed(let reason):
-            guard member.diskFaults.hasFailed else {
+            guard reason.contains(SimulatedDisk.rejection) else {
                 throw Violation(description: "m\(member.number) cannot continue: \(reason)")
             }
             trace.add(time.now, member.number, "stops: \(reason)")
@@ -459,7 +459,7 @@ final class SimulatedCluster {
             if try member.start() { occurrences[.tornLog] += 1 }
         } catch {
             let isFull = member.disk.capacity != .max && error.description.contains("No space")
-            guard isFull || member.diskFaults.hasFailed else {
+            guard isFull || error.description.contains(SimulatedDisk.rejection) else {
                 throw Violation(description: "m\(member.number) cannot start: \(error)")
             }
             trace.add(time.now, member.number, "cannot start: \(error)")

@@ -30,6 +30,8 @@ package struct DiskOperation: Sendable {
 
 /// The files of one member. For one thread at a time, which the compiler cannot check.
 package final class SimulatedDisk: FileSystem, @unchecked Sendable {
+    /// The reason in the errors of `intercept` and `interceptRead`.
+    package static let rejection = "rejected by the test"
     static let sectorBytes = 512
     /// The maximum size of a mapped file.
     static let mappingBytesMax = 64 << 20
@@ -184,7 +186,7 @@ package final class SimulatedDisk: FileSystem, @unchecked Sendable {
         guard let kind = intercept(made) else { return }
         throw FileError(
             kind: kind, operation: "\(made.kind)", path: made.path,
-            reason: "rejected by the test")
+            reason: SimulatedDisk.rejection)
     }
 
     // MARK: crash

@@ -35,7 +35,7 @@ final class SimulatedFile: File {
         try checkAlive("pread")
         if let kind = disk.interceptRead?(path) {
             throw FileError(
-                kind: kind, operation: "pread", path: path, reason: "rejected by the test")
+                kind: kind, operation: "pread", path: path, reason: SimulatedDisk.rejection)
         }
         let start = min(offset, inode.current.count)
         return Array(inode.current[start..<min(start + count, inode.current.count)])

@@ -340,10 +340,9 @@ package struct ConsensusRole: Role, ~Copyable {
         while confChangeAwaited == nil, node.hasReady {
             dispatch(node.ready(), &outputs)
         }
-        // Without a `Ready`, a deposed leader would appear to lead in its successor's term.
-        if confChangeAwaited != nil {
-            status.publish(leader: node.leader, raftState: node.raftState)
-        }
+        // Not with a `Ready`: there is none during a membership change, and a deposed leader would
+        // appear to lead in the term of its successor.
+        status.publish(leader: node.leader, raftState: node.raftState)
         status.publish(term: node.term, committed: node.commit)
         // The messages of this run are sent after it ends, so that a vote for another member cannot
         // have an effect while this is still set.
@@ -366,7 +365,6 @@ package struct ConsensusRole: Role, ~Copyable {
     private mutating func dispatch(_ ready: Ready, _ outputs: inout [ConsensusOutput]) {
         for event in ready.events { note(event) }
         if let soft = ready.softState {
-            status.publish(leader: soft.leader, raftState: soft.raftState)
             reads.leaderChanged()
             // The new leader serves the followers from its own log, so this one may be compacted
             // again.

@@ -42,8 +42,6 @@ final class DiskFaults {
     private var planned: (fault: Fault, target: Target, operationsBefore: Int)?
     /// The disk at the moment of a crash, until the scheduler has ended the process.
     private(set) var crashImage: SimulatedDisk?
-    /// Whether an operation of the current process has failed, which allows it to stop.
-    private(set) var hasFailed = false
     private(set) var occurrences = OccurrenceCounts()
 
     init(of disk: SimulatedDisk) {
@@ -63,7 +61,6 @@ final class DiskFaults {
     /// Returns the disk to the moment of the crash, if there was one.
     func processEnded() {
         if let image = crashImage.take() { disk.restore(from: image) }
-        hasFailed = false
     }
 
     private func check(_ operation: DiskOperation) -> FileError.Kind? {
@@ -102,7 +99,6 @@ final class DiskFaults {
 
     private func fail(_ occurrence: Occurrence) -> FileError.Kind {
         occurrences[occurrence] += 1
-        hasFailed = true
         return .inputOutput
     }
 }
