@@ -39,14 +39,18 @@ private struct DatagramReceiver {
 }
 
 /// The two implementations of systemd's protocols, which must behave alike.
-enum SystemdImplementation: CaseIterable, Codable {
+enum SystemdImplementation: CaseIterable {
     case library, builtIn
 
-    /// Sets the variables of this process, and returns the implementation. Call it only in an exit
-    /// test, which has a process of its own.
-    func with(_ variables: [String: String]) -> any SystemdInterface {
+    /// Calls `body` while this process has the variables.
+    func with<Value>(
+        _ variables: [String: String], _ body: (any SystemdInterface) async throws -> Value
+    )
+        async rethrows -> Value
+    {
         for (name, value) in variables { setenv(name, value, 1) }
-        return self == .library ? LibSystemd() : BuiltInSystemd()
+        defer { for name in variables.keys { unsetenv(name) } }
+        return try await body(self == .library ? LibSystemd() : BuiltInSystemd())
     }
 }
 
@@ -55,60 +59,59 @@ struct ServiceManagerTests {
     @Test(
         "systemd is notified of readiness and receives keep-alives",
         arguments: SystemdImplementation.allCases)
-    func keepAlives(_ implementation: SystemdImplementation) async {
-        await #expect(processExitsWith: .success) {
-            [implementation = implementation as SystemdImplementation] in
-            let receiver = try DatagramReceiver()
-            defer { receiver.close() }
-            let systemd = ServiceManager(
-                implementation.with(["NOTIFY_SOCKET": receiver.path, "WATCHDOG_USEC": "2000"]))
+    func keepAlives(_ implementation: SystemdImplementation) async throws {
+        let receiver = try DatagramReceiver()
+        defer { receiver.close() }
+        try await implementation.with(["NOTIFY_SOCKET": receiver.path, "WATCHDOG_USEC": "2000"]) {
+            let systemd = ServiceManager($0)
             systemd.ready(status: "serving")
             #expect(receiver.receive() == "READY=1\nSTATUS=serving")
             let sending = Task { await systemd.sendKeepAlives() }
             for _ in 0..<2 { try await waitUntil { receiver.receive() == "WATCHDOG=1" } }
             sending.cancel()
+            // A full socket would block the last keep-alive.
+            while !receiver.receive().isEmpty {}
+            await sending.value
         }
     }
 
     @Test("only a valid watchdog of this process counts", arguments: SystemdImplementation.allCases)
     func watchdog(_ implementation: SystemdImplementation) async {
-        await #expect(processExitsWith: .success) {
-            [implementation = implementation as SystemdImplementation] in
-            func timeout(_ microseconds: String, pid: pid_t) -> UInt64? {
-                implementation.with(["WATCHDOG_USEC": microseconds, "WATCHDOG_PID": "\(pid)"])
-                    .watchdogMicroseconds
+        func timeout(_ microseconds: String, pid: pid_t) async -> UInt64? {
+            await implementation.with(["WATCHDOG_USEC": microseconds, "WATCHDOG_PID": "\(pid)"]) {
+                $0.watchdogMicroseconds
             }
-            #expect(timeout("2000", pid: getpid()) == 2_000)
-            #expect(timeout("2000", pid: getppid()) == nil)
-            for invalid in ["0", "-1", "soon", ""] {
-                #expect(timeout(invalid, pid: getpid()) == nil)
-            }
+        }
+        #expect(await timeout("2000", pid: getpid()) == 2_000)
+        #expect(await timeout("2000", pid: getppid()) == nil)
+        for invalid in ["0", "-1", "soon", ""] {
+            #expect(await timeout(invalid, pid: getpid()) == nil)
         }
     }
 
     @Test("sockets for this process are taken once", arguments: SystemdImplementation.allCases)
     func sockets(_ implementation: SystemdImplementation) async {
-        await #expect(processExitsWith: .success) {
-            [implementation = implementation as SystemdImplementation] in
-            // The test library may use these descriptors; any open ones will do.
-            while dup(0) < 4 {}
-            func names(_ variables: [String: String]) -> [String] {
-                let own = ["LISTEN_PID": "\(getpid())", "LISTEN_FDS": "2"]
-                let systemd = implementation.with(own.merging(variables) { $1 })
+        // The descriptors 3 and 4 must be open; it does not matter for what.
+        let opened = (0..<2).map { _ in open("/dev/null", O_RDONLY) }
+        defer { for descriptor in opened { close(descriptor) } }
+        func names(_ variables: [String: String]) async -> [String] {
+            let own = ["LISTEN_PID": "\(getpid())", "LISTEN_FDS": "2"]
+            return await implementation.with(own.merging(variables) { $1 }) { systemd in
+                _ = fcntl(3, F_SETFD, 0)
                 let sockets = systemd.takeSockets()
                 #expect(sockets.isEmpty || sockets.map(\.descriptor) == [3, 4])
                 #expect(sockets.allSatisfy { fcntl($0.descriptor, F_GETFD) == FD_CLOEXEC })
                 #expect(getenv("LISTEN_FDS") == nil && systemd.takeSockets().isEmpty)
                 return sockets.map(\.name)
             }
-            #expect(names(["LISTEN_FDNAMES": "client:peer"]) == ["client", "peer"])
-            #expect(names([:]) == ["unknown", "unknown"])
-            #expect(names(["LISTEN_FDNAMES": "client"]).isEmpty)
-            #expect(names(["LISTEN_PID": "\(getppid())"]).isEmpty)
-            for invalid in ["-1", "many", "60000", "2147483647"] {
-                #expect(names(["LISTEN_FDS": invalid]).isEmpty)
-            }
         }
+        #expect(await names(["LISTEN_FDNAMES": "client"]).isEmpty)
+        #expect(await names(["LISTEN_PID": "\(getppid())"]).isEmpty)
+        for invalid in ["-1", "many", "60000", "2147483647"] {
+            #expect(await names(["LISTEN_FDS": invalid]).isEmpty)
+        }
+        #expect(await names(["LISTEN_FDNAMES": "client:peer"]) == ["client", "peer"])
+        #expect(await names([:]) == ["unknown", "unknown"])
     }
 
     @Test("the journal receives priority and text, including line breaks")
