@@ -78,14 +78,15 @@ package struct BackupTask {
             var outputs: [BackupRole.Output] = []
             role.run(inputs, now: clock.now(), outputs: &outputs)
             inputs = []
-            for output in outputs {
+            // Also after a cancellation, the role has received and logged the last result.
+            for output in outputs where !Task.isCancelled {
                 do {
                     if let response = try await perform(output, &image) { inputs.append(response) }
                 } catch {
                     inputs.append(.failed(error as? BackupError ?? BackupError("\(error)")))
                 }
             }
-        } while !inputs.isEmpty && !Task.isCancelled
+        } while !inputs.isEmpty
         return role.nextLook
     }
 

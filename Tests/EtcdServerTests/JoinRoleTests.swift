@@ -79,4 +79,17 @@ struct JoinRoleTests {
         _ = run(.leaderless(RunningCluster(members: [member], clusterID: 1)))
         #expect((role.outcome != nil) == (recorded == 3))
     }
+
+    @Test("a replacement that cannot tell whose id is at its address names the way on")
+    mutating func unknownVoter() {
+        role = Self.makeRole(replaces: "d")
+        let cluster = RunningCluster(
+            members: [Member(id: 4, peerURLs: ["http://d:2380"])], clusterID: 1)
+        for attempt in 0...26 {
+            _ = fail(attempt: attempt, with: .noLeader)
+            _ = run(.leaderless(cluster))
+            clock.advance(milliseconds: 1_000)
+        }
+        #expect(error?.hasSuffix("has never run, omit --replace") == true)
+    }
 }

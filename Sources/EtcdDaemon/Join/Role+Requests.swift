@@ -11,10 +11,11 @@ extension Role {
         let clock = SystemClock()
         var inputs: [Input] = []
         while true {
-            try Task.checkCancellation()
             var outputs: [Output] = []
             run(inputs, now: clock.now(), outputs: &outputs)
             inputs = []
+            // Only now, so that the role has logged a change that it has completed.
+            try Task.checkCancellation()
             for output in outputs {
                 if let response = try await perform(output) { inputs.append(response) }
             }

@@ -122,12 +122,18 @@ package struct JoinRole: Role, Sendable {
             step = .readingLeaderless(after: text)
             return .readLeaderless(attempt: failures)
         case (.readingLeaderless(let text), .leaderless(let cluster)):
+            var reason = text
             if let cluster, let member = awaitedVoter(in: cluster) {
-                end(.success(Admission(member: member, cluster: cluster, mayBeRunning: true)))
-            } else {
-                failures += 1
-                try pause(.disconnected, because: text, at: now)
+                if !mayBeLost(member) {
+                    end(.success(Admission(member: member, cluster: cluster, mayBeRunning: true)))
+                    return nil
+                }
+                reason +=
+                    ". Member \(member.id) has the peer URLs of this one and no name; if it was "
+                    + "added for this one and has never run, omit --replace"
             }
+            failures += 1
+            try pause(.disconnected, because: reason, at: now)
         default:
             preconditionFailure("\(input) is no response in the step \(step)")
         }
@@ -166,15 +172,16 @@ package struct JoinRole: Role, Sendable {
     /// Returns the voter at this address that has never run. A cluster without a leader may need it
     /// for its quorum, and until then no survey succeeds.
     private func awaitedVoter(in cluster: RunningCluster) -> Member? {
-        guard
-            let member = cluster.members.first(where: {
-                Set($0.peerURLs) == Set(newcomer.peerURLs)
-            }), !member.isStarted, !member.isLearner
-        else { return nil }
-        if newcomer.replaces.isEmpty { return member }
-        // The lost member looks the same if the list lacks its publication. Its id must not be used
-        // again, because it has voted and acknowledged entries. Only the record tells them apart.
-        return plan.replacement.flatMap { $0.lost == member.id ? nil : member }
+        cluster.members.first {
+            Set($0.peerURLs) == Set(newcomer.peerURLs) && !$0.isStarted && !$0.isLearner
+        }
+    }
+
+    /// Whether a voter without a name may be the lost member, whose publication the list lacks. Its
+    /// id must not be used again, because it has voted and acknowledged entries. Only the record of
+    /// an earlier start tells the two apart.
+    private func mayBeLost(_ member: Member) -> Bool {
+        !newcomer.replaces.isEmpty && plan.replacement?.lost ?? member.id == member.id
     }
 
     /// Waits a second, or ends the start if it has waited too often.
