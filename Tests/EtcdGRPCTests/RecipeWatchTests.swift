@@ -29,6 +29,7 @@ struct RecipeWatchTests {
             Issue.record("the watcher has opened no stream")
             return
         }
+        outbox.setBounds(deliveries: 2, bytes: 1 << 20)
         while outbox.hasRoomOrWillNotify() { outbox.append(.progress(id: 0, revision: 1)) }
         fixture.apply.capacity = 0
         watch.receive(.watchReady, token: address.token)

@@ -16,13 +16,11 @@ enum SimulationEvent {
     ///
     /// A snapshot is delivered with its database.
     case deliver(to: MemberID, from: MemberID, Bytes, database: Bytes?)
-    /// Background work of a process.
-    case background(member: Int, process: Int, @Sendable () -> Void)
+    /// Work in a process beside its roles: in the background, or for a procedure.
+    case work(member: Int, process: Int, () throws -> Void)
     case snapshotOutcome(at: Int, peer: MemberID, succeeded: Bool)
     /// The output of the log role, after the latency of the disk.
     case logOutputs(member: Int, process: Int, [LogOutput])
-    /// An input for a procedure of a process.
-    case procedure(member: Int, process: Int, () throws -> Void)
     case client(Int)
     case kvClient(Int)
     case watcher(Int)
@@ -160,12 +158,7 @@ final class SimulatedCluster {
             guard let target = member(to), let process = process(of: target.number, for: event)
             else { return }
             try deliver(bytes, database, from: from, to: target, process)
-        case .background(let number, let incarnation, let work):
-            guard let process = process(of: number, incarnation: incarnation, for: event)
-            else { return }
-            work()
-            try dispatch(from: members[number], process)
-        case .procedure(let number, let incarnation, let work):
+        case .work(let number, let incarnation, let work):
             guard let process = process(of: number, incarnation: incarnation, for: event)
             else { return }
             try work()
@@ -316,9 +309,7 @@ final class SimulatedCluster {
         for message in process.sent.takeAll().joined() { send(message, from: member) }
         try dispatchProcedures(of: member, process)
         for work in process.background.take() {
-            agenda.plan(
-                .background(member: member.number, process: process.incarnation, work),
-                at: time.now + diskLatency())
+            schedule(in: member, at: time.now + diskLatency(), work)
         }
         for event in process.events.takeAll() where member.process === process {
             try handle(event, of: member, process)

@@ -165,6 +165,7 @@ final class SimulatedMember {
     let number: Int
     let id: MemberID
     let origin: Origin
+    lazy var peerURL = SimulatedCluster.url(number)
     let disk = SimulatedDisk()
     let diskFaults: DiskFaults
     let time: VirtualTime

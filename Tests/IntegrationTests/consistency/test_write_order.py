@@ -79,7 +79,10 @@ def follower(member, client, stack):
     succeed(client, "Range", key="key")
 
 
-@pytest.fixture(scope="module", params=[alone, follower])
+ROLES = {"alone": alone, "follower": follower}
+
+
+@pytest.fixture(scope="module", params=ROLES)
 def traced(request, tmp_path_factory):
     """The role, the calls, and a function that checks calls."""
     directory = tmp_path_factory.mktemp("traced").resolve()
@@ -89,12 +92,12 @@ def traced(request, tmp_path_factory):
             harness.Member("traced", directory=str(directory), flags=FLAGS)))
         member.wrapper = system_calls.tracer(path)
         client = stack.enter_context(Client(member.client))
-        request.param(member, client, stack)
+        ROLES[request.param](member, client, stack)
         number = succeed(client, "Status").header.member_id
         assert member.terminate(PATIENCE) == 0
     eventually(lambda: re.search(rf"^{member.pid} +\+\+\+ exited", path.read_text(), re.M), PATIENCE,
                "the end of the trace")
-    yield (request.param.__name__, system_calls.parse(path.read_text()),
+    yield (request.param, system_calls.parse(path.read_text()),
            lambda calls: Trace(calls, member.data_dir, number))
     shutil.rmtree(member.data_dir)
 

@@ -26,11 +26,12 @@ extension SimulatedCluster {
         schedule(in: sender, at: sender.clock.time(of: deadline)) { try finish(.failed(.timeout)) }
 
         let (number, incarnation) = (sender.number, process.incarnation)
-        let target = members.firstIndex { urls.contains(SimulatedCluster.url($0.number)) }
+        // A replacement may have the address of a lost member.
+        let target = members.lastIndex { urls.contains($0.peerURL) }
         guard let target, let arrival = arrival(from: number, to: target) else { return }
         let reply: Respond = { [unowned self] response in
             guard let arrival = self.arrival(from: target, to: number) else { return }
-            let event = SimulationEvent.procedure(member: number, process: incarnation) {
+            let event = SimulationEvent.work(member: number, process: incarnation) {
                 [unowned self] in
                 if case .version = response {
                     members[number].process?.connectivity.note(members[target], isResponse: true)

@@ -103,7 +103,7 @@ extension SimulatedCluster {
     func schedule(in member: SimulatedMember, at due: UInt64, _ work: @escaping () throws -> Void) {
         guard let process = member.process else { return }
         agenda.plan(
-            .procedure(member: member.number, process: process.incarnation, work),
+            .work(member: member.number, process: process.incarnation, work),
             at: max(due, time.now))
     }
 

@@ -224,6 +224,7 @@ final class SimulatedNewcomer {
         repairLinks()
         try cluster.addMember(id: id)
         endpoints.local = cluster.member(id)
+        endpoints.local?.peerURL = peerURL
     }
 
     // MARK: as a learner
