@@ -48,7 +48,8 @@ package enum FoundBug: String, Sendable, CaseIterable {
             plan.interruptions = InterruptionPlan(
                 crashesAtDisk: true, diskErrors: true, intervalMilliseconds: 100)
         case .deposedDuringMembershipChange:
-            (plan.changesMembership, plan.safetyMilliseconds) = (true, 20_000)
+            // Such runs add and remove members most often.
+            plan.releases = ReleasePlan(kind: .mixed, pauseMilliseconds: 500)
             plan.interruptions = InterruptionPlan(pausesRoles: true, intervalMilliseconds: 300)
         }
     }

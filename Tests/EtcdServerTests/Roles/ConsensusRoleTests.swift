@@ -316,6 +316,18 @@ struct ConsensusRoleTests {
         #expect(proposed.map(\.data) == [Bytes("x"), Bytes("y")])
     }
 
+    @Test("a leader that is deposed during a membership change reports that at once")
+    func deposedDuringChange() {
+        let bench = ConsensusBench()
+        bench.lead()
+        bench.isApplying = false
+        bench.write(.confChange(ConfChange(id: 0, kind: .addLearnerNode, node: 4)))
+        let term = bench.status.term.next
+        bench.receive(Message(.heartbeat, from: 2, term: term))
+        #expect(bench.status.term == term)
+        #expect(bench.status.raftState == .follower && bench.status.leader == 2)
+    }
+
     @Test("an elected member proposes its retained proposals in the same run")
     func ownElection() {
         let bench = ConsensusBench()
