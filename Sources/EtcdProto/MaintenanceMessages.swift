@@ -215,6 +215,9 @@ package struct HashKVResponse: ProtobufMessage {
     package var hash: UInt32 = 0
     package var compactRevision: Int64 = 0
     package var hashRevision: Int64 = 0
+    /// Another hash that a member with the same data may report; not part of the message. etcd's
+    /// hash of a revision that deletes the last keys changes when that revision is compacted.
+    package var equivalentHash: UInt32?
 
     package init() {}
 

@@ -36,6 +36,20 @@ struct HashTests {
         #expect(try fixture.reader.hashKV(at: 2) == current)
     }
 
+    @Test("the two hashes of a revision that deletes the last key name each other")
+    func ofEmptiedStore() throws {
+        let fixture = try StoreFixture()
+        for _ in 0..<2 { try fixture.put("a") }
+        try fixture.compact(3)
+        try fixture.delete("a")
+        let before = try fixture.reader.hashKV(at: 4)
+        try fixture.store.beginCompaction(at: 4)
+        #expect(fixture.store.takeHashJob()?.run() != nil)
+        let after = try fixture.reader.hashKV(at: 4)
+        #expect(before.compactRevision == after.compactRevision && before.hash != after.hash)
+        #expect(before.equivalentHash == after.hash && after.equivalentHash == before.hash)
+    }
+
     @Test("a compaction does not change the hash of its revision", arguments: [4, 5, 8])
     func ofCompaction(main: Int64) throws {
         let fixture = try StoreFixture()

@@ -53,6 +53,7 @@ struct Checkers {
             throw Violation(
                 description: "m\(member.number) restarts with a snapshot beyond what was committed")
         }
+        if member.plan.clockJumps { oracle.forgetRequests(of: member.id) }
         try StartChecks.check(process, member: member.number)
         try oracle.checkState(of: process, member: member.number, "restarted")
     }

@@ -93,6 +93,13 @@ struct KVOracle {
         }
     }
 
+    /// Forgets the requests of a member's earlier processes. As in etcd, their ids begin with the
+    /// time of the start, and may be used again after the clock has been set back.
+    mutating func forgetRequests(of member: MemberID) {
+        let isOfOther = { (id: UInt64) in id >> 48 != member.rawValue & 0xFFFF }
+        outcomes = outcomes.filter { isOfOther($0.key) }
+    }
+
     /// No client may receive what its current permissions forbid.
     private mutating func answer(to request: InternalRaftRequest) -> KVAnswer? {
         let sender = AuthInfo(

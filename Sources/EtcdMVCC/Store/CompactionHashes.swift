@@ -1,6 +1,7 @@
 //  Hashes of the revisions that a compaction covers, computed before it deletes anything. Members
 //  compare them later, when the revisions no longer exist (Protocol/operations.md 5.1).
 
+package import EtcdProto
 import RuntimeCore
 import Synchronization
 
@@ -10,11 +11,23 @@ package struct CompactionHash: Sendable, Hashable {
     package let revision: Int64
     /// The revision of the previous compaction; -1 if there was none.
     package let compactRevision: Int64
+    /// See `HashKVResponse.equivalentHash`.
+    let equivalent: UInt32?
 
-    package init(hash: UInt32, revision: Int64, compactRevision: Int64) {
+    package init(hash: UInt32, revision: Int64, compactRevision: Int64, equivalent: UInt32? = nil) {
         self.hash = hash
         self.revision = revision
         self.compactRevision = compactRevision
+        self.equivalent = equivalent
+    }
+
+    /// - Parameter currentRevision: for the header.
+    package func response(at currentRevision: Int64) -> HashKVResponse {
+        var response = HashKVResponse(
+            header: ResponseHeader(revision: currentRevision), hash: hash,
+            compactRevision: compactRevision, hashRevision: revision)
+        response.equivalentHash = equivalent
+        return response
     }
 }
 
@@ -72,10 +85,8 @@ package struct CompactionHashJob: Sendable {
     /// - Returns: the hash, which is also added to the reader's `compactionHashes`; `nil` if the
     ///   next compaction has begun, or if the database is corrupt or has been replaced.
     package func run() -> CompactionHash? {
-        guard let crc = try? reader.moment().hash(ofCompactionAt: revision, after: compactRevision)
+        guard let hash = try? reader.moment().hash(ofCompactionAt: revision, after: compactRevision)
         else { return nil }
-        let hash = CompactionHash(
-            hash: crc, revision: revision, compactRevision: compactRevision)
         return reader.compactionHashes.add(hash, replacements: replacements) ? hash : nil
     }
 }

@@ -14,9 +14,7 @@ extension StoreReader {
     package func hashKV(at revision: Int64) throws(MVCCError) -> HashKVResponse {
         // Revision 0 means the current one, even if a client has compacted at 0.
         if revision > 0, let known = compactionHashes[revision] {
-            return HashKVResponse(
-                header: ResponseHeader(revision: currentRevision), hash: known.hash,
-                compactRevision: known.compactRevision, hashRevision: revision)
+            return known.response(at: currentRevision)
         }
         var attempts = 16
         while true {
@@ -26,9 +24,7 @@ extension StoreReader {
             if revision > moment.revision { throw .futureRevision }
             let main = revision == 0 ? moment.revision : revision
             if let hash = try moment.hash(at: main, compacted: compacted) {
-                return HashKVResponse(
-                    header: ResponseHeader(revision: moment.revision), hash: hash,
-                    compactRevision: compacted, hashRevision: main)
+                return hash.response(at: moment.revision)
             }
             attempts -= 1
             if attempts == 0 { throw .compacted }
@@ -38,30 +34,41 @@ extension StoreReader {
 
 extension RevisionView {
     /// `nil` if a compaction began before the scan had its snapshot of the database.
-    fileprivate func hash(at main: Int64, compacted: Int64) throws(MVCCError) -> UInt32? {
+    fileprivate func hash(at main: Int64, compacted: Int64) throws(MVCCError) -> CompactionHash? {
         // Of the compacted revisions, only those are hashed that are still the state of a key at
         // `main`. If there are none, etcd hashes all stored ones; here, those that a finished
         // compaction keeps. A deletion at the compact revision itself is never hashed, because
         // releases before 3.4.34 and 3.5.16 do not keep it.
+        let isCurrent = { reader.compactRevision == compacted }
         var kept = try collect(.everything, at: main, limit: Int.max) { $0.revision }
+        var equivalent: UInt32?
         if kept.isEmpty, compacted > 0 {
             guard let rest = try left(byCompactionAt: compacted) else { return nil }
             kept = rest
+            if hasDeletion(at: main) {
+                equivalent = try hash(upTo: main, compacted: compacted, kept: [], isCurrent: isCurrent)
+            }
         }
-        return try hash(upTo: main, compacted: compacted, kept: kept) {
-            reader.compactRevision == compacted
+        return try hash(upTo: main, compacted: compacted, kept: kept, isCurrent: isCurrent).map {
+            CompactionHash(hash: $0, revision: main, compactRevision: compacted, equivalent: equivalent)
         }
     }
 
     /// The hash for a compaction at `main`, before it deletes anything. The previous compaction has
     /// finished at `compacted`. `nil` if the next one has begun.
-    func hash(ofCompactionAt main: Int64, after compacted: Int64) throws(MVCCError) -> UInt32? {
-        let kept = try collect(.everything, at: main, limit: Int.max) { $0.revision }
-        // As above, etcd hashes all stored revisions if none is kept. This compaction keeps
-        // deletions at `main`.
-        let keepsNothing = kept.isEmpty && !hasDeletion(at: main)
-        return try hash(upTo: main, compacted: compacted, kept: keepsNothing ? nil : kept) {
-            reader.compactRevision == main
+    func hash(ofCompactionAt main: Int64, after compacted: Int64) throws(MVCCError) -> CompactionHash? {
+        let isCurrent = { reader.compactRevision == main }
+        var kept: [Revision]? = try collect(.everything, at: main, limit: Int.max) { $0.revision }
+        var equivalent: UInt32?
+        // As above, etcd hashes all stored revisions if none is kept. But this compaction keeps
+        // deletions at `main`, so that its hash differs from the one above.
+        if kept == [], !hasDeletion(at: main) {
+            kept = nil
+        } else if kept == [], compacted > 0 {
+            equivalent = try hash(upTo: main, compacted: compacted, kept: nil, isCurrent: isCurrent)
+        }
+        return try hash(upTo: main, compacted: compacted, kept: kept, isCurrent: isCurrent).map {
+            CompactionHash(hash: $0, revision: main, compactRevision: compacted, equivalent: equivalent)
         }
     }
 

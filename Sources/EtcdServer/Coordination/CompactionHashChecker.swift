@@ -59,11 +59,8 @@ package struct CompactionHashChecker: Procedure {
         logger.info("starting compact hash check", metadata: ["local-member-id": "\(localID)"])
         let hashes = handler.v3.reader.compactionHashes.all.prefix { $0.revision > checked }
         polls = hashes.map { hash in
-            let own = HashKVResponse(
-                header: ResponseHeader(revision: hash.revision), hash: hash.hash,
-                compactRevision: hash.compactRevision)
-            return HashPoll(
-                own: own, among: known, localID: localID,
+            HashPoll(
+                own: hash.response(at: hash.revision), among: known, localID: localID,
                 timeoutMilliseconds: Self.patienceMilliseconds)
         }.filter { !$0.peers.isEmpty }
         count = 0

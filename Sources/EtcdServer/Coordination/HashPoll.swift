@@ -49,7 +49,10 @@ struct HashPoll: Sendable {
     mutating func add(_ response: PeerResponse, logger: Logger) {
         let peer = peers[answered]
         answered += 1
-        if case .hash(let hash) = response { responses.append((peer, hash)) }
+        if case .hash(var hash) = response {
+            if hash.hash == own.equivalentHash { hash.hash = own.hash }
+            responses.append((peer, hash))
+        }
         guard case .failed(let error) = response else { return }
         logger.warning(
             "failed to get hash kv from peer",

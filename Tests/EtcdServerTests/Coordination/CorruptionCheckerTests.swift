@@ -146,6 +146,15 @@ struct CorruptionCheckerTests {
         #expect(check(&hashes, among: cluster) == alarms)
     }
 
+    @Test("a peer may have the equivalent hash, but no third one", arguments: [8, 9] as [UInt32])
+    func equivalent(hash: UInt32) {
+        let same = HashKVResponse(header: ResponseHeader(revision: 5), hash: 7, compactRevision: 2)
+        var (own, other) = (same, same)
+        (own.equivalentHash, other.hash) = (8, hash)
+        var hashes = ScriptedHashes(own: [own], others: [2: same, 3: other])
+        #expect(check(&hashes, among: cluster) == (hash == 8 ? [] : [3]))
+    }
+
     @Test("a peer may be as far as the leader's second hash, whose revision must keep its hash")
     func secondHash() {
         let others: [MemberID: HashKVResponse] = [2: Self.hash(7), 3: Self.hash(7, at: 6)]
