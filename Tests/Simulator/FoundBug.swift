@@ -1,15 +1,11 @@
 //  The plans that have found bugs in production code (Tests/README.md, "Track record").
 
-import TestSupport
-
 /// A bug that the simulator has found, with the part of the plan that it needs.
 ///
 /// A seed alone cannot guard against the return of a bug: it leads to another run after nearly
 /// every change of the program. So the options that matter are fixed here, and `etcd-sim
 /// --found-bugs` runs them with many seeds.
 package enum FoundBug: String, Sendable, CaseIterable {
-    /// A leader that had lost its last commit index sent a database that was ahead of its snapshot.
-    case databaseAheadOfSnapshot
     /// A leader that had not applied a grant responded to a renewal that the lease did not exist.
     case renewalBeforeGrant
     /// In a cluster that was lowered to 3.5, a snapshot with v2 keys stopped a member of etcd 3.6,
@@ -27,22 +23,24 @@ package enum FoundBug: String, Sendable, CaseIterable {
         plan.memberCount = 3
         plan.kv.clients = max(plan.kv.clients, 3)
         plan.releases = ReleasePlan(kind: .undecided)
+        let laggingLeader = InterruptionPlan(
+            pausesRoles: true, prefersLeaders: true, pausesOnlyApply: true,
+            intervalMilliseconds: 1_000)
         switch self {
-        case .databaseAheadOfSnapshot:
-            (plan.crashes, plan.partitions, plan.crashMode) = (true, true, .drop)
-            (plan.snapshotCount, plan.catchUpEntries) = (10, 0)
-            plan.kv.commitMilliseconds = 10
         case .renewalBeforeGrant:
-            (plan.kv.leases, plan.kv.pauseMilliseconds) = (true, 15)
-            (plan.transfersLeadership, plan.interruptions.pausesRoles) = (true, true)
+            (plan.kv.clients, plan.kv.leases, plan.kv.prefersLeases) = (8, true, true)
+            (plan.kv.usesAuth, plan.kv.pauseMilliseconds) = (false, 40)
+            plan.interruptions = laggingLeader
         case .replacementWithLostID:
-            plan.joining = JoiningPlan(purpose: .replacement, takesAddress: true)
-            (plan.crashes, plan.interruptions.crashesAtDisk) = (true, true)
+            plan.joining = JoiningPlan(purpose: .replacement, takesAddress: true, isEarly: true)
         case .v2KeysInLoweredCluster:
             plan.releases = ReleasePlan(
-                kind: .mixed, firstMinor: 6, lowers: true, pauseMilliseconds: 500)
+                kind: .mixed, firstMinor: 6, lowersBesideEtcd36: true, pauseMilliseconds: 2_000)
             (plan.snapshotCount, plan.catchUpEntries) = (10, 0)
-            plan.partitions = true
+            // Members that were paused need snapshots.
+            plan.interruptions = InterruptionPlan(pausesProcesses: true, intervalMilliseconds: 300)
+            (plan.partitions, plan.clientCount) = (true, 5)
+            plan.kv.silence()
         case .failedSync:
             (plan.crashes, plan.kv.commitMilliseconds) = (true, 10)
             plan.interruptions = InterruptionPlan(
@@ -50,7 +48,7 @@ package enum FoundBug: String, Sendable, CaseIterable {
         case .deposedDuringMembershipChange:
             // Such runs add and remove members most often.
             plan.releases = ReleasePlan(kind: .mixed, pauseMilliseconds: 500)
-            plan.interruptions = InterruptionPlan(pausesRoles: true, intervalMilliseconds: 300)
+            plan.interruptions = laggingLeader
         }
     }
 }

@@ -85,8 +85,6 @@ struct KVWorkload {
         var index: LogIndex = 0
     }
 
-    private static let timeout: UInt64 = 7_000_000_000
-
     let plan: SimulationPlan
     let requests: KVRequests
     private let administration: AuthRequests
@@ -242,7 +240,10 @@ struct KVWorkload {
             wait(number, token, at: member, cluster, .readTxn(request), id, register)
         case .success(.read(.now)):
             let result = member.process!.handler.readTxn(request, context: context)
-            try check(result, request, context, at: member, floor: nil, cluster)
+            let isLocal = !(request.success + request.failure).contains {
+                if case .range(let range)? = $0.request { !range.serializable } else { false }
+            }
+            try check(result, request, context, at: member, floor: isLocal ? nil : floor, cluster)
         case .failure:
             withdraw(register)
         }
@@ -265,19 +266,14 @@ struct KVWorkload {
         let handler = member.process!.handler
         let context = context(number, register)
         switch handler.range(request) {
-        case .success(.now):
+        case .success(let start) where start == .now || plan.mutation == .readsWithoutBarrier:
             let result = handler.readRange(request, context: context)
-            try check(result, request, context, at: member, floor: nil, cluster)
-        case .success(.afterBarrier):
+            let floor = request.serializable ? nil : floor
+            try check(result, request, context, at: member, floor: floor, cluster)
+            finish(register, result.map { KVAnswer($0) }, number, cluster.time.now)
+        case .success:
             let barrier = handler.linearizableBarrier(address: address)
             guard case .success(let id) = barrier else { return withdraw(register) }
-            if plan.mutation == .readsWithoutBarrier {
-                // The injected bug: reads do not wait for ReadIndex.
-                let result = handler.readRange(request, context: context)
-                try check(result, request, context, at: member, floor: floor, cluster)
-                finish(register, result.map { KVAnswer($0) }, number, cluster.time.now)
-                return
-            }
             wait(number, token, at: member, cluster, .range(request), id, register)
         case .failure:
             withdraw(register)
@@ -469,7 +465,7 @@ struct KVWorkload {
     ) {
         clients[number].pending = KVClient.Pending(
             token: token, member: member.number, process: member.process!.incarnation,
-            request: request, deadline: cluster.time.now + KVWorkload.timeout, call: call,
+            request: request, deadline: cluster.time.now + plan.kv.timeoutNanoseconds, call: call,
             floor: floor, register: register)
     }
 

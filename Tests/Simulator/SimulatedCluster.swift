@@ -24,6 +24,8 @@ enum SimulationEvent {
     case client(Int)
     case kvClient(Int)
     case watcher(Int)
+    /// The end of a pause of this member, during which a client has sent it a read.
+    case resumption(Int)
     case fault
     case interruption
     case versionCheck
@@ -183,7 +185,7 @@ final class SimulatedCluster {
             trace.add(time.now, number, "disk has room again")
         case .versionCheck:
             checkVersions()
-        case .client, .kvClient, .watcher, .fault, .releaseChange:
+        case .client, .kvClient, .watcher, .resumption, .fault, .releaseChange:
             try onEvent(event)
         }
     }

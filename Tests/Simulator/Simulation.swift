@@ -136,6 +136,12 @@ package struct Simulation {
             case .watcher(let number):
                 try watching.act(number, in: cluster, &kv)
                 planClient(event, pauseMax: 300)
+            case .resumption(let number):
+                // The member does not know yet what has happened in the meantime.
+                let member = cluster.members[number]
+                guard member.isResponsive, let idle = kv.clients.first(where: { $0.pending == nil })
+                else { continue }
+                try kv.readRegister(0, idle.number, at: member, cluster)
             case .fault:
                 try strike()
                 cluster.agenda.plan(

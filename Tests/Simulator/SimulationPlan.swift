@@ -79,6 +79,8 @@ package struct KVPlan: Sendable {
     /// Some values are as large as a request may be.
     package var writesLargeValues = false
     package var pauseMilliseconds: Int
+    /// How long clients wait for a response. Patient ones send few requests during a fault.
+    package var timeoutNanoseconds: UInt64 = 7_000_000_000
     package var transacts: Bool
     package var deletes: Bool
     package var leases: Bool
@@ -226,6 +228,7 @@ package struct SimulationPlan: Sendable {
     private mutating func drawRareOptions(_ random: inout RandomSource) {
         kv.shrinks = random.oneIn(2)
         kv.writesLargeValues = random.oneIn(12)
+        if random.oneIn(2) { kv.timeoutNanoseconds = 1_000_000_000 }
         addsLearners = random.oneIn(2)
         if random.oneIn(2) {
             kv.indexChangesMin = 1 + random.below(30)

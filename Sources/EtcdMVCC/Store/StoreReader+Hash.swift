@@ -46,17 +46,21 @@ extension RevisionView {
             guard let rest = try left(byCompactionAt: compacted) else { return nil }
             kept = rest
             if hasDeletion(at: main) {
-                equivalent = try hash(upTo: main, compacted: compacted, kept: [], isCurrent: isCurrent)
+                equivalent = try hash(
+                    upTo: main, compacted: compacted, kept: [], isCurrent: isCurrent)
             }
         }
         return try hash(upTo: main, compacted: compacted, kept: kept, isCurrent: isCurrent).map {
-            CompactionHash(hash: $0, revision: main, compactRevision: compacted, equivalent: equivalent)
+            CompactionHash(
+                hash: $0, revision: main, compactRevision: compacted, equivalent: equivalent)
         }
     }
 
     /// The hash for a compaction at `main`, before it deletes anything. The previous compaction has
     /// finished at `compacted`. `nil` if the next one has begun.
-    func hash(ofCompactionAt main: Int64, after compacted: Int64) throws(MVCCError) -> CompactionHash? {
+    func hash(ofCompactionAt main: Int64, after compacted: Int64) throws(MVCCError)
+        -> CompactionHash?
+    {
         let isCurrent = { reader.compactRevision == main }
         var kept: [Revision]? = try collect(.everything, at: main, limit: Int.max) { $0.revision }
         var equivalent: UInt32?
@@ -68,7 +72,8 @@ extension RevisionView {
             equivalent = try hash(upTo: main, compacted: compacted, kept: nil, isCurrent: isCurrent)
         }
         return try hash(upTo: main, compacted: compacted, kept: kept, isCurrent: isCurrent).map {
-            CompactionHash(hash: $0, revision: main, compactRevision: compacted, equivalent: equivalent)
+            CompactionHash(
+                hash: $0, revision: main, compactRevision: compacted, equivalent: equivalent)
         }
     }
 

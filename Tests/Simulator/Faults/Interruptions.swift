@@ -13,6 +13,8 @@ package struct InterruptionPlan: Sendable {
     package var pausesRoles = false
     /// Whether interruptions hit a leader, if there is one, and most pauses outlast an election.
     package var prefersLeaders = false
+    /// Whether the apply role is the only one that pauses.
+    package var pausesOnlyApply = false
     /// The longest time between two interruptions.
     package var intervalMilliseconds = 1_000
 
@@ -26,7 +28,7 @@ package struct InterruptionPlan: Sendable {
     var summary: String {
         " diskCrashes=\(crashesAtDisk) diskErrors=\(diskErrors) "
             + "pauses=\(pausesProcesses)/\(pausesRoles) every=\(intervalMilliseconds)ms"
-            + (prefersLeaders ? "/leaders" : "")
+            + (prefersLeaders ? "/leaders" : "") + (pausesOnlyApply ? "/apply" : "")
     }
 }
 
@@ -43,8 +45,9 @@ extension SimulatedCluster {
         case 0: planDiskFault(of: victim)
         case 1: if plan.interruptions.pausesProcesses { pause(victim, role: nil) }
         default:
-            let roles = SimulatedMember.RoleName.allCases
-            if plan.interruptions.pausesRoles { pause(victim, role: roles[random.below(3)]) }
+            guard plan.interruptions.pausesRoles else { return }
+            let role = SimulatedMember.RoleName.allCases[random.below(3)]
+            pause(victim, role: plan.interruptions.pausesOnlyApply ? .apply : role)
         }
     }
 
@@ -78,5 +81,6 @@ extension SimulatedCluster {
         if process.replica.status.raftState == .leader { occurrences[.leaderPause] += 1 }
         if role ?? .consensus == .consensus { process.noteStall(from: time.now, to: end) }
         if let role { process.block(role, until: end) } else { process.pause(until: end) }
+        agenda.plan(.resumption(member.number), at: end)
     }
 }

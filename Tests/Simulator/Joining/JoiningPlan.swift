@@ -16,6 +16,8 @@ struct JoiningPlan: Sendable {
     var takesAddress = false
     /// The cluster adds no member while a voter is down or has just connected, as etcd does.
     var isStrict = false
+    /// The newcomer starts before the members have published their names.
+    var isEarly = false
 
     /// Returns `nil` for a run without a newcomer.
     static func draw(_ random: inout RandomSource, for plan: SimulationPlan) -> JoiningPlan? {

@@ -35,7 +35,8 @@ final class SimulatedNewcomer {
         clock = SimulatedClock(
             time: cluster.time, wallOffset: 0, driftPerMille: random.below(2 * drift + 1) - drift)
         peerURL = SimulatedCluster.url(cluster.plan.memberCount)
-        cluster.after(UInt64(2 + random.below(3)) * Self.second) { [self] in begin() }
+        let milliseconds = plan.isEarly ? random.below(300) : 2_000 + 1_000 * random.below(3)
+        cluster.after(UInt64(milliseconds) * 1_000_000) { [self] in begin() }
     }
 
     /// Whether the newcomer is a voter, and neither the lost member nor the entry of

@@ -34,6 +34,15 @@ struct ReleaseChanges {
         let running = cluster.running
         guard !running.isEmpty else { return }
         let member = running[random.below(running.count)]
+        if plan.releases.lowersBesideEtcd36 {
+            let etcd36 = Release(.etcd, minor: 6)
+            if running.contains(where: { $0.release == etcd36 }) {
+                lower(via: member, cluster)
+            } else if cluster.permits(etcd36, for: member) {
+                try replace(member, by: etcd36, cluster)
+            }
+            return
+        }
         switch random.below(8) {
         case 0: add(via: member, cluster)
         case 1: remove(via: member, cluster)

@@ -19,6 +19,8 @@ package struct ReleasePlan: Sendable {
     package var foundsWithEtcd = false
     /// The cluster version is lowered.
     package var lowers = false
+    /// The only changes are that one member becomes an etcd 3.6, and that the version is lowered.
+    package var lowersBesideEtcd36 = false
     /// The time between two changes is up to this.
     package var pauseMilliseconds = 2_000
 
