@@ -23,6 +23,20 @@ struct RawNodeTests {
         return bench
     }
 
+    @Test("a vote is synced before it is sent, also in a term that is already durable")
+    func voteInKnownTerm() {
+        var disk = TestDisk()
+        let members = ConfState(voters: [1, 2, 3])
+        disk.snapshot = Snapshot(metadata: SnapshotMetadata(confState: members, index: 0, term: 0))
+        disk.hardState = HardState(term: 2, vote: .none, commit: 0)
+        let bench = Bench(TestMember(RaftConfiguration(id: 1), disk: disk))
+        bench.member.node.step(Message(.vote, to: 1, from: 2, term: 2))
+        let ready = bench.member.node.ready()
+        #expect(ready.hardState == HardState(term: 2, vote: 2, commit: 0))
+        #expect(ready.mustSync && ready.messages.isEmpty)
+        #expect(ready.messagesAfterPersist.map(\.kind) == [.voteResponse])
+    }
+
     @Test("a single voter needs one Ready to write an entry and one to apply it")
     func hotPath() throws {
         let bench = Self.alone()
