@@ -112,6 +112,9 @@ def main():
             problems.append(f"{path}: module {path.parts[1]} has no level in scripts/lint.py")
     for path in sorted(pathlib.Path("Tests").rglob("*.swift")):
         check(path, None)
+        # `swift build -c release` builds all targets but the tests, and without support for testing.
+        if not path.parts[1].endswith(("Tests", "Fuzzers")) and "@testable" in path.read_text():
+            problems.append(f"{path}: only test targets may have @testable imports")
     for folder in ("Sources", "Tests"):
         for child in sorted(pathlib.Path(folder).iterdir()):
             swift = child.is_dir() and any(child.rglob("*.swift"))

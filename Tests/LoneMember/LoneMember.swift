@@ -4,13 +4,12 @@
 package import EtcdFrontEnd
 import EtcdMembership
 import EtcdProto
+package import EtcdServer
 package import NIOEmbedded
 import Raft
 package import RuntimeCore
 import Simulator
 import TestSupport
-
-@testable package import EtcdServer
 
 /// The leader of a single-member cluster, in term 2.
 package final class LoneMember {

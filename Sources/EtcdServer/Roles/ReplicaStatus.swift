@@ -79,7 +79,7 @@ package final class ReplicaStatus: Sendable {
         }
     }
 
-    func publish(leader: MemberID, raftState: RaftState) {
+    package func publish(leader: MemberID, raftState: RaftState) {
         let previous = leaderValue.exchange(leader.rawValue, ordering: .acquiringAndReleasing)
         if leader != .none, previous != leader.rawValue {
             leaderChangesValue.wrappingAdd(1, ordering: .relaxed)
@@ -94,7 +94,7 @@ package final class ReplicaStatus: Sendable {
         roleValue.store(code, ordering: .releasing)
     }
 
-    func publish(term: Term, committed: LogIndex) {
+    package func publish(term: Term, committed: LogIndex) {
         termValue.store(term.rawValue, ordering: .releasing)
         committedValue.store(committed.rawValue, ordering: .releasing)
     }
