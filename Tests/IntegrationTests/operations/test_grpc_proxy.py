@@ -210,6 +210,9 @@ def test_member_dies(closing):
     client = closing(Client(proxy.client))
     watch = client.watch("k")
     lease = client.grant(60).ID
+    # A leader of etcd 3.5.1 denies a lease whose grant it has not applied yet.
+    for member in cluster.members:
+        closing(Client(member.client)).get("k")
     renewals = client.stream("LeaseKeepAlive", {"ID": lease})
     assert renewals.next().TTL == 60
     for member in cluster.members[:2]:

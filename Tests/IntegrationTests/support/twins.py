@@ -5,15 +5,22 @@ import harness
 import rawhttp
 
 
-def settle(members):
+def settle(members, **arguments):
     """Waits until all count the same changes of the store: the first version is one, and a member
-    whose start takes long publishes itself more than once."""
+    whose start takes long proposes it, or publishes itself, more than once. The arguments are for
+    each request."""
+    def version(member):
+        return member.request("GET", "/version", **arguments).json()["etcdcluster"]
+
+    def index(member):
+        return int(member.request("GET", member.key("/"), **arguments).header("X-Etcd-Index"))
     for member in members:
-        harness.eventually(lambda m=member: m.cluster_version() != "not_decided", 20, "a version")
+        harness.eventually(lambda m=member: version(m) != "not_decided", 20, "a version")
     if not all(member.has_v2 for member in members):
         return
-    while len({*(indexes := [int(m.get("/").header("X-Etcd-Index")) for m in members])}) > 1:
-        members[indexes.index(min(indexes))].put("/_settle", "1")
+    while len({*(indexes := [index(member) for member in members])}) > 1:
+        behind = members[indexes.index(min(indexes))]
+        behind.request("PUT", behind.key("/_settle"), form={"value": "1"}, **arguments)
 
 
 class Pair:

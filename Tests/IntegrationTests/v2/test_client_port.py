@@ -10,7 +10,7 @@ import pytest
 import compare
 import harness
 import rawhttp
-from twins import Pair
+from twins import Pair, settle
 
 pytestmark = pytest.mark.release("3.5")
 only_ours = pytest.mark.skipif(harness.TESTING_REFERENCE,
@@ -234,6 +234,7 @@ def test_cors_and_hosts(reference, name):
             # A host list may refuse the harness's own requests.
             harness.eventually(lambda m=each: m.request(
                 "GET", "/health", headers=[("Host", "localhost")]).status == 200, 20, "health")
+        settle(pair.members, headers=[("Host", "localhost")])
         for method, headers in cases:
             theirs, ours = (each.request(method, "/v2/keys/", headers=headers)
                             for each in pair.members)
