@@ -193,9 +193,10 @@ package struct KVRegisterOperation: LinearizableOperation {
         guard outcome == .unknown, learnedRevision == 0 else { return nil }
         return switch action {
         case .put: 0
-        // Of a key with an unknown revision, which can be the expected one.
-        case .swap: state.hasUnknownRevision ? 1 : nil
-        default: nil
+        // Those that succeed expect the same revision, or any if that of the key is unknown.
+        case .swap: 1
+        case .delete: 2
+        case .read: nil
         }
     }
 
