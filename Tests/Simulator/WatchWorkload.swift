@@ -223,6 +223,7 @@ struct WatchWorkload {
             let batch = stream.handle.outbox.take(max: max)
             for delivery in sabotaged(batch) {
                 try take(delivery, number, stream, cluster, &kv)
+                if clients[number].stream == nil { return }
             }
             if stream.handle.outbox.takeWantsDrainNotice() {
                 counts.drained += 1
@@ -286,7 +287,7 @@ struct WatchWorkload {
         clients[number].nextID += 1
         clients[number].watches[position].id = clients[number].nextID
         clients[number].watches[position].stage = .requested
-        _ = stream.handle.create(clients[number].watches[position].request)
+        if !stream.handle.create(clients[number].watches[position].request) { leave(number) }
     }
 
     private mutating func watch(
