@@ -1,5 +1,5 @@
 #!/bin/bash
-# Holds the tree against the rules of Sources/README.md: layering, banned words, sizes, dead files,
+# Holds the tree against the rules of Sources/README.md: layering, forbidden code, sizes, patches,
 # format. Fast; runs before anything is built. Usage: scripts/lint.sh [--no-format]
 set -euo pipefail
 cd "$(dirname "$0")/.."
