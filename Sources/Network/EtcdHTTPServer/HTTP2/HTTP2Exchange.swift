@@ -119,6 +119,11 @@ final class HTTP2Exchange: HTTP2Stream, HTTPResponder {
 
     override var awaitsClient: Bool { !sinkIsBusy && super.awaitsClient }
 
+    override var canDiscardRest: Bool {
+        guard case .discarding = body, let remainingLength else { return false }
+        return remainingLength <= HTTP2Limits.discardedBodyBytes && !fields.expectsContinue
+    }
+
     override var abandonedBytes: Int {
         waitingParts.reduce(bytesInSink) { $0 + $1.readableBytes }
     }

@@ -74,7 +74,8 @@ extension HTTP2Session {
     /// Handles the end of a request body.
     func bodyComplete(_ stream: HTTP2Stream) {
         guard !stream.isRejected else { return }
-        if stream.remainingLength ?? 0 == 0 { stream.endRequest() } else { reject(stream) }
+        let isComplete = stream.remainingLength ?? 0 == 0
+        if isComplete || stream.isDiscardingRest { stream.endRequest() } else { reject(stream) }
     }
 
     /// Returns `count` bytes to the flow-control windows of the stream and the connection.

@@ -109,9 +109,10 @@ extension HTTP2Session {
     }
 
     /// Handles the end of a response. If the client is still sending its request, resets the
-    /// stream.
+    /// stream, unless the rest is short. curl 7.88 takes such a reset for a failure of the request.
     func responseSent(_ stream: HTTP2Stream) {
-        if !stream.requestHasEnded { reset(stream, NGHTTP2_NO_ERROR) }
+        guard !stream.requestHasEnded else { return }
+        if stream.canDiscardRest { stream.discardRest() } else { reset(stream, NGHTTP2_NO_ERROR) }
     }
 
     private static let supplyBody: nghttp2_data_source_read_callback = {

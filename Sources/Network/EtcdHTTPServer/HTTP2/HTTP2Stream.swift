@@ -18,6 +18,8 @@ package class HTTP2Stream {
     final var requestIsEnding = false
     /// Whether the stream is being reset, so that the rest of the request is ignored.
     final var isRejected = false
+    /// Whether the response has been sent, and the stream only waits for the end of the request.
+    private(set) final var isDiscardingRest = false
     /// Remaining bytes of the request's Content-Length; `nil` without one.
     final var remainingLength: Int?
     /// Held bytes of the request, which count against the connection's limit.
@@ -85,10 +87,21 @@ package class HTTP2Stream {
     }
 
     /// Whether the handler still waits for the end of the request, which has thus had no effect.
-    final var isUnserved: Bool { headBytes > 0 }
+    final var isUnserved: Bool { headBytes > 0 && !isDiscardingRest }
 
     /// Whether the stream holds a part of a request, and the client has yet to send the rest.
-    var awaitsClient: Bool { !requestHasEnded && headBytes + collectedBytes > 0 }
+    var awaitsClient: Bool {
+        !requestHasEnded && (isDiscardingRest || headBytes + collectedBytes > 0)
+    }
+
+    /// Whether the rest of the request is short, on its way, and of no use to the handler.
+    var canDiscardRest: Bool { false }
+
+    /// Keeps the stream open after its response, within the limits of unfinished requests.
+    final func discardRest() {
+        isDiscardingRest = true
+        if responseBytes == 0 { holdResponse(bytes: 0) }
+    }
 
     // MARK: called by the session
 
