@@ -9,7 +9,7 @@ scripts/install.sh libssl-dev openssl strace
 export ETCD_V3_REFERENCE=${ETCD_V3_REFERENCE:-${ETCD_REFERENCE_3_7:-${ETCD_REFERENCE_3_6:-}}}
 ETCD_SWIFT_BINARY=${ETCD_SWIFT_BINARY:-$(scripts/build.sh)}
 if [ -z "${LOAD_GENERATOR:-}" ]; then
-    ETCD_SWIFT_BENCH=1 swift build -c release --product load-generator >&2
+    ETCD_SWIFT_BENCH=1 scripts/swift.sh build -c release --product load-generator >&2
     LOAD_GENERATOR=$PWD/.build/release/load-generator
 fi
 export ETCD_SWIFT_BINARY LOAD_GENERATOR

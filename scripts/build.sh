@@ -9,7 +9,7 @@ linked=.build/release/etcd-swift
 # SwiftPM would not link again after an update of a static library of the system.
 rm -f "$linked"
 # A static program with a search path for libraries would crash before its first instruction.
-ETCD_SWIFT_PORTABLE=1 swift build -c release --product etcd-swift --disable-local-rpath >&2
+ETCD_SWIFT_PORTABLE=1 scripts/swift.sh build -c release --product etcd-swift --disable-local-rpath >&2
 program=$PWD/.build/portable/etcd-swift
 mkdir -p .build/portable
 objcopy --only-keep-debug "$linked" "$program.debug"

@@ -13,7 +13,7 @@ else
         "($cpu_minutes minutes of CPU time, cores: $cores). Later starts take seconds."
 fi
 scripts/install.sh --build
-swift build -c release --product etcd-swift
+scripts/swift.sh build -c release --product etcd-swift
 data=${ETCD_DATA_DIR:-.run/default.etcd}
 mkdir -p "$(dirname "$data")"
 echo
