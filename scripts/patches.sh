@@ -24,18 +24,18 @@ select_tests() {
 # A patch that does not compile proves nothing, so that ends the script.
 build() {
     case $kind in
-    swift) swift build --build-tests ;;
-    pytest) swift build --product etcd-swift ;;
-    etcd-sim) swift build --product etcd-sim ;;
+    swift) scripts/swift.sh build --build-tests ;;
+    pytest) scripts/swift.sh build --product etcd-swift ;;
+    etcd-sim) scripts/swift.sh build --product etcd-sim ;;
     esac >"$log" 2>&1 || { tail -30 "$log"; exit 2; }
 }
 
 run_tests() {
     case $kind in
-    swift) swift test --skip-build --filter "$arguments" ;;
+    swift) scripts/swift.sh test --skip-build --filter "$arguments" ;;
     pytest)
         ETCD_SWIFT_BINARY=$PWD/.build/debug/etcd-swift "$(scripts/venv.sh)/bin/pytest" -qx \
-            Tests/IntegrationTests/$arguments
+            -m "not long and not alone" Tests/IntegrationTests/$arguments
         ;;
     etcd-sim) .build/debug/etcd-sim --until-violation $arguments ;;
     esac >"$log" 2>&1

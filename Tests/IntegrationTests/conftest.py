@@ -15,13 +15,27 @@ def pytest_report_header():
     return f"program under test: {harness.OURS}; reference: {harness.REFERENCE}"
 
 
+@pytest.hookimpl(wrapper=True)
+def pytest_pycollect_makeitem():
+    """Marks the long cases of a test with `long_except`. A wrong id would make all of them long."""
+    cases = yield
+    if cases and isinstance(cases, list) and (marker := cases[0].get_closest_marker("long_except")):
+        ids = [case.callspec.id for case in cases]
+        if unknown := {*marker.args} - {*ids}:
+            pytest.fail(f"{cases[0].originalname} has no cases {sorted(unknown)}, only {ids}", pytrace=False)
+        for case in cases:
+            if case.callspec.id not in marker.args:
+                case.add_marker(pytest.mark.long)
+    return cases
+
+
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(items):
     if not os.access(harness.OURS, os.X_OK):
         raise pytest.UsageError(f"{harness.OURS} is not there: build it or set ETCD_SWIFT_BINARY")
     # The longest first: at the end no process should be left alone with them.
     items.sort(key=lambda item: (item.path.name != "test_runbooks.py",
-                                 item.path.parent.name != "packages"))
+                                 item.path.parent.name not in ("clients", "consistency", "packages")))
     for item in items:
         if (group := shared_by(item)) and item.get_closest_marker("xdist_group") is None:
             item.add_marker(pytest.mark.xdist_group(group))
@@ -40,7 +54,6 @@ def shared_by(item):
 def pytest_runtest_setup(item):
     marker = item.get_closest_marker("release")
     harness.release = marker.args[0] if marker else None
-    harness.slowness = 1 if item.get_closest_marker("timed") else 3
 
 
 def without_unlisted_skip(report):
@@ -64,8 +77,10 @@ def pytest_make_collect_report():
 
 @pytest.hookimpl(wrapper=True, tryfirst=True)
 def pytest_runtest_makereport(item, call):
-    report = without_unlisted_skip((yield))
-    if report.failed:
+    report = yield
+    if call.excinfo and (program := skips.missing_program(call.excinfo)):
+        report.outcome, report.longrepr = "skipped", (str(item.path), 0, f"Skipped: needs {program}")
+    if without_unlisted_skip(report).failed:
         for member in harness.running:
             if os.path.exists(member.log_path):
                 report.sections.append((f"log of {member.name} ({member.log_path})",
@@ -109,5 +124,5 @@ def closing():
 def reference():
     """The path of the reference etcd; tests that compare are skipped without one."""
     if not os.access(harness.REFERENCE, os.X_OK):
-        pytest.skip(f"needs the reference {harness.REFERENCE} (Debian package etcd-server)")
+        pytest.skip("needs etcd 3.4 (Debian 12's etcd-server and etcd-client)")
     return harness.REFERENCE

@@ -26,6 +26,7 @@ def healthy(proxy):
 
 
 @pytest.mark.parametrize("fault", ["SIGSTOP", pytest.param("partition", marks=needs_firewall)])
+@pytest.mark.long_except("partition")
 def test_health_of_the_proxy(closing, fault):
     """/health is 200 while the proxy serves all its clients, and an error while it can serve none."""
     cluster = closing(cluster_of(3)).start()
@@ -92,6 +93,7 @@ def test_watch_outlasts_a_long_restart(start, closing):
 
 @pytest.mark.parametrize("limit", ["member", pytest.param("nginx", marks=needs_nginx),
                                    pytest.param("strict nginx", marks=needs_nginx)])
+@pytest.mark.long_except("member")
 def test_more_streams_than_the_limit(start, closing, limit):
     """150 watches of distinct keys and 150 renewals, each on a stream of its own, delay no put."""
     member = start(flags=["--max-concurrent-streams=100"] if limit == "member" else [])

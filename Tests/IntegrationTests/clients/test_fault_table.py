@@ -27,6 +27,7 @@ def table(name, runs):
 
 @pytest.mark.parametrize("name", [
     pytest.param(name, marks=[needs_nginx] if name == "nginx" else []) for name in ROWS])
+@pytest.mark.long_except("kill -9", "partition", "expired token")
 def test_row(name, tmp_path_factory, capsys):
     programs = {"ours": harness.OURS}
     if os.environ.get("ETCD_SWIFT_COMPARE_CLIENTS"):

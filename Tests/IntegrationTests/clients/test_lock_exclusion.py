@@ -1,5 +1,5 @@
 """Five clients repeat `etcdctl lock` with users and short tokens under random faults, and their
-commands never overlap. ETCD_SWIFT_LOCK_SECONDS sets the duration, ETCD_SWIFT_LOCK_SEED the faults."""
+commands never overlap. ETCD_SWIFT_LOCK_SECONDS sets the duration, ETCD_SWIFT_SEED the faults."""
 
 import collections
 import concurrent.futures
@@ -158,13 +158,11 @@ class Contest:
 
 
 # Other tests could delay the end of a command, and an overlap must not get a second run.
-@pytest.mark.timed
+@pytest.mark.alone
 def test_commands_never_overlap(tmp_path, closing):
-    seed = int(os.environ.get("ETCD_SWIFT_LOCK_SEED", random.randrange(1 << 30)))
-    print(f"seed {seed}")
     cluster = closing(cluster_of(3, fault_tools.short_tokens(tmp_path, TOKEN_SECONDS))).start()
     closing(Observer(cluster.leader())).enable_users("app")
-    contest = Contest(cluster, tmp_path, seed)
+    contest = Contest(cluster, tmp_path, harness.SEED)
     with concurrent.futures.ThreadPoolExecutor(CLIENTS) as threads:
         clients = [threads.submit(contest.compete, number) for number in range(CLIENTS)]
         try:

@@ -97,6 +97,7 @@ def tools_agree(member, advice, *flags):
     ("value-95-", True, [], V2_KEYS),
     ("second-3-", False, [], V2_KEYS - 1),
 ], ids=["near the end", "with snapshots", "3.5", "truncated", "in a v2 write"])
+@pytest.mark.long_except("truncated", "with snapshots")
 def test_damaged_log(start, tmp_path, text, truncates, flags, v2_keys):
     member = start(flags=flags)
     fill_both(member)
@@ -168,6 +169,7 @@ def overwrite_v2_key(member):
     (lambda member: database(member).unlink(), ["--snapshot-count", "12"]),
     (overwrite_v2_key, ["--snapshot-count", "12"]),
 ], ids=["head", "leaves", "with snapshots", "missing", "v2 keys"])
+@pytest.mark.long_except("leaves", "missing")
 def test_damaged_database(start, tmp_path, damage, flags):
     """The log is complete, so nothing is lost, also after another crash."""
     member = start(flags=flags)

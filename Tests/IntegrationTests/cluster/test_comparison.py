@@ -134,6 +134,7 @@ def churn(member):
 
 
 @pytest.mark.parametrize("etcd", releases.GO, ids=str)
+@pytest.mark.long
 def test_no_false_alarm(closing, etcd):
     if not etcd.available:
         pytest.skip(f"needs etcd {etcd}")

@@ -120,6 +120,7 @@ def test_new_addresses(three, copy_of, keeps):
 
 
 @pytest.mark.parametrize("place", ["the same", "another"])
+@pytest.mark.long_except("the same")
 def test_removed_and_added_again(three, copy_of, place):
     """The peer URL belongs to a new member, and the process has the directory of the old one."""
     leader, old = three.leader(), three.followers()[0]
@@ -133,6 +134,7 @@ def test_removed_and_added_again(three, copy_of, place):
 
 
 @pytest.mark.parametrize("count", [1, 3])
+@pytest.mark.long_except("3")
 def test_behind_nat(three, count):
     """Members that cannot connect to their own URLs, and whose settings do not have them."""
     members, undo = three.members[:count], []

@@ -47,6 +47,7 @@ def directory():
 @pytest.mark.parametrize("service", ["ours", "3.4"])
 @pytest.mark.parametrize("mix", [["ours"] * 3, ["3.4"] * 3, ["ours", "3.4", "ours"]],
                          ids=["ours", "3.4", "mixed"])
+@pytest.mark.long_except("ours-ours", "mixed-3.4")
 def test_three_members_find_each_other_by_a_v2_token(start, seekers, service, mix):
     url = v2_token(start(binary=PROGRAMS[service]), 3)
     members = seekers(3, ["--discovery", url], mix)
@@ -280,6 +281,7 @@ def test_a_v3_token_that_cannot_be_used_is_named(directory, seekers, case):
 
 
 @pytest.mark.parametrize("service", ["ours", "3.4"])
+@pytest.mark.long_except("ours")
 def test_a_v3_service_with_tls_and_users(closing, seekers, authority, service):
     server = secure_service(closing, authority, PROGRAMS[service])
     environment = {"ETCDCTL_API": "3", "ETCDCTL_CACERT": authority.cert}
@@ -334,6 +336,7 @@ def names(closing, tmp_path):
 
 @pytest.mark.parametrize("mix", dns_mixes, ids="-".join)
 @pytest.mark.parametrize("suffix", ["", "blue"])
+@pytest.mark.long_except("blue-ours-ours-ours", "-ours-3.5-ours")
 def test_three_members_find_each_other_by_dns(names, seekers, mix, suffix):
     more = ["--discovery-srv-name", suffix] if suffix else []
     members = seekers(3, named_flags(*more), mix)

@@ -84,6 +84,7 @@ def remove_data(path):
 
 
 @pytest.mark.parametrize("is_installed", [False, True])
+@pytest.mark.long_except("True")
 def test_crash_after_an_empty_snapshot(is_installed):
     """Below cluster version 3.6, before or after the received database has replaced the old one.
     Only a damaged file, which may have contained v2 keys, prevents the start."""

@@ -84,6 +84,7 @@ def findings(*words):
 
 @of(ETCD33, ETCD34, ETCD35, ETCD36)
 @pytest.mark.parametrize("size", [1, 3], ids=["alone", "three"])
+@pytest.mark.long_except("three-3.5", "alone-3.4")
 def test_there_and_back(release, size, closing):
     """All members are swapped, write through snapshots, compactions and crashes, and are swapped
     back. Every key is present."""
@@ -228,6 +229,7 @@ def test_restored_snapshot(release, closing, tmp_path):
 
 
 @of(ETCD34, ETCD35, PROGRAM)
+@pytest.mark.long_except("3.5")
 def test_member_that_never_started(release, closing):
     """The cluster version is still 3.0, which does not show the release that has created it."""
     members = closing(harness.Cluster(3)).members
@@ -329,6 +331,7 @@ def joining(cluster, member, *flags):
 
 @of(ETCD33, ETCD34)
 @pytest.mark.parametrize("swapped", [False, True], ids=["etcd", "ours"])
+@pytest.mark.long_except("ours-3.4")
 def test_replace(release, swapped, closing):
     """Without learners and without the strict check, nothing else would remove the lost member."""
     cluster = running(release, PROGRAM if swapped else release, 3, closing,

@@ -160,6 +160,7 @@ def test_awaited_voter(newcomer):
 
 
 @pytest.mark.parametrize("host", ["127.0.0.1", "localhost"])
+@pytest.mark.long_except("localhost")
 def test_awaited_voter_with_users(newcomer, tmp_path, host):
     """A login needs the quorum, too. The URL of --join need not be the advertised one."""
     (tmp_path / "password").write_text("secret")
@@ -335,6 +336,7 @@ def test_unreachable_newcomer(three, newcomer):
         assert member.wait_exit() == 1 and "this member cannot be reached by" in member.log()
 
 
+@pytest.mark.long
 def test_continues_after_removal(three, newcomer):
     """The state that a kill after the removal leaves, if the newcomer has lost its directory, too.
     Later the setting stays, and has no effect on a member that has the name of the lost one."""
@@ -377,6 +379,7 @@ def test_killed_while_replacing(newcomer):
 @pytest.mark.parametrize("binary", [
     pytest.param(harness.OURS, id="ours"),
     pytest.param(ETCD35, id="3.5", marks=pytest.mark.skipif(not HAVE35, reason=WHY35))])
+@pytest.mark.long
 def test_replace_with_tls_and_users(closing, tmp_path, binary):
     """Three of four run. Ours accept the learner beside the lost member; it is killed meanwhile."""
     authority = Authority(tmp_path, "authority")
@@ -405,6 +408,7 @@ def test_replace_with_tls_and_users(closing, tmp_path, binary):
     assert names(first) == ["a", "b", "c", "e"]
 
 
+@pytest.mark.long
 def test_two_newcomers(three, newcomer):
     """Both are to replace the same member: one does, and the other one says so."""
     lost = three.members[2]

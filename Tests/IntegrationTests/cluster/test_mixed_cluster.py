@@ -15,7 +15,7 @@ MIXES = {"two of etcd, one of us": [GO, GO, US], "two of us, one of etcd": [US, 
 # 3.4 keeps 5000 entries for slow followers beyond a snapshot.
 BEYOND_THE_LOG = 5600
 
-pytestmark = pytest.mark.skipif(not os.access(GO, os.X_OK), reason=f"needs the reference {GO}")
+pytestmark = pytest.mark.skipif(not os.access(GO, os.X_OK), reason="needs etcd 3.4")
 
 
 @pytest.fixture(scope="module", params=MIXES)
@@ -90,6 +90,7 @@ def test_same_tree(cluster):
     assert pictures[0] == pictures[1] == pictures[2]
 
 
+@pytest.mark.long_except("two of us, one of etcd")
 def test_one_killed(cluster):
     """Each in turn: the other two serve, the dead one catches up from its own log."""
     for number, victim in enumerate(cluster.members):
@@ -128,6 +129,7 @@ def test_change_of_members(cluster):
 
 @pytest.mark.parametrize("sender, receiver", [(GO, US), (US, GO)],
                          ids=["from etcd to us", "from us to etcd"])
+@pytest.mark.long
 def test_snapshot_transfer(sender, receiver):
     """A member that was down for longer than the log reaches back gets a snapshot."""
     with harness.Cluster(3, [sender, sender, receiver], flags=["--snapshot-count", "100"]) as three:

@@ -93,6 +93,7 @@ def test_first_name_server_is_down(pods, zone):
 
 
 @pytest.mark.parametrize("scheme", ["http", "https"])
+@pytest.mark.long_except("https")
 def test_names_that_do_not_exist(pods, zone, tmp_path, scheme):
     """With TLS, the missing name is looked up by the members that its owner connects to."""
     cluster = pods(scheme=scheme)

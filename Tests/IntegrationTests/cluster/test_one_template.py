@@ -107,6 +107,7 @@ def test_any_order(three, order):
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
+@pytest.mark.long
 def test_whole_life(closing, tmp_path):
     """Each volume is deleted in turn, all restart on new addresses, and two more join at once."""
     zone = closing(Zone(tmp_path))

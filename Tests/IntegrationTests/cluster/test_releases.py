@@ -78,6 +78,7 @@ def lead(cluster, member):
 # etcd 3.6 and 3.7 stop the members of 3.4, which do not know their first entry.
 @pytest.mark.parametrize("source, program", list(cells(
     lambda source, program: not (source is GO[0] and program in GO[2:]))))
+@pytest.mark.long_except("3.5 to ours", "ours as 3.5 to 3.5", "ours to 3.5")
 def test_member(source, program):
     """A member of `program` joins two of `source`, leads, follows and restarts."""
     with source.cluster(2) as cluster, Writes(cluster) as writes:
@@ -106,6 +107,7 @@ def fill(member):
 
 
 @matrix
+@pytest.mark.long_except("3.4 to ours", "3.5 to ours", "ours as 3.5 to 3.5", "ours to ours as 3.6")
 def test_directory(source, program):
     """`program` starts on the directory of a killed member of `source`."""
     with source.cluster(1) as cluster:
@@ -126,6 +128,7 @@ def test_directory(source, program):
 
 
 @matrix
+@pytest.mark.long_except("3.4 to ours", "ours to 3.5", "ours to ours as 3.6")
 def test_snapshot(source, program, tmp_path, closing):
     """`program` serves what its tool restored from a snapshot of `source`."""
     image = tmp_path / "image.db"
@@ -149,6 +152,7 @@ def test_snapshot(source, program, tmp_path, closing):
 @needs_programs
 @pytest.mark.parametrize("steps", [[GO[1], RAISED, GO[3], NEWEST], GO[1:]],
                          ids=lambda steps: ", ".join(map(str, steps)))
+@pytest.mark.long
 def test_replaced_in_place(steps):
     """All members of a cluster are stopped in turn and started as the next release. The cluster has
     the version of a release before the next one begins."""
@@ -177,6 +181,7 @@ def test_replaced_in_place(steps):
 
 @needs_programs
 @pytest.mark.parametrize("release", GO[2:], ids=str)
+@pytest.mark.long
 def test_v2_keys(release):
     """The v2 keys can only be read while a member cannot store them, and changed when it has left."""
     [ours] = [ours for ours in OURS if ours.version == release.version]

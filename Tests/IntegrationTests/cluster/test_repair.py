@@ -196,6 +196,7 @@ def damage(cluster, member, kind, is_running):
     return time.monotonic() - began
 
 
+@pytest.mark.long
 def test_under_load(closing):
     seconds = float(os.environ.get("ETCD_SWIFT_DAMAGE_SECONDS", 0))
     # A snapshot would make the damaged part of a log unnecessary.
@@ -328,6 +329,7 @@ def test_rollback(closing):
     assert len({number, second, member.id()}) == 3
 
 
+@pytest.mark.long
 def test_two_damaged_members(closing):
     cluster = closing(Three()).start()
     sound, *damaged = cluster.members

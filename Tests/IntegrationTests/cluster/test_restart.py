@@ -36,6 +36,7 @@ def index_of(member):
 
 @pytest.mark.parametrize("flags", [[], SNAPSHOT_FLAGS], ids=["log", "snapshot"])
 @pytest.mark.parametrize("how", ["kill", "term"])
+@pytest.mark.long_except("kill-log", "term-snapshot")
 def test_restart_keeps_everything(start, how, flags):
     member = start(flags=flags)
     before = filled(member, 350 if flags else 0)
@@ -137,6 +138,7 @@ def test_two_on_one_directory(start):
 
 @pytest.mark.parametrize("flags", [[], SNAPSHOT_FLAGS], ids=["log", "snapshot"])
 @pytest.mark.parametrize("how", ["kill", "term"])
+@pytest.mark.long_except("kill-snapshot", "term-log")
 def test_takes_over_from_etcd(reference, start, how, flags):
     """A directory written by etcd 3.4 with the v2 API, killed or stopped cleanly."""
     member = start(binary=reference, flags=flags)

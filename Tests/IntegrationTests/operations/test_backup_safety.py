@@ -146,6 +146,7 @@ def test_moved_member(start, closing, url, how):
 
 @pytest.mark.parametrize("how", ["--force-new-cluster", "recover", pytest.param(
     "etcdutl", marks=pytest.mark.skipif(not HAVE35, reason=WHY35))])
+@pytest.mark.long_except("recover")
 def test_renewed_line(start, url, tmp_path, how):
     """The ids stay the same, and nothing is lost, but the history may have gone another way."""
     member = start(flags=backing_up(url))

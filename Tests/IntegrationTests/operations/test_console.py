@@ -10,6 +10,7 @@ import shutil
 import pytest
 
 import harness
+from fault_tools import OF_LOAD
 from headless import Browser, Page
 
 PAGE = harness.ROOT / "Sources/APIs/EtcdConsole/Page"
@@ -87,11 +88,16 @@ def test_browser_is_led_to_the_console(browser, member):
         assert page.evaluate("location.pathname") == "/console/"
 
 
-# Beside other tests, the disk may really be slow, which is a finding.
-@pytest.mark.timed
+def wait_for_no_findings(page):
+    """On a busy machine, the disk and the requests may really be slow, which are findings."""
+    page.wait("""document.body.innerText.includes('Nothing is wrong.') || (
+        document.querySelector('.findings li') && [...document.querySelectorAll('.findings li p:first-child')]
+            .every(each => / (is slow|slowly)$/.test(each.textContent)))""")
+
+
 def test_findings_and_backups(start, visit, member, tmp_path):
     page = visit(member)
-    page.wait_text("Nothing is wrong.")
+    wait_for_no_findings(page)
     page.wait_text("This member makes no scheduled backups")
     store = tmp_path / "store"
     store.mkdir()
@@ -105,11 +111,10 @@ def test_findings_and_backups(start, visit, member, tmp_path):
     page.wait("document.querySelector('.backups .bad')")
 
 
-@pytest.mark.timed
 def test_findings_of_a_mixed_cluster(reference):
     """An etcd reports little to its peers, which is no finding. Its end is one, as for diagnose."""
     def names(report):
-        return {finding["name"] for finding in report["findings"]}
+        return {finding["name"] for finding in report["findings"]} - OF_LOAD
 
     with harness.Cluster(binaries=[harness.OURS, harness.OURS, reference]) as cluster:
         ours, _, theirs = cluster.members
@@ -195,13 +200,15 @@ def test_changes(visit, member):
     assert "kvs" not in member.gateway("kv/range", key=b64("/live/b")).json()
 
 
-# The page asks for a time once, and the member has half a second to record it.
-@pytest.mark.timed
 def test_history(start, visit, member):
     """A key shows when it changed, and how. Only a console that may write restores an older value."""
     def open_older(own):
-        put(own, "/undo/k", '{"color":"blue","size":1,"tax":7}')
-        put(own, "/undo/k", '{"color":"red","size":1,"tax":9}')
+        def has_time(value):
+            entries = [{"revision": str(put(own, "/undo/k", value))}]
+            return int(own.gateway("history/times", entries=entries).json()["entries"][0].get("time", 0))
+        # A member that was kept from running does not know when the writes of that moment happened.
+        harness.eventually(lambda: has_time('{"color":"blue","size":1,"tax":7}')
+                           and has_time('{"color":"red","size":1,"tax":9}'), 30, "the times of two writes")
         page = visit(own, "#v3:/undo/:k")
         for place in (".facts", ".history"):
             page.wait(rf"/, 20\d\d/.test(document.querySelector('{place} time')?.textContent)")
@@ -254,7 +261,6 @@ def log_in(page, name, password):
     }}""")
 
 
-@pytest.mark.timed
 def test_login(start, visit):
     """Without login a visitor sees the login alone; afterwards what the API permits."""
     member = start()
@@ -290,5 +296,5 @@ def test_login(start, visit):
     page.click("v2 keys")
     page.wait_text("older")
     page.click("Overview")
-    page.wait_text("Nothing is wrong.")
+    wait_for_no_findings(page)
     page.problems.clear()

@@ -80,14 +80,16 @@ TYPED = {
 
 
 @pytest.mark.skipif(harness.TESTING_REFERENCE, reason="the reference has no subcommands")
-def test_completion(place):
+@pytest.mark.parametrize("shell", ["bash", "zsh", "fish"])
+@pytest.mark.long_except("bash")
+def test_completion(place, shell):
     """Every shell reads its script, and bash offers what fits."""
-    for shell in ("bash", "zsh", "fish"):
-        script = subprocess.run([place / "etcdutl", "completion", shell], capture_output=True,
-                                text=True, check=True).stdout
-        (place / shell).write_text(script)
-        if shutil.which(shell):
-            subprocess.run([shell, "-c", f"source ./{shell}"], cwd=place, check=True)
+    script = subprocess.run([place / "etcdutl", "completion", shell], capture_output=True,
+                            text=True, check=True).stdout
+    (place / shell).write_text(script)
+    subprocess.run([shell, "-c", f"source ./{shell}"], cwd=place, check=True)
+    if shell != "bash":
+        return
     for line, words in TYPED.items():
         parts = re.split(r" |(=)", line)
         typed = " ".join(f"'{part}'" for part in parts if part is not None)

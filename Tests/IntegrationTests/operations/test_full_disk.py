@@ -144,6 +144,7 @@ def test_full_from_the_start(disk):
         member.close()
 
 
+@pytest.mark.long
 def test_one_of_three(disk):
     """The leader's disk is full: another one leads, the two make progress, and it rejoins
     afterwards."""
@@ -165,6 +166,8 @@ def test_one_of_three(disk):
             # While leadership moves away from the full member, a write may fail.
             if answer.status not in (200, 201):
                 cluster.write_anywhere(key, value)
+            if "disk is full" in poor.log():
+                break
         assert poor.alive()
         harness.eventually(lambda: not poor.is_leader(), 15, "leadership leaves the full member")
         assert "disk is full: transferring leadership" in poor.log()

@@ -59,6 +59,7 @@ TABLES = {"kv": v3_table_kv.CASES, **v3_table_admin.TABLES}
 
 
 @pytest.mark.parametrize("table", TABLES)
+@pytest.mark.long_except("kv", "lease", "lock and election", "auth")
 def test_same_as_member(table):
     """The proxy changes nothing, except that it has a limit of its own for requests."""
     with ProxyTwins() as pair:
@@ -77,6 +78,7 @@ def stops_reference(fields):
 
 
 @pytest.mark.parametrize("table", ["kv", "lease", "maintenance"])
+@pytest.mark.long_except("lease")
 def test_same_as_reference(table):
     """Of errors of keys and leases, etcd's proxy loses the code."""
     cases = [case for case in TABLES[table] if not stops_reference(case.fields)]
@@ -88,6 +90,7 @@ def test_same_as_reference(table):
             assert not (lines := v3_compare.difference(case, theirs, ours)), (case, lines)
 
 
+@pytest.mark.long
 def test_same_streams():
     """Scripts that depend on their revisions have members of their own."""
     found = []

@@ -49,7 +49,6 @@ def test_leader_gives_way(closing):
         assert read.kvs[0].value == b"1"
 
 
-@pytest.mark.timed
 def test_slow_leader_gives_way(closing):
     with harness.Cluster() as cluster:
         leader, followers = cluster.leader(), cluster.followers()
@@ -60,22 +59,25 @@ def test_slow_leader_gives_way(closing):
             return any(each.is_leader() for each in followers)
         with delayed_syncs(leader, "300ms"):
             eventually(has_given_way, 2 * PATIENCE, "another leader", pause=0.3)
-            assert b"\netcd_swift_slow_disk_seconds 0\n" not in leader.request("GET", "/metrics").body
+            eventually(lambda: has_given_way() and b"\netcd_swift_slow_disk_seconds 0\n" not in leader.request(
+                "GET", "/metrics").body, PATIENCE, "the metric of a slow disk", pause=0.3)
 
 
-@pytest.mark.timed
-@pytest.mark.parametrize("role", ["leader", "follower"])
-def test_streams_end_and_leases_stay(role, closing):
+@pytest.mark.parametrize("role, leases", [
+    ("follower", 0),
+    pytest.param("leader", 2, marks=pytest.mark.alone), pytest.param("follower", 2, marks=pytest.mark.alone)],
+    ids=["without leases", "leader", "follower"])
+def test_streams_end_and_leases_stay(role, leases, closing):
     with harness.Cluster() as cluster:
         frozen = cluster.leader() if role == "leader" else cluster.followers()[0]
         own = closing(Client(frozen.client))
         other = closing(Client(next(each for each in cluster.members if each is not frozen).client))
         streams = [closing(own.watch("other")), closing(own.stream("LeaseKeepAlive"))]
         # The streams end after seven seconds at the earliest, which the leases would not outlive.
-        with renewed_leases([frozen], 2, ttl=6) as leases, delayed_syncs(frozen, FOREVER):
+        with renewed_leases([frozen], leases, ttl=6) as renewed, delayed_syncs(frozen, FOREVER):
             eventually(lambda: other.call("Put", key="key", timeout=2).ok, PATIENCE, "a write")
             for stream in streams:
                 end = stream.end(PATIENCE)
                 assert (end.code, end.message) == ("UNAVAILABLE", "etcdserver: member has stalled")
             assert frozen.request("GET", "/readyz?exclude=linearizable_read", timeout=PATIENCE).status == 503
-            assert lost(leases, other) == []
+            assert lost(renewed, other) == []

@@ -146,6 +146,7 @@ def test_files(files):
         assert "B/s" not in run(pattern, milliseconds, *words)
 
 
+@pytest.mark.long
 def test_s3(files, s3):
     address, environment = s3
     urllib.request.urlopen(urllib.request.Request(f"{address}/{BUCKET}", method="PUT"))

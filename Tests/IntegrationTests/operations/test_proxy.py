@@ -229,6 +229,7 @@ def test_stream_through_ours(behind, start, closing, reference):
 
 
 @pytest.mark.parametrize("front", ["ours", "reference"])
+@pytest.mark.long_except("ours")
 def test_members_change(front, closing, reference):
     """The proxy follows additions and removals, remembers them, and does without members that are
     down."""

@@ -10,11 +10,13 @@ import harness
 
 TESTS = pathlib.Path(__file__).parents[1]
 SAMPLE = """
-import pytest
+import pytest, subprocess
 def test_passes(): pass
 def test_listed(): pytest.skip("needs etcd 3.7")
 def test_machine(): pytest.skip("needs root")
-def test_unlisted(): pytest.skip("needs etcd 3.5")
+def test_unlisted(): pytest.skip("is slow")
+def test_missing_program(): subprocess.run(["no-such-program"])
+def test_missing_file(): subprocess.run(["./no-such-program"])
 @pytest.mark.skip(reason="later")
 def test_marked(): pass
 @pytest.mark.xfail
@@ -23,8 +25,8 @@ def test_expected_failure(): assert False
 
 
 @pytest.mark.parametrize("ci, options, summary", [
-    ("true", ["-n", "1"], "3 failed, 1 passed, 1 skipped, 2 errors"),
-    ("", [], "2 failed, 1 passed, 2 skipped, 2 errors")], ids=["CI with xdist", "elsewhere"])
+    ("true", ["-n", "1"], "5 failed, 1 passed, 1 skipped, 2 errors"),
+    ("", [], "3 failed, 1 passed, 3 skipped, 2 errors")], ids=["CI with xdist", "elsewhere"])
 def test_unlisted_skips_fail(tmp_path, ci, options, summary):
     for name in ("conftest.py", "pytest.ini"):
         shutil.copy(TESTS / name, tmp_path)

@@ -219,6 +219,7 @@ def test_restore_refusals(source, etcdutl, tmp_path):
 
 
 @pytest.mark.parametrize("binary", [ETCD35, US], ids=["3.5", "ours"])
+@pytest.mark.long_except("ours")
 def test_hashkv_and_defrag(binary, etcdutl, start):
     """The hash of the file is that of the member; defragmentation gives space back and keeps it."""
     member = start(binary=binary)
@@ -251,6 +252,7 @@ def segments(member):
 
 
 @pytest.mark.parametrize("binary", [ETCD34, ETCD35, US], ids=["3.4", "3.5", "ours"])
+@pytest.mark.long_except("ours")
 def test_check(binary, start):
     """Sound directories of every server are sound and stay as they are; damage is named."""
     member = start(binary=binary, flags=["--snapshot-count", "50"])
@@ -296,6 +298,7 @@ def test_check(binary, start):
 
 
 @pytest.mark.parametrize("binary", [US, ETCD35], ids=["ours", "3.5"])
+@pytest.mark.long_except("ours")
 def test_lost_quorum(binary, etcdutl):
     """Two of three are gone for ever: one command, and the third serves everything it had; new
     members join it."""
@@ -352,6 +355,7 @@ def save(member, path, *flags, endpoint=None, environment=None):
 
 
 @pytest.mark.parametrize("binary", [ETCD34, ETCD35, US], ids=["3.4", "3.5", "ours"])
+@pytest.mark.long_except("ours")
 def test_save(binary, start, tmp_path, etcdutl):
     """What ours saves of every server is what etcdctl saves, and restores."""
     member = start(binary=binary)

@@ -133,7 +133,7 @@ class Kubelet:
     def delete(self, number):
         """Stops a pod, and returns its exit code. Its address no longer responds."""
         container = self.pods.pop(number)
-        code = container.stop(harness.READY_SECONDS * harness.slowness)
+        code = container.stop(harness.READY_SECONDS * harness.SLOWNESS)
         container.network.run("ip", "link", "delete", "eth0")
         return code
 

@@ -28,7 +28,10 @@ PATIENCE = """etcdctl() {
 class Machine:
     def __init__(self, name, wire, deb):
         self.name, self.address = name, ADDRESSES[name]
-        self.root = debian_root.make()
+        try:
+            self.root = debian_root.make()
+        except debian_root.NotPossible as reason:
+            pytest.skip(str(reason))
         holder = wire.networks[name].holder
         if not self.root.boot(network=f"/proc/{holder.pid}/ns/net", hostname=name):
             self.close()

@@ -174,7 +174,7 @@ class APIServer:
 
 
 # The API server exits if a step of its start takes half a minute, so it must not run beside other tests.
-@pytest.mark.timed
+@pytest.mark.alone
 def test_api_server_accepts_it_as_restricted(start, closing, tmp_path):
     tool("helm")
     server = APIServer(tool("kube-apiserver"), start(), tmp_path)
@@ -281,6 +281,7 @@ def other_pod(node, arguments, claims):
                     for claim in claims.values()]}}
 
 
+@pytest.mark.long
 def test_growth_and_rolling_update_under_writes(node):
     node.apply(render())
     bring_up(node, 2, 0, 1)
@@ -320,6 +321,7 @@ def test_growth_and_rolling_update_under_writes(node):
 
 
 @pytest.mark.parametrize("certificates", ["false", "true"], ids=["password", "client certificates"])
+@pytest.mark.long_except("password")
 def test_deleted_volume_with_tls_and_users(node, certificates):
     node.apply(render(*TLS, *USERS, f"tls.requireClientCertificates={certificates}"))
     bring_up(node, 0, 1, 2)
@@ -340,6 +342,7 @@ def test_deleted_volume_with_tls_and_users(node, certificates):
     assert not any(PASSWORD in container.log() for container in node.containers)
 
 
+@pytest.mark.long
 def test_restore_and_restart_of_all_pods(node):
     node.apply(render(*BACKUPS, "replicaCount=1", "backup.interval=1s", "backup.retention=0"))
     bring_up(node, 0)

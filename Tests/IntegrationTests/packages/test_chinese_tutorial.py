@@ -49,6 +49,7 @@ cat following
 """
 
 
+@pytest.mark.long
 def test_chinese_tutorial(closing, tmp_path, tmp_path_factory):
     if os.geteuid() != 0:
         pytest.skip("needs root")

@@ -19,8 +19,8 @@ import test_packages
 from tls_certs import Authority
 from tls_member import etcdctl
 
-pytestmark = pytest.mark.skipif(
-    harness.TESTING_REFERENCE, reason="packages are made of our program only")
+pytestmark = [pytest.mark.long,
+              pytest.mark.skipif(harness.TESTING_REFERENCE, reason="packages are made of our program only")]
 
 BUSYBOX = "/bin/busybox"
 # Host and package of the three members and of the fourth.

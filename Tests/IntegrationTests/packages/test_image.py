@@ -276,6 +276,7 @@ def test_compose(image, closing, tmp_path):
     assert put.stdout == "OK\n", put
 
 
+@pytest.mark.long
 def test_compose_for_bitnami(image, closing, tmp_path):
     """A compose file for bitnami/etcd, with our image's name: users from the first start on."""
     names = ("etcd1", "etcd2", "etcd3")

@@ -22,13 +22,21 @@ PACKAGE = harness.ROOT / "scripts/package.sh"
 CONF = "/etc/etcd-swift/etcd-swift.conf"
 DATA = "/var/lib/etcd-swift"
 NEWER = "9.9.9-1"
+# The programs without which scripts/package.sh would try to install packages.
+TOOLS = {"deb": ["dh", "fakeroot"], "rpm": ["rpmbuild"], "tarball": [], "image": ["dpkg-scanpackages", "jq"]}
+
+
+def require_tools(*tools):
+    if not harness.IS_PORTABLE:
+        pytest.skip("needs the portable program")
+    for tool in tools:
+        if shutil.which(tool) is None:
+            pytest.skip(f"needs {tool}")
 
 
 def build(kind, tmp_path_factory):
     """The package's path. Each kind is made once in a run, whichever process wants it first."""
-    tool = {"deb": "dh", "rpm": "rpmbuild"}.get(kind, "tar")
-    if shutil.which(tool) is None:
-        pytest.skip(f"needs {tool}")
+    require_tools(*TOOLS[kind])
     place = tmp_path_factory.getbasetemp()
     directory = (place.parent if "PYTEST_XDIST_WORKER" in os.environ else place) / kind
     with harness.locked(f"package-{kind}"):
@@ -119,11 +127,13 @@ def unpacked(request, tmp_path_factory):
     return place / program, place / documents
 
 
+@pytest.mark.long_except("deb", "rpm")
 def test_packed_program_is_the_tested_one(unpacked):
     program, _ = unpacked
     assert checksum(program) == checksum(harness.OURS)
 
 
+@pytest.mark.long_except("deb")
 def test_manual_is_complete_and_its_links_work(unpacked):
     _, documents = unpacked
     for page in (harness.ROOT / "README.md", *harness.ROOT.glob("packaging/manual/**/*.md")):
@@ -144,9 +154,8 @@ def test_symbols(deb, start, tmp_path):
     assert re.search(r"\.swift:[1-9]", lines.stdout), lines
 
 
+@pytest.mark.long
 def test_lintian(deb):
-    if shutil.which("lintian") is None:
-        pytest.skip("needs lintian")
     tags = harness.run(["lintian", "--allow-root", "--fail-on", "error,warning", deb], seconds=600)
     assert tags.stdout == "", tags.stdout
 
@@ -319,12 +328,16 @@ def test_rpm(tmp_path_factory):
     shown = subprocess.run([str(place / "usr/bin/etcd-swift"), "config", "check", "--config-file",
                             str(place / CONF.lstrip("/"))], text=True, capture_output=True)
     assert shown.returncode == 0, shown.stdout
-    if shutil.which("rpmlint"):
-        done = harness.run(["rpmlint", "-c", str(harness.ROOT / "packaging/rpm/rpmlint.toml"), rpm],
-                           seconds=120)
-        assert done.returncode == 0, done.stdout + done.stderr
 
 
+@pytest.mark.long
+def test_rpmlint(tmp_path_factory):
+    done = harness.run(["rpmlint", "-c", str(harness.ROOT / "packaging/rpm/rpmlint.toml"),
+                        build("rpm", tmp_path_factory)], seconds=120)
+    assert done.returncode == 0, done.stdout + done.stderr
+
+
+@pytest.mark.long
 def test_life_of_an_rpm(root, tmp_path_factory):
     """By rpm itself, beside the systemd of Debian."""
     if root.leader is None and not root.boot():
@@ -346,21 +359,23 @@ def test_life_of_an_rpm(root, tmp_path_factory):
     assert not root.file("/usr/lib/systemd/system/etcd-swift.service.d").exists()
 
 
-def test_documents_of_the_program():
-    """Manual page and completions are made by the program, and understood by their readers."""
-    page = harness.run([harness.OURS, "man"])
-    assert page.returncode == 0
-    if shutil.which("man"):
-        shown = subprocess.run(["man", "--warnings", "-E", "UTF-8", "-l", "-"], input=page.stdout,
-                               text=True, capture_output=True,
-                               env=dict(os.environ, MANWIDTH="80", LC_ALL="C.UTF-8"))
-        assert shown.stderr == "" and "--initial-cluster" in shown.stdout, shown.stderr
-    for shell in ("bash", "zsh", "fish"):
-        script = harness.run([harness.OURS, "completion", shell]).stdout
-        assert "__complete" in script
-        if shutil.which(shell):
-            done = subprocess.run([shell, "-n"], input=script, text=True, capture_output=True)
-            assert done.returncode == 0, f"{shell}: {done.stderr}"
+def test_manual_page():
+    page = harness.run([harness.OURS, "man"], check=True)
+    shown = harness.run(["man", "--warnings", "-E", "UTF-8", "-l", "-"], data=page.stdout,
+                        environment={"MANWIDTH": "80", "LC_ALL": "C.UTF-8"})
+    assert shown.stderr == "" and "--initial-cluster" in shown.stdout, shown.stderr
+
+
+@pytest.mark.parametrize("shell", ["bash", "zsh", "fish"])
+@pytest.mark.long_except("bash")
+def test_shell_reads_its_completion(shell):
+    script = harness.run([harness.OURS, "completion", shell]).stdout
+    assert "__complete" in script
+    done = harness.run([shell, "-n"], data=script)
+    assert done.returncode == 0, done.stderr
+
+
+def test_wrong_requests_for_documents():
     for wrong in (["completion"], ["completion", "csh"], ["completion", "bash", "x"],
                   ["man", "x"]):
         assert harness.run([harness.OURS, *wrong]).returncode == 2, wrong

@@ -11,16 +11,13 @@ import tarfile
 import tempfile
 
 import pytest
-from cyclonedx.schema import SchemaVersion
-from cyclonedx.validation.json import JsonStrictValidator
 from packageurl import PackageURL
 
 import debian_mirror
 import harness
-from test_packages import LAYOUTS, checksum
+from test_packages import LAYOUTS, TOOLS, checksum, require_tools
 
-pytestmark = pytest.mark.skipif(
-    harness.TESTING_REFERENCE, reason="packages are made of our program only")
+pytestmark = pytest.mark.skipif(not harness.IS_PORTABLE, reason="needs the portable program")
 
 SIGNER = "release@example.org"
 
@@ -47,6 +44,7 @@ def debian_libraries():
 
 def make_release(directory, versions, **variables):
     """Runs the command for `directory`/release, while Debian has `versions` beside the image's base."""
+    require_tools(*(tool for tools in TOOLS.values() for tool in tools))
     environment = debian_mirror.announcing(versions, directory) | {
         "ETCD_SWIFT_BINARY": harness.OURS, "PACKAGE_FAST": "1"} | variables
     return harness.run([harness.ROOT / "scripts/release.sh", directory / "release"], seconds=600,
@@ -79,6 +77,7 @@ def only(directory, pattern):
     return path
 
 
+@pytest.mark.long
 def test_checksums_and_signatures(release, keyring, tmp_path):
     sums = {name: value for value, name in map(str.split, (release / "SHA256SUMS").read_text().splitlines())}
     assert sums == {file.name: checksum(file) for file in release.iterdir() if file.stem != "SHA256SUMS"}
@@ -97,6 +96,7 @@ FILES = {
 
 
 @pytest.mark.parametrize("pattern", FILES)
+@pytest.mark.long
 def test_file_starts_and_has_the_notices(release, pattern, start, tmp_path):
     unpack, program, documents = FILES[pattern]
     subprocess.run(["sh", "-c", unpack, only(release, pattern)], cwd=tmp_path, check=True)
@@ -109,6 +109,7 @@ def test_file_starts_and_has_the_notices(release, pattern, start, tmp_path):
 
 
 @pytest.mark.parametrize("tool", ["etcdctl", "etcdutl"])
+@pytest.mark.long
 def test_tool_is_extracted_alone(release, tool, tmp_path):
     name = f"etcd-v{shown('etcd Version')}-{shown('Go OS/Arch').replace('/', '-')}"
     output("tar", "-xf", release / f"{name}.tar.gz", "-C", tmp_path, f"{name}/{tool}")
@@ -120,6 +121,7 @@ def test_tool_is_extracted_alone(release, tool, tmp_path):
 
 
 @pytest.mark.parametrize("form", ["oci-archive:{}:{}", "docker-archive:{}:etcd-swift:{}"])
+@pytest.mark.long
 def test_image_is_read_in_both_forms(release, form):
     version = shown("etcd-swift Version")
     image = json.loads(output("skopeo", "inspect", form.format(only(release, "*.oci.tar"), version)))
@@ -127,6 +129,7 @@ def test_image_is_read_in_both_forms(release, form):
     assert image["Labels"]["org.opencontainers.image.version"] == version
 
 
+@pytest.mark.long
 def test_symbols_and_chart(release):
     build_id = re.search(r"Build ID: (\w+)", output("readelf", "-n", harness.OURS))[1]
     assert ".debug_line" in output("readelf", "-SW", release / f"{build_id}.debug")
@@ -135,7 +138,11 @@ def test_symbols_and_chart(release):
         assert all(entry.isfile() or entry.isdir() for entry in chart)
 
 
+@pytest.mark.long
 def test_bill_of_materials(release):
+    # The import takes seconds, which each process of each run would spend.
+    from cyclonedx.schema import SchemaVersion
+    from cyclonedx.validation.json import JsonStrictValidator
     text = only(release, "*.cdx.json").read_text()
     assert JsonStrictValidator(SchemaVersion.V1_5).validate_str(text) is None
     bill = json.loads(text)
@@ -183,6 +190,7 @@ def test_no_answer_about_updates_prevents_a_release(tmp_path):
     assert "update failed" in refusal(tmp_path, {}, DEBIAN_SOURCES=str(sources))
 
 
+@pytest.mark.long
 def test_no_other_version_replaces_a_pinned_one(tmp_path):
     (tmp_path / "pins").write_text("bash=99\n")
     assert "debian_archive.py pin" in refusal(tmp_path, debian_libraries(), IMAGE_PINS=str(tmp_path / "pins"))

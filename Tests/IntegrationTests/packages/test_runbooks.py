@@ -4,13 +4,13 @@ Every test leaves the three healthy."""
 
 import base64
 import json
+import os
 import re
 import shutil
 import threading
 
 import pytest
 
-import debian_root
 import harness
 import image_engine
 import test_packages
@@ -39,6 +39,8 @@ def deb(tmp_path_factory):
 
 @pytest.fixture(scope="module")
 def wire():
+    if os.geteuid() != 0:
+        pytest.skip("needs root")
     made = image_engine.Machines(ADDRESSES)
     yield made
     made.close()
@@ -50,10 +52,7 @@ def set_up(wire, deb):
     made = []
 
     def make(name):
-        try:
-            made.append(Machine(name, wire, deb))
-        except debian_root.NotPossible as reason:
-            pytest.skip(str(reason))
+        made.append(Machine(name, wire, deb))
         return made[-1]
     yield make
     for each in made:
@@ -139,17 +138,19 @@ def test_every_block_is_known():
         "corrupt-end", "backup", "restore-stop", "restore", "recover-look", "recover"}
 
 
-@pytest.fixture(scope="module")
-def alone(set_up):
-    return set_up("alone")
+@pytest.fixture
+def alone(wire, deb, closing):
+    """A new machine with the package."""
+    machine = closing(Machine("alone", wire, deb))
+    machine.shell(BLOCKS["install"])
+    return machine
 
 
+@pytest.mark.long
 def test_one_machine(alone):
-    alone.shell(BLOCKS["install"])
     alone.shell(BLOCKS["one-machine"])
     assert alone.shell("systemctl is-enabled etcd-swift").strip() == "enabled"
     assert "is healthy" in alone.shell(tutorial.NAMED["systemd"] + "etcdctl endpoint health")
-    alone.shell("rm /usr/local/bin/etcd*")
 
 
 # Settings and unit of the package etcd of CentOS 7, whose program has the version that Debian 11 has.
@@ -172,13 +173,13 @@ LimitNOFILE=65536
 
 
 @pytest.mark.parametrize("distribution", ["Debian", "CentOS"])
+@pytest.mark.long_except("Debian")
 def test_the_distributions_etcd_and_back(alone, distribution):
-    alone.shell("systemctl stop etcd-swift")
     if distribution == "Debian":
         # Its 3.4 has the API of version 2 only when told so.
         alone.file("/etc/default/etcd").write_text('ETCD_ENABLE_V2="true"\n')
     else:
-        alone.shell("systemctl stop etcd; rm /etc/default/etcd; mkdir -p /etc/etcd")
+        alone.shell("rm -f /etc/default/etcd; mkdir -p /etc/etcd")
         alone.file("/etc/etcd/etcd.conf").write_text(CENTOS_SETTINGS)
         alone.file("/etc/systemd/system/etcd.service").write_text(CENTOS_UNIT)
         alone.shell("systemctl daemon-reload")
@@ -204,8 +205,9 @@ def test_the_distributions_etcd_and_back(alone, distribution):
     assert state() == held.replace("/usr/bin/etcd-swift", "/usr/bin/etcd")
 
 
+@pytest.mark.long
 def test_without_a_package(alone, tmp_path_factory):
-    alone.shell("systemctl stop etcd; apt-get purge --yes etcd-swift")
+    alone.shell("apt-get purge --yes etcd-swift")
     shutil.copy(test_packages.build("tarball", tmp_path_factory), alone.file("/root"))
     alone.shell(BLOCKS["unpack"])
     alone.shell(BLOCKS["service"])
@@ -214,11 +216,13 @@ def test_without_a_package(alone, tmp_path_factory):
         "/usr/local/bin/etcd\n")
 
 
+@pytest.mark.long
 def test_form_a_cluster(machines):
     assert "Hello world" in machines[0].do("check")
     assert "peer-port" not in machines[0].ask("etcd-swift diagnose --write-out=json || :")
 
 
+@pytest.mark.long
 def test_rotate_certificates(machines):
     before = [served_certificate(m) for m in machines]
     # The authority is a new one too; both are trusted meanwhile, as the manual says.
@@ -242,6 +246,7 @@ def test_rotate_certificates(machines):
     machines[0].wait_healthy()
 
 
+@pytest.mark.long
 def test_add_a_member(machines, set_up):
     machines[0].ask("etcdctl put before-the-fourth 4")
     fourth = set_up("infra3")
@@ -259,6 +264,7 @@ def test_add_a_member(machines, set_up):
     machines[0].wait_healthy()
 
 
+@pytest.mark.long
 def test_replace_a_member(machines):
     machines[0].ask("etcdctl put before-the-loss 1")
     lost = machines[2]
@@ -270,6 +276,7 @@ def test_replace_a_member(machines):
     assert everything(lost) == everything(machines[0])
 
 
+@pytest.mark.long
 def test_upgrade(machines, deb, tmp_path):
     newer = test_packages.make_newer(deb, tmp_path)
     settings = [m.file(CONF).read_text() for m in machines]
@@ -292,6 +299,7 @@ def test_upgrade(machines, deb, tmp_path):
     assert set(kept) <= set(found), "acknowledged, and lost"
 
 
+@pytest.mark.long
 def test_database_over_its_quota(machines):
     for machine in machines:
         machine.shell(f"echo '{SMALL_QUOTA}' >> {CONF}; systemctl restart etcd-swift")
@@ -311,6 +319,7 @@ def test_database_over_its_quota(machines):
     machines[0].wait_healthy()
 
 
+@pytest.mark.long
 def test_corruption_alarm(machines):
     machines[0].ask("""
         id=$(etcdctl member list --write-out=json | grep -o '"member_id":[0-9]*' | cut -d: -f2)
@@ -326,6 +335,7 @@ def test_corruption_alarm(machines):
     machines[0].ask("etcdctl put message 'Hello again'")
 
 
+@pytest.mark.long
 def test_full_disk(machines):
     full, other = machines[2], machines[0]
     other.ask("etcdctl put message 'before it was full'")
@@ -371,6 +381,7 @@ def test_full_disk(machines):
     assert everything(full) == everything(other)
 
 
+@pytest.mark.long
 def test_back_up_and_restore(machines):
     machines[0].ask("etcdctl put kept 'in the backup'")
     before = everything(machines[0])
@@ -388,6 +399,7 @@ def test_back_up_and_restore(machines):
     machines[0].ask("etcdctl put kept 'after the restore'")
 
 
+@pytest.mark.long
 def test_lost_quorum(machines):
     machines[0].ask("etcdctl put before-the-loss-of-two 2")
     before = everything(machines[0])

@@ -266,7 +266,9 @@ def ordered(body):
 
 
 @need34
-def test_v2_users_and_permissions():
+@pytest.mark.parametrize("callers", [v2.FEW_CALLERS, v2.CALLERS], ids=["few", "all"])
+@pytest.mark.long_except("few")
+def test_v2_users_and_permissions(callers):
     found, total = [], 0
     with twins.Pair(v3_reference.ETCD34) as pair:
         def ask(row, caller="nobody"):
@@ -279,7 +281,7 @@ def test_v2_users_and_permissions():
         for row in v2.MANAGEMENT + v2.SETUP:
             ask(row)
         ask(("PUT", "/v2/auth/enable"))
-        for number, caller in enumerate(v2.CALLERS):
+        for number, caller in enumerate(callers):
             # The reference compares the password every time, which takes a while.
             rows = v2.QUESTIONS if caller in v2.THOROUGH else v2.QUESTIONS[number % 2::2]
             for row in rows:
@@ -289,7 +291,7 @@ def test_v2_users_and_permissions():
                 ask(row[1:], row[0])
             else:
                 ask(row, "root")
-    assert total > 500
+    assert total > (500 if callers == v2.CALLERS else 250)
     assert not found, verdict(found, total).replace("etcd 3.5", "etcd 3.4")
 
 
@@ -343,6 +345,7 @@ def ctl_lines(text):
 @need34
 @need35
 @pytest.mark.parametrize("tool", ["3.4", "3.5"])
+@pytest.mark.long_except("3.5")
 def test_etcdctl_3(tool):
     found, total = [], 0
     with Twins(CHEAP) as pair:

@@ -188,6 +188,7 @@ def test_rejected_requests_use_up_no_limit_of_others(guarded):
 
 @pytest.mark.parametrize("method, name, connections", [
     ("UserAdd", "x", 1), ("Authenticate", "root", 1), ("Authenticate", "u", 40)])
+@pytest.mark.long_except("Authenticate-root-1")
 def test_root_logs_in_during_a_flood(guarded, closing, method, name, connections):
     member, client = guarded([])
     others = [closing(Client(member.client)) for _ in range(connections)]

@@ -128,6 +128,7 @@ def differences(answers):
 
 
 @needs_references
+@pytest.mark.long
 def test_who_is_let_in(world, closing):
     members = {}
     for release, binary in PROGRAMS.items():
@@ -161,6 +162,7 @@ def test_who_is_let_in(world, closing):
     (["--client-cert-allowed-hostname", "nobody"],
      ["--experimental-peer-skip-client-san-verification"]),
 ], ids=["host and common name", "address and host", "nobody and any address"])
+@pytest.mark.long_except("host and common name")
 def test_who_is_named(world, closing, client, peer):
     """Lists of names. The reference's gateway, a client of its own server, keeps itself out."""
     names = ["good", "of this address", "of this host", "of another address, this host",

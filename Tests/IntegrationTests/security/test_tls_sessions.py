@@ -147,6 +147,7 @@ def test_revoked_while_the_certificate_cannot_be_reloaded(world):
 
 
 @pytest.mark.parametrize("der", [False, True])
+@pytest.mark.long_except("False")
 def test_several_lists_in_a_file(world, der):
     leaf, below = world.ca.leaf("leaf"), world.middle.leaf("below", with_chain=True)
     doomed = world.visitors(leaf) + world.visitors(below)

@@ -5,6 +5,7 @@ in turn."""
 PASSWORDS = {"root": "rp", "reader": "a", "writer": "b", "exact": "c", "plain": "d", "both": "e"}
 CALLERS = ("nobody", "root", "reader", "writer", "exact", "plain", "both", "wrong password",
            "ghost", "no scheme", "no base64", "no colon", "empty header")
+FEW_CALLERS = ("nobody", "both", "ghost", "no base64")
 # These are asked everything, others every second question.
 THOROUGH = ("nobody", "root", "reader")
 

@@ -155,6 +155,7 @@ class Chaos:
         try:
             for _ in range(rounds):
                 self.round()
+            harness.eventually(lambda: min(self.ledger.acknowledged, self.ledger.reads) > 100, 30, "enough load")
         finally:
             self.stopping.set()
             for thread in self.threads:

@@ -1,6 +1,7 @@
 """Fills a member with odd content: every action, directories, hidden keys, TTLs, texts that hurt.
 Used by the tests of restarts and by scripts/golden.sh: python3 content.py http://127.0.0.1:2379"""
 
+import contextlib
 import itertools
 import sys
 import urllib.parse
@@ -9,6 +10,8 @@ import harness
 import rawhttp
 
 FAR_TTL_SECONDS = 400_000_000
+# Connections of `bulk`.
+AT_ONCE = 20
 ODD_TEXTS = [
     "", " ", "Hello world", "line\nbreak\r\n", "tab\tquote\"back\\slash/", "<script>&amp;</script>",
     "héllo wörld", "日本語", "𝄞 clef", "\u2028\u2029", "\x00\x01\x1f\x7f", "%20+%2B", "0", "null",
@@ -64,13 +67,17 @@ def fill(address, count=None):
 
 
 def bulk(address, prefix, count, value="v"):
-    """`count` writes on one connection, as fast as the member takes them."""
-    with rawhttp.Wire(address, 60) as wire:
-        for number in range(count):
-            headers, body = rawhttp.form_of({"value": f"{value}{number}"})
-            wire.send(rawhttp.encode("PUT", f"/v2/keys{prefix}/{number % 1000}", headers, body))
-            answer = wire.response("PUT")
-            assert answer.status in (200, 201), answer
+    """`count` writes, several at a time, so that they share their syncs."""
+    with contextlib.ExitStack() as stack:
+        wires = [stack.enter_context(rawhttp.Wire(address, 60)) for _ in range(AT_ONCE)]
+        for first in range(0, count, AT_ONCE):
+            numbers = range(first, min(first + AT_ONCE, count))
+            for number, wire in zip(numbers, wires):
+                headers, body = rawhttp.form_of({"value": f"{value}{number}"})
+                wire.send(rawhttp.encode("PUT", f"/v2/keys{prefix}/{number % 1000}", headers, body))
+            for wire in wires[:len(numbers)]:
+                answer = wire.response("PUT")
+                assert answer.status in (200, 201), answer
 
 
 def picture(member):

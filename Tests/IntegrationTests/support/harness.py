@@ -25,11 +25,28 @@ import urllib.parse
 
 import rawhttp
 
-REFERENCE = "/usr/bin/etcd"
+NO_REFERENCE = "/nowhere"
+
+
+def _reference():
+    """The system's etcd if it is 3.4, which the tests expect; otherwise a path that does not exist."""
+    with contextlib.suppress(OSError):
+        if b"Version: 3.4." in subprocess.run(["/usr/bin/etcd", "--version"], capture_output=True).stdout:
+            return "/usr/bin/etcd"
+    return f"{NO_REFERENCE}/etcd"
+
+
+REFERENCE = _reference()
 ROOT = pathlib.Path(__file__).resolve().parents[3]
 OURS = os.environ.get("ETCD_SWIFT_BINARY", str(ROOT / ".build/portable/etcd-swift"))
+# Whether scripts/build.sh has made the program, so that it can be packed.
+IS_PORTABLE = os.path.exists(f"{OURS}.notices")
+# Selects the faults and inputs of the tests that draw them. scripts/soak.sh tries others.
+SEED = int(os.environ.get("ETCD_SWIFT_SEED", 1))
 # Generous: everything here shares two slow cores with whatever else runs.
 READY_SECONDS = 40.0
+# Multiplies the limits of waits for what must happen. They end a test that hangs, and assert no speed.
+SLOWNESS = 3
 LOG_TAIL_LINES = 40
 # Below the kernel's range for outgoing connections (32768 and up), which would steal free ports.
 PORTS = range(20000, 32000)
@@ -43,9 +60,6 @@ _libc = ctypes.CDLL(None, use_errno=True)
 running = []
 # The release of etcd as which our members run; None for the newest. Set by the marker `release`.
 release = None
-# Multiplies the limits of waits for what must happen. They are no assertions, except in tests that
-# are marked `timed`, for which conftest.py sets 1.
-slowness = 1
 
 
 def is_go(binary):
@@ -103,7 +117,7 @@ def locked(name):
 
 def eventually(check, seconds, what, pause=0.05):
     """Repeats `check` until it returns something true; errors of the network count as false."""
-    seconds *= slowness
+    seconds *= SLOWNESS
     deadline = time.monotonic() + seconds
     last = None
     while True:
@@ -122,7 +136,7 @@ def eventually(check, seconds, what, pause=0.05):
 def settled(change):
     """A membership change, repeated while the cluster refuses it for health: members must have been
     connected for five seconds."""
-    for _ in range(60 * slowness):
+    for _ in range(60 * SLOWNESS):
         answer = change()
         # The v2 API, and the gateway of the v3 API.
         if answer.status not in (500, 503):
@@ -223,7 +237,7 @@ class Member:
         return self
 
     def wait_exit(self, seconds=READY_SECONDS):
-        code = self.process.wait(seconds * slowness)
+        code = self.process.wait(seconds * SLOWNESS)
         if self in running:
             running.remove(self)
         return code
@@ -462,7 +476,7 @@ def run(words, seconds=60, environment=None, check=False, data=None):
     """A command to its end; output as text."""
     merged = dict(os.environ)
     merged.update(environment or {})
-    return subprocess.run(words, timeout=seconds * slowness, env=merged, check=check, input=data,
+    return subprocess.run(words, timeout=seconds * SLOWNESS, env=merged, check=check, input=data,
                           capture_output=True, text=True)
 
 

@@ -1,10 +1,14 @@
 """The reasons for which a test may be skipped, as regular expressions. Any other skip is a failure
-(conftest.py). A missing package is no reason: scripts/test.sh installs them all."""
+(conftest.py). In CI, a missing package is no reason: scripts/test.sh installs them all."""
 
 import os
+import pathlib
 import re
+import subprocess
 
 import harness
+
+SUBPROCESS = pathlib.Path(subprocess.__file__)
 
 EVERYWHERE = [
     # Releases of etcd that neither Debian nor PyPI has. ETCD_REFERENCE_3_7 and the like name them.
@@ -15,14 +19,23 @@ EVERYWHERE = [
 
 # What a developer's machine may lack, but not that of CI.
 OUTSIDE_CI = [
-    r"needs root( and \w+)?|only root gives files to others|needs nft, and the permission to use it",
-    r"needs mount namespaces .*|cannot mount an overlay: .*",
+    # A program, a package or a permission.
+    r"needs .*|only root gives files to others|cannot mount an overlay: .*",
     r"systemd does not boot in systemd-nspawn here",
-    r"needs the permission to trace processes",
     r"\S+ is taken, the tutorial needs it",
     r"no IPv6 loopback here",
     r"this machine writes core dumps elsewhere, or none",
 ]
+
+
+def missing_program(failure):
+    """Returns the program of the system that a test could not start, if that is why it has failed."""
+    if not failure.errisinstance(FileNotFoundError) or failure.traceback[-1].path != SUBPROCESS:
+        return None
+    folder, name = os.path.split(failure.value.filename)
+    if folder == harness.NO_REFERENCE:
+        return f"{name} 3.4 (Debian 12's etcd-server and etcd-client)"
+    return name if folder in ("", "/usr/bin", "/usr/sbin") else None
 
 
 def is_allowed(reason):

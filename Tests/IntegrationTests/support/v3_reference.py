@@ -6,7 +6,7 @@ import os
 
 import harness
 
-ETCD34, ETCDCTL34 = harness.REFERENCE, "/usr/bin/etcdctl"
+ETCD34, ETCDCTL34 = harness.REFERENCE, harness.REFERENCE + "ctl"
 
 
 def _directory():

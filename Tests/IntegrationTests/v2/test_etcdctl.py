@@ -12,7 +12,7 @@ import harness
 import twins
 from watching import in_background
 
-ETCDCTL = "/usr/bin/etcdctl"
+ETCDCTL = harness.REFERENCE + "ctl"
 ENVIRONMENT = {"ETCDCTL_API": "2"}
 
 pytestmark = [
@@ -180,7 +180,8 @@ def test_cluster_health_and_list(servers):
 def member_changes(binary):
     """Health, list, add, update and remove in a cluster of three."""
     outputs = []
-    with harness.Cluster(3, [binary] * 3) as cluster:
+    # On a busy machine, a shorter timeout lets an election interrupt one of the commands.
+    with harness.Cluster(3, [binary] * 3, flags=["--election-timeout", "3000"]) as cluster:
         members = cluster.members
         added_url = f"http://127.0.0.1:{harness.free_port()}"
         other_url = f"http://127.0.0.1:{harness.free_port()}"
@@ -204,7 +205,7 @@ def member_changes(binary):
 
         def settled(*words):
             """Until the members have been connected for five seconds, changes are refused."""
-            for _ in range(60):
+            for _ in range(60 * harness.SLOWNESS):
                 text = command(*words)
                 if outputs[-1][1] == 0:
                     return text
@@ -229,8 +230,6 @@ def member_changes(binary):
     return outputs
 
 
-# The leader of two members resigns a second after the other one, which never starts, was added.
-@pytest.mark.timed
 def test_member_changes(reference):
     theirs = member_changes(reference)
     ours = member_changes(harness.OURS)

@@ -309,9 +309,7 @@ def test_http2_garbage(member, name):
 
 def test_random_bytes(member):
     """Seeded noise, some of it behind a good start."""
-    seed = random.randrange(1 << 30)
-    print(f"seed {seed}")
-    noise = random.Random(seed)
+    noise = random.Random(harness.SEED)
     starts = [b"", b"GET /v2/keys HTTP/1.1\r\n", PREFACE,
               b"POST /v2/members HTTP/1.1\r\nHost: x\r\n"]
     for number in range(200):

@@ -180,6 +180,7 @@ FORMS = {"static": form_static, "one by one": form_one_by_one}
 
 @one_at_a_time
 @pytest.mark.parametrize("form", FORMS)
+@pytest.mark.long_except("static")
 def test_tutorial(ports, reference, form):
     seen = []
     for binary in (reference, harness.OURS):

@@ -177,6 +177,7 @@ have35 = pytest.mark.skipif(not v3_reference.HAVE35, reason=v3_reference.WHY35)
 
 @have35
 @pytest.mark.parametrize("group", ["keys", "leases", "auth"])
+@pytest.mark.long
 def test_3_5(group, pair, program):
     """What has not changed since."""
     lines = commands({"keys": KV + KV35, "leases": LEASES, "auth": AUTH}[group])
@@ -256,9 +257,10 @@ def v2(tool, member, *words, data="secret\nsecret\n"):
 
 @have34
 @pytest.mark.parametrize("form", ["simple", "extended", "json"])
+@pytest.mark.long_except("simple")
 def test_v2(form, pair, program):
     """Every command with the v2 API as by Debian's etcdctl."""
-    tools = list(zip(("/usr/bin/etcdctl", program), pair.members))
+    tools = list(zip((v3_reference.ETCDCTL34, program), pair.members))
     for _, member in tools:
         for node in member.get("/").json()["node"].get("nodes", []):
             member.delete(node["key"], "?recursive=true")
@@ -281,14 +283,14 @@ def test_v2_total_timeout(pair, program):
 @have34
 def test_v2_help(pair, program):
     check([(" ".join(words), *(v2(tool, member, *words) for tool, member in zip(
-        ("/usr/bin/etcdctl", program), pair.members))) for words in commands(V2_HELP)])
+        (v3_reference.ETCDCTL34, program), pair.members))) for words in commands(V2_HELP)])
 
 
 @have34
 def test_v2_watches(pair, program):
     """Events of the past, and a command for each."""
     seen = []
-    for tool, member in zip(("/usr/bin/etcdctl", program), pair.members):
+    for tool, member in zip((v3_reference.ETCDCTL34, program), pair.members):
         first = member.put("/w/k", "1").json()["node"]["modifiedIndex"]
         member.put("/w/k", "2")
         member.delete("/w/k")

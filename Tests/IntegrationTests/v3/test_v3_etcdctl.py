@@ -4,7 +4,6 @@ choose is taken out. Left out: check perf and check datascale, which are load te
 
 import os
 import re
-import subprocess
 
 import pytest
 
@@ -39,8 +38,8 @@ def compare(pair, listing, tool, output):
         theirs, ours = (side.run(tool, "-w", output, *words, data="secret\nsecret\n")
                         for side in sides)
         if words[:2] == ["lease", "timetolive"]:
-            # The keys of a lease come in any order.
-            theirs, ours = ((code, in_any_order(out), errors)
+            # The keys of a lease come in any order, and some of its 600 seconds have passed.
+            theirs, ours = ((code, in_any_order(re.sub(r"\b[345]\d\d(?=s?\b)", "LESS", line) for line in out), errors)
                             for code, out, errors in (theirs, ours))
         if theirs != ours:
             found.append(f"-w {output} {' '.join(words)}\n- {theirs}\n+ {ours}")
@@ -56,39 +55,43 @@ def check(found, total):
 GROUPS = {"keys": KV, "leases": LEASES, "auth": AUTH, "state": STATE}
 
 
+@pytest.mark.parametrize("output", FORMATS)
 @pytest.mark.parametrize("tool", TOOLS)
-# The remaining times of leases are compared.
-@pytest.mark.parametrize("group", [
-    pytest.param(group, marks=pytest.mark.timed if group == "leases" else ()) for group in GROUPS])
-def test_commands(group, tool):
+@pytest.mark.parametrize("group", GROUPS)
+@pytest.mark.long_except("keys-3.5-json", "leases-3.5-json", "state-3.4-simple")
+def test_commands(group, tool, output):
     # That request reaches no server, and the text of etcd's client for it varies.
     listing = [words for words in commands(GROUPS[group]) if "--command-timeout=1ns" not in words]
+    # The shortest lease ends at some moment of the test, so no list may follow it.
+    listing.sort(key=lambda words: words == ["lease", "grant", "0"])
     if group == "keys" and tool == "3.5":
         listing += commands(KV35)
     with Twins() as pair:
-        found = [line for output in FORMATS for line in compare(pair, listing, tool, output)]
-    check(found, len(listing) * len(FORMATS))
+        found = compare(pair, listing, tool, output)
+    check(found, len(listing))
 
 
+@pytest.mark.parametrize("output", FORMATS)
 @pytest.mark.parametrize("tool", TOOLS)
-def test_transactions(tool):
+@pytest.mark.long_except("3.5-json")
+def test_transactions(tool, output):
     found = []
     with Twins() as pair:
         sides = [Ctl([member]) for member in pair.members]
-        for output in FORMATS:
-            for text in TXNS:
-                for flags in ((), ("-i",)):
-                    runs = []
-                    for side in sides:
-                        side.run(tool, "put", "t/k", "1")
-                        runs.append(side.run(tool, "-w", output, "txn", *flags, data=text))
-                    if runs[0] != runs[1]:
-                        found.append(f"{output} {flags} {text!r}\n- {runs[0]}\n+ {runs[1]}")
-    check(found, len(TXNS) * len(FORMATS) * 2)
+        for text in TXNS:
+            for flags in ((), ("-i",)):
+                runs = []
+                for side in sides:
+                    pair.clients[side.members[0]].put("t/k", "1")
+                    runs.append(side.run(tool, "-w", output, "txn", *flags, data=text))
+                if runs[0] != runs[1]:
+                    found.append(f"{flags} {text!r}\n- {runs[0]}\n+ {runs[1]}")
+    check(found, len(TXNS) * 2)
 
 
 @pytest.mark.parametrize("script", ctl_scripts.STREAMS, ids=lambda script: script.__name__)
 @pytest.mark.parametrize("tool", TOOLS)
+@pytest.mark.long_except("3.5-watch", "3.5-lock_and_elect", "3.5-keep_alive")
 def test_streams(tool, script):
     with Twins() as pair:
         theirs, ours = (script(Ctl([member]), tool) for member in pair.members)
@@ -196,7 +199,7 @@ def ids_of(cluster):
     return words
 
 
-def cluster_run(binary, tool):
+def cluster_run(binary, tool, formats):
     """Outputs of all commands on a cluster of three; lists are in the order of ids, so lines are
     sorted, and the terms depend on how elections went."""
     outputs = []
@@ -212,7 +215,7 @@ def cluster_run(binary, tool):
             text = [re.sub(r"(true|false)(, |\|)(true|false)(, |\|)\d+", r"\1\2\3\4TERM", line)
                     for line in text]
             outputs.append((words, code, in_any_order(text), sorted(errors)))
-        for output in FORMATS:
+        for output in formats:
             for words in commands(CLUSTER):
                 record(side, "-w", output, *words)
             for member in cluster.members:
@@ -222,9 +225,11 @@ def cluster_run(binary, tool):
     return outputs
 
 
+@pytest.mark.parametrize("formats", [["json"], ["simple", "fields", "table"]], ids=["json", "others"])
 @pytest.mark.parametrize("tool", TOOLS)
-def test_three_members(tool):
-    theirs, ours = cluster_run(ETCD35, tool), cluster_run(harness.OURS, tool)
+@pytest.mark.long_except("3.5-json")
+def test_three_members(tool, formats):
+    theirs, ours = cluster_run(ETCD35, tool, formats), cluster_run(harness.OURS, tool, formats)
     found = [f"{one[0]}\n- {one[1:]}\n+ {two[1:]}" for one, two in zip(theirs, ours) if one != two]
     check(found, len(theirs))
 
@@ -299,6 +304,7 @@ def member_changes(binary, tool):
 
 
 @pytest.mark.parametrize("tool", TOOLS)
+@pytest.mark.long
 def test_member_changes(tool):
     theirs, ours = member_changes(ETCD35, tool), member_changes(harness.OURS, tool)
     for one, two in zip(theirs, ours):

@@ -49,6 +49,7 @@ def restored(program, image, binary, directory):
     ids=["3.5 and etcdutl", "3.4", "3.5"])
 @pytest.mark.parametrize("source, target", [(US, ETCD35), (ETCD35, US), (US, US)],
                          ids=["ours to etcd", "etcd to ours", "ours to ours"])
+@pytest.mark.long_except("ours to etcd-3.5 and etcdutl", "etcd to ours-3.4")
 def test_save_and_restore(source, target, saver, restorer, tmp_path, closing):
     """Equal keys, revisions and history (hashkv) in the server started on the restored data."""
     first = closing(harness.single(source))
@@ -90,6 +91,7 @@ def take_over(binaries):
 @pytest.mark.parametrize("binaries", [
     [US, ETCD35, US], [ETCD35, US, ETCD35], [ETCD34, US, US], [ETCD34, US, ETCD35, US]],
     ids=["ours, 3.5, ours", "3.5, ours, 3.5", "3.4, ours", "3.4, ours, 3.5, ours"])
+@pytest.mark.long_except("3.4, ours, 3.5, ours")
 def test_take_over(binaries):
     take_over(binaries)
 
@@ -134,6 +136,7 @@ def make_leader(cluster, binary):
     raise AssertionError(f"{binary} never became leader")
 
 
+@pytest.mark.long_except("two of 3.5")
 def test_mixed_data(cluster):
     """Content written through each member is equal on all, to the hash of the history."""
     for number, member in enumerate(cluster.members):
@@ -143,6 +146,7 @@ def test_mixed_data(cluster):
     agree(cluster)
 
 
+@pytest.mark.long_except("two of 3.5")
 def test_either_leads(cluster):
     """Leases and watches whichever kind leads, through every member."""
     for number, binary in enumerate(dict.fromkeys(m.binary for m in cluster.members)):
@@ -169,6 +173,7 @@ def test_either_leads(cluster):
     agree(cluster)
 
 
+@pytest.mark.long_except("two of 3.5")
 def test_one_killed(cluster):
     """Each in turn: the other two serve, the dead one catches up from its own log."""
     for number, victim in enumerate(cluster.members):
@@ -185,6 +190,7 @@ def test_one_killed(cluster):
 
 @pytest.mark.parametrize("old, new", [(ETCD35, US), (US, ETCD35)],
                          ids=["etcd by ours", "ours by etcd"])
+@pytest.mark.long_except("etcd by ours")
 def test_replaced_one_by_one(old, new):
     """Every member of a cluster is replaced by one of the other kind while data is kept."""
     with harness.Cluster(3, [old] * 3) as cluster:
@@ -201,15 +207,20 @@ def test_replaced_one_by_one(old, new):
 
 @pytest.mark.parametrize("sender, receiver", [(ETCD35, US), (US, ETCD35), (US, US), (ETCD34, US)],
                          ids=["from 3.5 to us", "from us to 3.5", "among us", "from 3.4 to us"])
+@pytest.mark.long_except("from 3.5 to us", "from us to 3.5")
 def test_snapshot_transfer(sender, receiver):
     """A member that was down for longer than the log reaches back gets a snapshot."""
-    with harness.Cluster(3, [sender, sender, receiver], flags=["--snapshot-count", "100"]) as three:
+    three = harness.Cluster(3, [sender, sender, receiver], flags=["--snapshot-count", "100"])
+    has_short_log = not harness.is_go(sender)
+    for member in three.members[:2] if has_short_log else ():
+        member.flags += ["--experimental-snapshot-catchup-entries", "100"]
+    with three:
         late = three.members[2]
         on(three.members[0], v3_content.fill)
         agree(three)
         late.kill()
         leader = three.leader()
-        on(leader, lambda c: v3_content.bulk(c, BEYOND_THE_LOG))
+        on(leader, lambda c: v3_content.bulk(c, 600 if has_short_log else BEYOND_THE_LOG))
         on(leader, lambda c: v3_content.fill(c, seed=2, count=60))
         late.start().wait_ready()
         wanted = agree(three)

@@ -201,6 +201,7 @@ def test_fragments(client):
         assert [len(event.kv.value) for event in events_of(watch, 3)] == [1_000_000] * 3
 
 
+@pytest.mark.long
 def test_ten_thousand_watches(client, member):
     """On one stream: all created, each sees its key, none sees another's; cancelled one by one."""
     before = member.memory_kib()
@@ -225,6 +226,7 @@ def test_ten_thousand_watches(client, member):
     assert client.put("well", "1")
 
 
+@pytest.mark.long_except("member")
 def test_slow_reader(client, member):
     """One whose window is full stalls nobody, and gets everything in order once he reads."""
     wanted = build("WatchRequest", {"create_request": {"key": "slow/", "range_end": "slow0"}})

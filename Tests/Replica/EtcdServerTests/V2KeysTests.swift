@@ -69,6 +69,20 @@ struct V2KeysTests {
         #expect(member.value("a") == nil)
     }
 
+    @Test("the leader proposes an expiration at the deadline, and the next one 500 ms later")
+    func timeOfExpiration() throws {
+        var member = V2Member()
+        member.apply(.version37)
+        let deadline = ManualClock.start.advanced(byMilliseconds: 2_000).wall.unixNanoseconds
+        let expiring = V2Request(method: .put, path: Bytes("/1/a"), expiration: deadline)
+        member.apply(.v2Keys(.request(expiring)))
+        member.lead(in: 1)
+        let times = try [1_900, 2_000, 2_400, 2_500].filter { (time: UInt64) in
+            try proposals(run(&member.role, at: time)).contains("entry")
+        }
+        #expect(times == [2_000, 2_500])
+    }
+
     // MARK: restarts
 
     @Test("a restarted member does not repeat requests that its database contains")

@@ -1,5 +1,6 @@
-//  Runs tests one after the other, also under a plain `swift test`.
+//  Runs tests one after the other and limits their time, also under a plain `swift test`.
 
+import Dispatch
 import Synchronization
 package import Testing
 
@@ -8,10 +9,14 @@ package import Testing
 /// Swift Testing starts all tests at once, and `.serialized` only orders those of one suite. The
 /// long computations of some tests would then occupy all threads, and other tests would miss their
 /// timeouts.
+///
+/// A test case that hangs ends the process with its name. The trait `.timeLimit` can only cancel a
+/// task, which ends neither an endless loop nor a wait for a lock or a thread.
 package struct OneAtATime: SuiteTrait, TestTrait, TestScoping {
     /// Tests wait for each other before their cases begin, where the time limit does not run yet.
     private static let tests = AsyncLock()
     private static let cases = AsyncLock()
+    private static let limitMinutes = 5
 
     package var isRecursive: Bool { true }
 
@@ -25,6 +30,14 @@ package struct OneAtATime: SuiteTrait, TestTrait, TestScoping {
         let lock = testCase == nil ? OneAtATime.tests : OneAtATime.cases
         await lock.lock()
         defer { lock.unlock() }
+        let limit = DispatchWorkItem {
+            preconditionFailure("\(test.name) has not ended in \(OneAtATime.limitMinutes) minutes")
+        }
+        defer { limit.cancel() }
+        if testCase != nil {
+            let deadline = DispatchTime.now() + .seconds(60 * OneAtATime.limitMinutes)
+            DispatchQueue.global().asyncAfter(deadline: deadline, execute: limit)
+        }
         try await function()
     }
 }
