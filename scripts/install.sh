@@ -1,14 +1,22 @@
 #!/bin/bash
 # Installs system packages that are missing, by apt or dnf.
-# Usage: scripts/install.sh [--build] [PACKAGE]...
+# Usage: scripts/install.sh [--list] [--build] [PACKAGE]...
+# --list only prints the names of the missing packages.
 # --build stands for the libraries that `swift build` needs. All other names are those of Debian.
 set -euo pipefail
 debian=(libcrypt-dev libnghttp2-dev libsystemd-dev libyaml-dev pkg-config zlib1g-dev)
 redhat=(libxcrypt-devel libnghttp2-devel systemd-devel libyaml-devel pkgconf-pkg-config zlib-devel)
+only_lists=false
+if [ "${1:-}" = --list ]; then shift && only_lists=true; fi
 if [ "${1:-}" = --build ]; then shift; else debian=() redhat=(); fi
 
 as_root() { if [ "$EUID" -eq 0 ]; then "$@"; else sudo "$@"; fi; }
 has() { command -v "$1" >/dev/null; }
+
+announce() {
+    if $only_lists; then echo "$*" && exit 0; fi
+    echo "installing $*"
+}
 
 install_by_apt() {
     local missing=() package service
@@ -17,7 +25,7 @@ install_by_apt() {
             missing+=("$package")
     done
     [ ${#missing[@]} -gt 0 ] || return 0
-    echo "installing ${missing[*]}"
+    announce "${missing[@]}"
     as_root apt-get update -qq
     as_root env DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends \
         "${missing[@]}" >/dev/null
@@ -36,7 +44,7 @@ elif [ $# -gt 0 ]; then
 elif has pkg-config && pkg-config --exists libcrypt libnghttp2 libsystemd yaml-0.1 zlib; then
     exit 0
 elif has dnf; then
-    echo "installing ${redhat[*]}"
+    announce "${redhat[@]}"
     as_root dnf install -y -q "${redhat[@]}" || {
         echo "on CentOS Stream, RHEL and their relatives, some of these packages are in a" \
             "repository that must be enabled first: dnf config-manager --set-enabled crb" >&2

@@ -1,7 +1,7 @@
 #!/bin/bash
 # Searches for rare bugs on a spare machine, and prints what ran. Usage: scripts/soak.sh MINUTES
-# A quarter of the time goes to each of: fresh seeds of the simulator, the fuzzers, the test with real
-# processes (which takes root), and the thread sanitizer. Builds do not count, and take about an hour
+# A quarter of the time goes to each of: fresh seeds of the simulator, the fuzzers, the tests with real
+# processes (which take root), and the thread sanitizer. Builds do not count, and take about an hour
 # of CPU time at first. Each part completes the round that it has begun. Logs are in .build/soak.
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -12,11 +12,13 @@ mkdir -p "$logs"
 
 # Each part keeps `ran` up to date, and returns at its first failure.
 seeds() {
-    swift build -c release --product etcd-sim || return
+    scripts/swift.sh build -c release --product etcd-sim || return
     local first=$((10 ** 9 + RANDOM * 10 ** 6)) count=0 end=$((SECONDS + share))
     while ((SECONDS < end)); do
-        ran="$((count + 100)) seeds from $first"
-        .build/release/etcd-sim --workers "$(nproc)" --seeds 100 --first $((first + count)) || return
+        ran="$((count + 100)) seeds from $first, without and with --damage"
+        for damage in "" --damage; do
+            .build/release/etcd-sim --workers "$(nproc)" $damage --seeds 100 --first $((first + count)) || return
+        done
         count=$((count + 100))
     done
 }
@@ -29,19 +31,21 @@ fuzzers() {
 }
 
 processes() {
-    local program
+    local program seed=$RANDOM$RANDOM
     scripts/install.sh nftables && program=$(scripts/build.sh) || return
-    ran="rounds of faults for $share s"
-    # With CI, the test fails instead of being skipped if the machine cannot run it.
-    CI=true ETCD_SWIFT_BINARY=$program ETCD_SWIFT_CONSISTENCY_SECONDS=$share \
-        "$(scripts/venv.sh)/bin/pytest" -s Tests/IntegrationTests/consistency/test_consistency.py
+    ran="rounds of faults for $share s with ETCD_SWIFT_SEED=$seed"
+    # With CI, a test fails instead of being skipped if the machine cannot run it.
+    CI=true ETCD_SWIFT_BINARY=$program ETCD_SWIFT_CONSISTENCY_SECONDS=$share ETCD_SWIFT_SEED=$seed \
+        "$(scripts/venv.sh)/bin/pytest" -s --timeout $((share + 600)) \
+        Tests/IntegrationTests/{consistency/test_consistency,clients/test_lock_exclusion,cluster/test_chaos}.py \
+        Tests/IntegrationTests/v2/test_hostile_input.py::test_random_bytes
 }
 
 threads() {
     local runs=0 end=
     while [ -z "$end" ] || ((SECONDS < end)); do
         ran="$((++runs)) runs of the concurrent tests"
-        scripts/test.sh threads || return
+        scripts/threads.sh || return
         # The first run includes the build.
         end=${end:-$((SECONDS + share))}
     done

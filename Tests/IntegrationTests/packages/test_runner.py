@@ -1,0 +1,160 @@
+"""scripts/test.sh in a tree of its own, where stand-ins take the place of the builds and the installation."""
+
+import os
+import pathlib
+import re
+import shutil
+import subprocess
+import sys
+
+import pytest
+
+import harness
+
+# Speaks the event stream of Swift Testing. What a test does is in its name.
+SWIFT_TESTS = f"""#!{sys.executable}
+import json, os, re, sys
+def values(option): return [value for name, value in zip(sys.argv, sys.argv[1:]) if name == option]
+tests = [f"{{name}}()/File.swift:1:1" for name in os.environ["SWIFT_TESTS"].split()]
+if "--list-tests" in sys.argv:
+    print(*tests, sep="\\n")
+    sys.exit()
+stream, status = open(*values("--event-stream-output-path"), "w", buffering=1), 0
+def write(**payload): print(json.dumps({{"payload": payload}}), file=stream)
+for test in tests:
+    if re.search(*values("--filter"), test) and not any(re.search(each, test) for each in values("--skip")):
+        write(kind="function", id=test)
+        write(kind="testStarted", testID=test)
+        if "crashes" in test:
+            sys.exit("File.swift:1: Fatal error: Index out of range")
+        if "fails" in test:
+            write(kind="issueRecorded", testID=test, messages=[{{"text": "Expectation failed"}}])
+            status = 1
+        write(kind="testEnded", testID=test)
+sys.exit(status)
+"""
+STAND_INS = {
+    "scripts/install.sh": '[ "$1" = --list ] || echo "installing $*" && [ "$1" = --list ] && shift; '
+                          'for name; do case " $MISSING " in *" $name "*) echo "$name" ;; esac; done',
+    **{f"scripts/{name}.sh": 'echo "$0 $*"' for name in ("lint", "swift", "build", "venv")},
+    ".build/debug/etcd-swift": "", ".build/debug/EmbeddedReplica": "echo start 2",
+    ".build/release/etcd-sim": "echo '2 passed, 0 failed'", ".build/release/etcd-swift": "",
+    ".build/portable/etcd-swift": "", ".build/venv/bin/pytest": f'exec {sys.executable} -m pytest "$@" -n 1',
+    "bin/swift": "", "bin/apt-get": "", "bin/sudo": 'exec "$@"', "bin/python3": f'exec {sys.executable} "$@"'}
+PASSING = """
+import pytest
+def test_passes(): pass
+@pytest.mark.long_except("a")
+@pytest.mark.parametrize("case", "ab")
+def test_matrix(case): pass
+@pytest.mark.alone
+def test_alone(): pass
+def test_skipped(): pytest.skip("needs etcd 3.7")
+"""
+FAILING = """
+import os, threading, pytest
+@pytest.fixture(scope="module")
+def shared(): pass
+@pytest.mark.parametrize("case", ["a b"])
+def test_fails(shared, case): assert not "this", "it has failed"
+@pytest.mark.timeout(1)
+def test_hangs(): threading.Event().wait()
+def test_passes(): pass
+"""
+
+
+class Tree:
+    def __init__(self, root):
+        self.root = root
+        shutil.copytree(harness.ROOT / "scripts", root / "scripts")
+        for name, body in STAND_INS.items():
+            self.program(name, body)
+        self.write(".build/debug/etcd-swiftPackageTests.xctest", SWIFT_TESTS)
+        for name in ("conftest.py", "pytest.ini", "support/harness.py", "support/rawhttp.py", "support/skips.py"):
+            self.write(f"Tests/IntegrationTests/{name}", (pathlib.Path(__file__).parents[1] / name).read_text())
+        self.write("Tests/IntegrationTests/v2/test_passing.py", PASSING)
+
+    def write(self, name, text):
+        path = self.root / name
+        path.parent.mkdir(parents=True, exist_ok=True)
+        path.write_text(text)
+        path.chmod(0o755)
+
+    def program(self, name, body):
+        self.write(name, f"#!/bin/sh\n{body}\n")
+
+    def run(self, line, wrapper=(), **variables):
+        """Returns the exit code and the output of a line of the shell."""
+        done = subprocess.run(
+            [*wrapper, "sh", "-c", line], cwd=self.root, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT, text=True,
+            env={"PATH": f"{self.root}/bin:{os.environ['PATH']}", "TMPDIR": str(self.root),
+                 "SWIFT_TESTS": "A.Suite/passes", **variables})
+        return done.returncode, done.stdout
+
+
+@pytest.fixture
+def tree(tmp_path):
+    return Tree(tmp_path)
+
+
+def test_one_run_shows_all_failures(tree):
+    tree.program("scripts/lint.sh", "exit 1")
+    tree.program(".build/release/etcd-sim", """case $* in
+        *--damage*) echo 'etcd-sim --damage --seed 7: a write is lost'; echo '1 passed, 1 failed'; exit 1 ;;
+        *--mutations*) kill -ILL $$ ;;
+        esac""")
+    tree.write("Tests/IntegrationTests/v2/test_failing.py", FAILING)
+    tree.write("Tests/IntegrationTests/v2/test_typo.py", PASSING.replace('"a"', '"c"'))
+    code, output = tree.run("scripts/test.sh lint swift simulation v2",
+                            SWIFT_TESTS="A.Suite/fails A.Suite/crashes A.Suite/passes B.Suite/passes")
+    summary = output.partition("=== summary")[2]
+    failures = {command: reason for reason, command in re.findall(r"FAILED: (.*)\n +(.*)", summary)}
+    pytest_line = ".build/venv/bin/pytest 'Tests/IntegrationTests/v2/test_failing.py::test_fails[a b]'"
+    for command, reason in [
+            ("scripts/lint.sh", "exit code 1"), (r"test --filter '^A\.Suite/fails\(\)'", "Expectation failed"),
+            (r"test --filter '^A\.Suite/crashes\(\)'", "Index out of range"),
+            ("etcd-sim --damage --seed 7 --verbose", "a write is lost"),
+            ("--mutations --seeds 150", "Illegal instruction"), (pytest_line, "it has failed"),
+            ("test_failing.py::test_hangs", "Timeout"), ("test_typo.py", "test_matrix has no cases ['c']")]:
+        assert any(line.endswith(command) and reason in text for line, text in failures.items()), summary
+    assert re.search(r"(?m)^Swift tests +\d+:\d\d  \(4 passed, 2 failed, 0 skipped\)$", summary)
+    assert code == 1 and summary.endswith("\n8 passed, 8 failed, 1 skipped\n"), summary
+    assert "1 failed in" in tree.run(pytest_line)[1]
+
+
+def test_failed_build_hides_only_its_own_tests(tree):
+    tree.program("scripts/swift.sh", '[ "$2" != --build-tests ]')
+    code, output = tree.run("scripts/test.sh swift simulation")
+    assert "Left out: the Swift tests, because their build has failed" in output
+    assert code == 1 and output.endswith("\n8 passed, 1 failed, 0 skipped\n"), output
+
+
+def test_all_adds_the_long_tests_and_their_packages(tree):
+    tree.write("Tests/IntegrationTests/operations/test_other.py", PASSING)
+    for words, installed, passed in [("", "chromium", 2), ("all", "chromium fish", 4)]:
+        code, output = tree.run(f"scripts/test.sh {words} operations", MISSING="chromium fish nginx")
+        assert 0 < output.index(f"system packages, which takes root: {installed}\n") < output.index("installing")
+        assert code == 0 and output.endswith(f"\n{passed} passed, 0 failed, 1 skipped\n"), output
+
+
+def test_without_root(tree):
+    tree.program("bin/sudo", "exit 1")
+    # In a user namespace without a mapping, the process is not root, but keeps its access to files.
+    wrapper = ["unshare", "--user"] if os.geteuid() == 0 else []
+    if harness.run([*wrapper, "true"]).returncode:
+        pytest.skip("needs user namespaces")
+    code, output = tree.run("scripts/test.sh v2", wrapper, MISSING="libjemalloc-dev")
+    assert code == 0 and "installing" not in output, output
+    assert "Left out: the installation of libjemalloc-dev" in output and "Left out: the portable program" in output
+    assert output.endswith("\n2 passed, 0 failed, 1 skipped\n")
+    code, output = tree.run("scripts/test.sh simulation", wrapper, MISSING="ccache", CI="true")
+    assert code == 1 and "nothing may be left out" in output
+
+
+def test_quick_installs_nothing_and_needs_no_release_build(tree):
+    code, output = tree.run("scripts/test.sh quick", MISSING="ccache",
+                            SWIFT_TESTS="A.Suite/passes SimulationTests.Suite/fails")
+    assert code == 0 and "lint.sh" in output and "installing" not in output and "release" not in output, output
+    code, output = tree.run("scripts/test.sh quick", MISSING="--build")
+    assert code == 1 and "scripts/install.sh --build" in output

@@ -1,0 +1,52 @@
+"""Runs the integration tests by pytest, and reads their results from its log of reports."""
+
+import json
+import re
+import tempfile
+
+import commands
+
+FOLDER = "Tests/IntegrationTests"
+PYTEST = ".build/venv/bin/pytest"
+# Most tests wait much of their time, for elections, timeouts and ends of leases.
+SIDE_BY_SIDE = ["-n", str(min(5 * commands.CORES, 16)), "--dist", "loadgroup", "--no-loadscope-reorder"]
+# The exit code of pytest if no test has the chosen markers.
+NO_TESTS = "exit code 5"
+
+
+def run(stage, folders, markers, environment, options=()):
+    """Runs the tests of `folders` that the expression `markers` selects."""
+    words = [PYTEST, "-q", "-rfE", "--continue-on-collection-errors", "-m", markers, *options,
+             *(f"{FOLDER}/{folder}" for folder in folders)]
+    with tempfile.NamedTemporaryFile("r") as log:
+        error = commands.run([*words, f"--report-log={log.name}"], environment=environment).error
+        reports = [json.loads(line) for line in log if line.endswith("\n")]
+    # A test has a report for its setup, its call and its teardown. The worst one counts.
+    results = {}
+    for report in reports:
+        outcome = report.get("outcome")
+        if outcome in ("failed", "skipped") or outcome and report.get("when") == "call":
+            test = without_group(report["nodeid"])
+            if results.get(test, {}).get("outcome") != "failed":
+                results[test] = report
+    for test, report in results.items():
+        if report["outcome"] == "passed":
+            stage.passed += 1
+        elif report["outcome"] == "skipped":
+            stage.skips.append(report["longrepr"][2].removeprefix("Skipped: "))
+        else:
+            stage.fail(reason_of(report), commands.shell_line([PYTEST, f"{FOLDER}/{test}"], environment))
+    if error and error != NO_TESTS and not (error == "exit code 1" and stage.failures):
+        stage.fail(f"pytest has failed: {error}", commands.shell_line(words, environment))
+
+
+def without_group(test):
+    """Removes the name of the group, which pytest-xdist appends to the name of a test."""
+    return re.sub(r"@[^@\]]*$", "", test)
+
+
+def reason_of(report):
+    details = report["longrepr"]
+    if isinstance(details, dict) and details.get("reprcrash"):
+        return details["reprcrash"]["message"]
+    return str(details).strip().rpartition("\n")[2]

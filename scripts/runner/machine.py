@@ -1,0 +1,69 @@
+"""What the chosen tests need, what this machine lacks of it, and its installation."""
+
+import os
+import shutil
+import subprocess
+import sys
+
+import commands
+
+# The Debian packages for each folder of Tests/IntegrationTests. Each one needs those of EVERY_FOLDER.
+EVERY_FOLDER = "curl etcd-client etcd-server openssl python3-venv"
+FOLDERS = {
+    "clients": "nftables nginx",
+    "cluster": "dnsmasq-base iproute2 nftables strace",
+    "consistency": "nftables strace",
+    "operations": "chromium prometheus strace",
+    "packages": "ccache debhelper debian-archive-keyring debootstrap dpkg-dev fakeroot iproute2 jq "
+                "man-db prometheus rpm systemd-container umoci",
+    "security": "chromium dnsmasq-base",
+    "v2": "nghttp2-client",
+    "v3": "",
+}
+# What only the long tests of a folder need.
+LONG_FOLDERS = {"operations": "fish zsh", "packages": "busybox-static fish gnupg lintian rpmlint skopeo zsh"}
+PORTABLE_PROGRAM = ["binutils", "libjemalloc-dev"]
+# Debian has neither Helm nor an API server, so they come from conda-forge: by the names of their programs.
+KUBERNETES = {"helm": "kubernetes-helm=4.2", "kube-apiserver": "kubernetes-server=1.34"}
+KUBERNETES_PLACE = os.path.abspath(".build/kubernetes")
+
+IS_DEBIAN = bool(shutil.which("apt-get"))
+IS_ROOT = os.geteuid() == 0
+
+
+def packages_of(folders, has_long_tests):
+    lists = [FOLDERS[folder] + " " + EVERY_FOLDER for folder in folders]
+    lists += [LONG_FOLDERS.get(folder, "") for folder in folders if has_long_tests]
+    return sorted({*" ".join(lists).split()})
+
+
+def missing(*packages):
+    """Returns those of these arguments of scripts/install.sh that are not installed, as package names."""
+    listing = commands.run(["scripts/install.sh", "--list", *packages], captures=True)
+    return [*packages] if listing.error else listing.output.split()
+
+
+def may_install():
+    """Returns whether we are root, or sudo lets us be. At a terminal, sudo may ask for a password."""
+    if IS_ROOT or not shutil.which("sudo"):
+        return IS_ROOT
+    return subprocess.run(["sudo", *([] if sys.stdin.isatty() else ["-n"]), "true"]).returncode == 0
+
+
+def has_python_for_tests():
+    return sys.version_info >= (3, 11) and not commands.run(
+        ["python3", "-c", "import ensurepip"], captures=True).error
+
+
+def missing_kubernetes(has_long_tests):
+    """Returns the packages of conda-forge that the tests of the chart lack, if micromamba can install them."""
+    programs = [*KUBERNETES] if has_long_tests else ["helm"]
+    path = f"{KUBERNETES_PLACE}/bin:{os.environ['PATH']}"
+    if not shutil.which("micromamba") or all(shutil.which(name, path=path) for name in programs):
+        return []
+    return [KUBERNETES[name] for name in programs]
+
+
+def install_kubernetes(stage, packages):
+    commands.step(stage, "micromamba", "create", "-qy", "-p", KUBERNETES_PLACE, "--override-channels",
+                  "-c", "conda-forge", *packages)

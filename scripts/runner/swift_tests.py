@@ -1,0 +1,111 @@
+"""Runs the Swift tests of a debug build: each test target in a process of its own, and one process on
+each core. A test that crashes or hangs ends only its process; a new one runs the tests after it."""
+
+import concurrent.futures
+import json
+import re
+import tempfile
+import time
+
+import commands
+
+PROGRAM = [".build/debug/etcd-swiftPackageTests.xctest", "--testing-library", "swift-testing"]
+# A test that hangs ends its process sooner (TestSupport/OneAtATime.swift).
+TARGET_SECONDS = 1800
+PROGRAM_SECONDS = 300
+
+
+def run(stage, omitted_targets=()):
+    listing = commands.run([*PROGRAM, "--list-tests"], TARGET_SECONDS, captures=True)
+    targets = sorted({*re.findall(r"(?m)^(\w+)\.", listing.output)} - {*omitted_targets})
+    if listing.error or not targets:
+        print(listing.output)
+        stage.fail(f"cannot list the Swift tests: {listing.error or 'there are none'}", "scripts/swift.sh test list")
+        return
+    pool = concurrent.futures.ThreadPoolExecutor(commands.CORES)
+    try:
+        for target in pool.map(lambda name: Target(name).run(), targets):
+            target.add_to(stage)
+    finally:
+        pool.shutdown(cancel_futures=True)
+
+
+def run_programs(stage):
+    """Starts the programs of the debug build. The second start of the example of Sources/README.md must
+    find what the first one has written."""
+    example = ".build/debug/EmbeddedReplica"
+    for line in [".build/debug/etcd-swift --version",
+                 f'd=$(mktemp -d) && trap "rm -r $d" EXIT && {example} $d && {example} $d | grep -x "start 2"']:
+        stage.passed += commands.step(stage, "sh", "-c", line, seconds=PROGRAM_SECONDS)
+
+
+def pattern(test):
+    """Returns the filter for a test, whose identifier is like `Target.Suite/name()/File.swift:9:5`."""
+    return "^" + re.escape(test.rsplit("/", 1)[0])
+
+
+class Target:
+    def __init__(self, name):
+        self.name = name
+        # By the identifier of a test.
+        self.started, self.problems, self.skips = set(), {}, {}
+        # What the processes with a failure have printed, except the lines about progress.
+        self.output = ""
+        self.seconds = 0
+
+    def run(self):
+        began = time.monotonic()
+        while self._run_remaining_tests():
+            pass
+        self.seconds = time.monotonic() - began
+        return self
+
+    def add_to(self, stage):
+        passed = len(self.started - self.problems.keys())
+        print(f"{self.output}{self.name}: {passed} of {len(self.started)} tests have passed in {self.seconds:.0f} s")
+        stage.passed += passed
+        stage.skips += self.skips.values()
+        for test, problem in self.problems.items():
+            stage.fail(problem, commands.shell_line(["scripts/swift.sh", "test", "--filter", pattern(test)]))
+
+    def _run_remaining_tests(self):
+        """Runs one process. Returns whether it has ended in a test, so that others may be left."""
+        done = [word for test in {*self.started, *self.skips} for word in ("--skip", pattern(test))]
+        with tempfile.NamedTemporaryFile("r") as events:
+            result = commands.run(
+                [*PROGRAM, "--no-parallel", "--filter", f"^{self.name}\\.", *done,
+                 "--event-stream-output-path", events.name, "--event-stream-version", "0"],
+                TARGET_SECONDS, captures=True)
+            running, has_issues = self._read([json.loads(line) for line in events if line.endswith("\n")])
+        if result.error or running or has_issues:
+            self.output += re.sub(r"(?m)^[◇✔] .*\n", "", result.output)
+        fatal = re.search(r"(?m)^.*(Fatal error|Precondition failed).*$", result.output)
+        reason = fatal[0] if fatal else result.error or "exit code 0"
+        if running:
+            self.problems[running] = f"the process has ended in a test: {reason}"
+        elif result.error and not has_issues:
+            self.problems[f"{self.name}."] = f"{self.name} has failed outside its tests: {reason}"
+        return bool(running)
+
+    def _read(self, records):
+        """Takes in the event stream of Swift Testing. Returns the test that has not ended, if there is
+        one, and whether an issue was recorded."""
+        payloads = [record["payload"] for record in records]
+        functions = {payload["id"] for payload in payloads if payload["kind"] == "function"}
+        running, has_issues = None, False
+        for event in payloads:
+            kind, test = event["kind"], event.get("testID")
+            text = " ".join(message["text"] for message in event.get("messages", []))
+            if kind == "issueRecorded":
+                has_issues = True
+                self.problems.setdefault(test or f"{self.name}.", text)
+            elif test not in functions:
+                continue
+            elif kind == "testStarted":
+                running = test
+                self.started.add(test)
+            elif kind == "testEnded":
+                running = None
+            elif kind == "testSkipped":
+                self.skips[test] = text.rpartition(" skipped: ")[2].strip('"')
+        return running, has_issues
