@@ -1,0 +1,22 @@
+# What a change must pass. This workflow has not run yet; see scripts/README.md.
+name: Change
+on:
+  pull_request:
+  push:
+    branches: [main]
+permissions:
+  contents: read
+jobs:
+  test:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 90
+    # The tests create namespaces, and mount overlays in /tmp.
+    container: { image: "swift:6.3-bookworm", options: --privileged --init --volume /tmp }
+    steps:
+      - uses: actions/checkout@v5
+      - uses: actions/cache@v4
+        with:
+          path: ~/.cache/etcd-swift
+          key: objects-${{ hashFiles('Package.swift') }}
+          restore-keys: objects-
+      - run: scripts/test.sh
