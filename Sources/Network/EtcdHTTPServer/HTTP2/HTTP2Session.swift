@@ -304,7 +304,9 @@ final class HTTP2Session: ChannelDuplexHandler, ServerConnection, RequestHolder 
         }
         for stream in unfinished where stream.session != nil {
             // Clients may repeat a refused request, and gRPC reports it as UNAVAILABLE.
-            reset(stream, stream.isUnserved ? NGHTTP2_REFUSED_STREAM : NGHTTP2_ENHANCE_YOUR_CALM)
+            let error = stream.isUnserved ? NGHTTP2_REFUSED_STREAM : NGHTTP2_ENHANCE_YOUR_CALM
+            // A complete response stays valid only after NO_ERROR (RFC 9113 8.1).
+            reset(stream, stream.isDiscardingRest ? NGHTTP2_NO_ERROR : error)
             // Now, because the reset cannot be sent to a client that does not read.
             streamClosed(stream)
         }

@@ -87,7 +87,7 @@ package class HTTP2Stream {
     }
 
     /// Whether the handler still waits for the end of the request, which has thus had no effect.
-    final var isUnserved: Bool { headBytes > 0 && !isDiscardingRest }
+    final var isUnserved: Bool { headBytes > 0 }
 
     /// Whether the stream holds a part of a request, and the client has yet to send the rest.
     var awaitsClient: Bool {
@@ -100,7 +100,8 @@ package class HTTP2Stream {
     /// Keeps the stream open after its response, within the limits of unfinished requests.
     final func discardRest() {
         isDiscardingRest = true
-        if responseBytes == 0 { holdResponse(bytes: 0) }
+        session?.streamBytes -= responseBytes
+        holdResponse(bytes: 0)
     }
 
     // MARK: called by the session

@@ -133,7 +133,8 @@ struct UnfinishedRequestsTests {
             HTTP2Wire.data("ab", stream: 1, ends: true) + HTTP2Wire.data("", stream: 3, ends: true))
         #expect(try resets(client) == [])
         wait(client, seconds: 32)
-        #expect(try resets(client) == [5] && client.isOpen)
+        let noError = HTTP2Wire.frame(type: 3, stream: 5, [0, 0, 0, 0])
+        #expect(try client.channel.sentBytes() == noError && client.isOpen)
     }
 
     @Test("a header block of HTTP/2 that never ends closes its connection")
