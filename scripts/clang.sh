@@ -5,7 +5,7 @@
 # The key of an object is the compiler, its options and the preprocessed source, so no object is stale.
 # The cache may be missing, read-only or deleted at any time.
 set -euo pipefail
-root=$(dirname "$(dirname "$0")")
+root=$ETCD_SWIFT_ROOT
 # Our own files are not cached: they embed others by `.incbin`, which the preprocessor does not see.
 if [[ " $* " != *" -c $root/.build/checkouts/"* ]] || ! command -v ccache >/dev/null; then
     exec "$ETCD_SWIFT_CLANG" "$@"

@@ -3,8 +3,13 @@
 # Usage: scripts/swift.sh build|run|test [OPTION]...
 # A plain `swift` works as well, but a change between the two makes SwiftPM compile that code again.
 set -euo pipefail
-cd "$(dirname "$0")/.."
+cd -P "$(dirname "$0")/.."
 # The compiler that SwiftPM would choose. A `swift` on the PATH may be only a launcher, as with swiftly.
 resources=$(swift -print-target-info | sed -n 's/.*"runtimeResourcePath": "\(.*\)".*/\1/p')
 export ETCD_SWIFT_CLANG=${CC:-$resources/../../bin/clang}
-CC=$PWD/scripts/clang.sh exec swift "$@"
+export ETCD_SWIFT_ROOT=$PWD
+# SwiftPM compiles a file again if its command changes, so the command must identify the real compiler.
+identity=$({ stat -L -c '%n %s %Y' "$(command -v "$ETCD_SWIFT_CLANG")"; cat scripts/clang.sh; } | sha256sum)
+export CC=$PWD/.build/compilers/${identity:0:16}/clang
+mkdir -p "${CC%/*}" && ln -sf "$PWD/scripts/clang.sh" "$CC"
+exec swift "$@"

@@ -3,5 +3,8 @@
 # stages; the code is in scripts/runner.
 set -euo pipefail
 cd "$(dirname "$0")/.."
-command -v python3 >/dev/null || scripts/install.sh python3
+if ! command -v python3 >/dev/null; then
+    echo "The tests need python3." >&2
+    [ "$*" != quick ] && scripts/install.sh python3 || exit 1
+fi
 exec python3 -u scripts/runner "$@"

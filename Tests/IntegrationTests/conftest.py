@@ -3,12 +3,15 @@ the end of every running member's log, tests that share servers run in one proce
 listed reason."""
 
 import os
+import signal
 import subprocess
 
 import pytest
 
 import harness
 import skips
+
+REPEATED_TIMEOUT_SECONDS = 60
 
 
 def pytest_report_header():
@@ -54,6 +57,8 @@ def shared_by(item):
 def pytest_runtest_setup(item):
     marker = item.get_closest_marker("release")
     harness.release = marker.args[0] if marker else None
+    # pytest-timeout interrupts a test once, which may then hang again while it waits for its threads.
+    signal.setitimer(signal.ITIMER_REAL, signal.getitimer(signal.ITIMER_REAL)[0], REPEATED_TIMEOUT_SECONDS)
 
 
 def without_unlisted_skip(report):

@@ -15,6 +15,7 @@ attempt. What this machine cannot run is left out and named; with CI=true, that 
 
 import os
 import shutil
+import signal
 import sys
 import tempfile
 
@@ -119,6 +120,7 @@ class Run:
 
     def test_program(self):
         if self.program:
+            self.report.omissions.append(f"the release build, because ETCD_SWIFT_BINARY names {self.program}")
             self.program, is_built = os.path.abspath(self.program), True
         elif machine.IS_DEBIAN and not machine.missing(*machine.PORTABLE_PROGRAM):
             is_built = self.build("release build", "scripts/build.sh")
@@ -138,7 +140,7 @@ class Run:
             integration.run(stage, self.folders, markers, environment, integration.SIDE_BY_SIDE)
         if self.has_long_tests:
             with self.report.stage("those run alone") as stage:
-                integration.run(stage, self.folders, "alone", environment)
+                integration.run(stage, self.folders, "alone", environment, may_be_empty=True)
 
 
 def main(words):
@@ -154,6 +156,7 @@ def main(words):
         print("swift is not on the PATH; install Swift 6.3 from https://www.swift.org/install", file=sys.stderr)
         return 1
     report, repetition = run.report, commands.shell_line(["scripts/test.sh", *words])
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
     try:
         run.run()
     except KeyboardInterrupt:

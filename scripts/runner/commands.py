@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 CORES = len(os.sched_getaffinity(0))
 # For builds and whole runs of tests. A single test has a much shorter limit of its own.
-LIMIT_SECONDS = 2 * 3600
+LIMIT_SECONDS = 3600
 
 
 class Result(NamedTuple):

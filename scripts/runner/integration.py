@@ -14,7 +14,7 @@ SIDE_BY_SIDE = ["-n", str(min(5 * commands.CORES, 16)), "--dist", "loadgroup", "
 NO_TESTS = "exit code 5"
 
 
-def run(stage, folders, markers, environment, options=()):
+def run(stage, folders, markers, environment, options=(), may_be_empty=False):
     """Runs the tests of `folders` that the expression `markers` selects."""
     words = [PYTEST, "-q", "-rfE", "--continue-on-collection-errors", "-m", markers, *options,
              *(f"{FOLDER}/{folder}" for folder in folders)]
@@ -36,7 +36,8 @@ def run(stage, folders, markers, environment, options=()):
             stage.skips.append(report["longrepr"][2].removeprefix("Skipped: "))
         else:
             stage.fail(reason_of(report), commands.shell_line([PYTEST, f"{FOLDER}/{test}"], environment))
-    if error and error != NO_TESTS and not (error == "exit code 1" and stage.failures):
+    is_explained = (error == NO_TESTS and may_be_empty) or (error == "exit code 1" and stage.failures)
+    if error and not is_explained:
         stage.fail(f"pytest has failed: {error}", commands.shell_line(words, environment))
 
 

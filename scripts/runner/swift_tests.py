@@ -70,7 +70,8 @@ class Target:
 
     def _run_remaining_tests(self):
         """Runs one process. Returns whether it has ended in a test, so that others may be left."""
-        done = [word for test in {*self.started, *self.skips} for word in ("--skip", pattern(test))]
+        earlier = {*self.started, *self.skips}
+        done = [word for test in earlier for word in ("--skip", pattern(test))]
         with tempfile.NamedTemporaryFile("r") as events:
             result = commands.run(
                 [*PROGRAM, "--no-parallel", "--filter", f"^{self.name}\\.", *done,
@@ -85,7 +86,7 @@ class Target:
             self.problems[running] = f"the process has ended in a test: {reason}"
         elif result.error and not has_issues:
             self.problems[f"{self.name}."] = f"{self.name} has failed outside its tests: {reason}"
-        return bool(running)
+        return running is not None and running not in earlier
 
     def _read(self, records):
         """Takes in the event stream of Swift Testing. Returns the test that has not ended, if there is

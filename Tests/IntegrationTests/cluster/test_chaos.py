@@ -7,6 +7,6 @@ import harness
 
 def test_kills_under_load():
     with harness.Cluster(3) as cluster:
-        run = chaos.Chaos(cluster, harness.SEED)
+        run = chaos.Chaos(cluster, harness.SEED, request_seconds=3)
         run.run(chaos.rounds_of(4))
         assert not run.ledger.violations, "\n".join(run.ledger.violations)

@@ -16,6 +16,7 @@ import harness
 import releases
 from v3_client import Client
 
+CHANCE = random.Random(harness.SEED)
 pytestmark = pytest.mark.skipif(harness.TESTING_REFERENCE, reason="etcd does otherwise")
 
 SECONDS = float(os.environ.get("ETCD_SWIFT_FALSE_ALARM_SECONDS", "0"))
@@ -113,16 +114,16 @@ def churn(member):
     def run():
         with Client(member.client) as client:
             while not stopping.is_set():
-                for _ in range(random.randrange(1, 30)):
-                    last = client.call("Put", key=f"k{random.randrange(20)}", timeout=2,
-                                       value=os.urandom(random.choice([10, 20_000])))
-                if random.random() < 0.6:
-                    end = random.choice(["k15", "l"])
+                for _ in range(CHANCE.randrange(1, 30)):
+                    last = client.call("Put", key=f"k{CHANCE.randrange(20)}", timeout=2,
+                                       value=os.urandom(CHANCE.choice([10, 20_000])))
+                if CHANCE.random() < 0.6:
+                    end = CHANCE.choice(["k15", "l"])
                     last = client.call("DeleteRange", key="k", range_end=end, timeout=2)
-                if last.ok and random.random() < 0.6:
-                    revision = max(1, last.header.revision - random.choice([0, 0, 1, 5]))
+                if last.ok and CHANCE.random() < 0.6:
+                    revision = max(1, last.header.revision - CHANCE.choice([0, 0, 1, 5]))
                     client.call("Compact", revision=revision, timeout=2)
-                stopping.wait(random.random())
+                stopping.wait(CHANCE.random())
 
     with concurrent.futures.ThreadPoolExecutor() as pool:
         task = pool.submit(run)

@@ -25,6 +25,7 @@ import harness
 import rawhttp
 from notify_socket import NotifySocket
 
+CHANCE = random.Random(harness.SEED)
 pytestmark = pytest.mark.skipif(harness.TESTING_REFERENCE, reason="etcd repairs nothing")
 
 REPAIRED = "repaired the member; check its disk"
@@ -207,8 +208,8 @@ def test_under_load(closing):
     steps = [("database", True, True), ("log", True, True), ("database", False, False)]
     while steps or time.monotonic() < end:
         kind, is_running, leads = steps.pop(0) if steps else (
-            random.choice(["database", "log", "rollback"]), random.random() < 0.5, random.random() < 0.3)
-        member = random.choice(cluster.ours)
+            CHANCE.choice(["database", "log", "rollback"]), CHANCE.random() < 0.5, CHANCE.random() < 0.3)
+        member = CHANCE.choice(cluster.ours)
         if leads:
             cluster.offer_leadership(member)
         role = "leader" if member is cluster.leader() else "follower"

@@ -127,7 +127,6 @@ def unpacked(request, tmp_path_factory):
     return place / program, place / documents
 
 
-@pytest.mark.long_except("deb", "rpm")
 def test_packed_program_is_the_tested_one(unpacked):
     program, _ = unpacked
     assert checksum(program) == checksum(harness.OURS)

@@ -64,8 +64,7 @@ def test_blocks_that_run_elsewhere():
 
 def test_first_five_minutes(terminal, tmp_path):
     shutil.copytree(harness.ROOT / "scripts", tmp_path / "scripts")
-    (tmp_path / "bin/swift").write_text(SWIFT)
-    (tmp_path / "bin/swift").chmod(0o755)
+    (tmp_path / "scripts/swift.sh").write_text(SWIFT)
     first, second = terminal("first"), terminal("second")
     first.enter(COMMANDS["run"])
     wait_for_member(second)

@@ -16,13 +16,13 @@ def script(tmp_path):
     (tmp_path / "scripts").mkdir()
 
     def run(name, *arguments, **bodies):
-        shutil.copy(harness.ROOT / "scripts" / name, tmp_path / "scripts")
-        for tool in ("scripts/install.sh", "scripts/swift.sh", "nproc"):
+        for tool in ("scripts/install.sh", "scripts/swift.sh", "swift", "clang", "nproc"):
             body = bodies.get(pathlib.Path(tool).stem, f'echo "{tool} $*"')
             (tmp_path / tool).write_text(f"#!/bin/sh\n{body}\n")
             (tmp_path / tool).chmod(0o755)
+        shutil.copy(harness.ROOT / "scripts" / name, tmp_path / "scripts")
         return harness.run([tmp_path / "scripts" / name, *arguments],
-                           environment={"PATH": f"{tmp_path}:{os.environ['PATH']}"})
+                           environment={"PATH": f"{tmp_path}:{os.environ['PATH']}", "CC": "clang"})
     return run
 
 
@@ -69,7 +69,8 @@ class Clone:
         done = harness.run(
             ["env", "-C", self.root, self.root / "scripts/clang.sh", "-g", *options, "-c", self.sources / "value.c",
              "-o", self.root / "value.o"],
-            environment={"ETCD_SWIFT_CLANG": str(self.compiler), "XDG_CACHE_HOME": str(self.cache)})
+            environment={"ETCD_SWIFT_CLANG": str(self.compiler), "ETCD_SWIFT_ROOT": str(self.root),
+                         "XDG_CACHE_HOME": str(self.cache)})
         assert done.returncode == 0, done.stderr
         return (self.root / "value.o").read_bytes(), not self.calls.read_text()
 
@@ -91,3 +92,13 @@ def test_cache_serves_other_clones_and_is_never_stale(tmp_path):
     shutil.rmtree(first.cache)
     first.cache.write_text("no directory")
     assert b"first" in first.compile("-O2")[0]
+
+
+def test_another_compiler_changes_the_commands_of_swiftpm(script, tmp_path):
+    shutil.copy(harness.ROOT / "scripts/clang.sh", tmp_path / "scripts")
+
+    def command(compiler):
+        done = script("swift.sh", swift='echo "$CC"', clang=compiler)
+        assert done.returncode == 0 and os.path.samefile(done.stdout.strip(), tmp_path / "scripts/clang.sh")
+        return done.stdout
+    assert command("first") != command("another one")

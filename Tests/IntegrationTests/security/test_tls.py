@@ -128,11 +128,10 @@ def differences(answers):
 
 
 @needs_references
-@pytest.mark.long
-def test_who_is_let_in(world, closing):
-    members = {}
-    for release, binary in PROGRAMS.items():
-        members[release] = closing(secure(world, binary)).start()
+@pytest.mark.parametrize("etcd", ["3.4", "3.5"])
+@pytest.mark.long_except("3.5")
+def test_who_is_let_in(world, closing, etcd):
+    members = {release: closing(secure(world, PROGRAMS[release])).start() for release in ("ours", etcd)}
     for member in members.values():
         member.wait_ready()
     found = {release: verdicts(member, world, world.clients, with_tool=True)

@@ -63,8 +63,8 @@ class Ledger:
 
 
 class Chaos:
-    def __init__(self, cluster, seed):
-        self.cluster = cluster
+    def __init__(self, cluster, seed, request_seconds=REQUEST_SECONDS):
+        self.cluster, self.request_seconds = cluster, request_seconds
         self.random = random.Random(seed)
         self.ledger = Ledger()
         self.stopping = threading.Event()
@@ -85,7 +85,7 @@ class Chaos:
             started = time.monotonic()
             try:
                 answer = rawhttp.request(member.address, "PUT", member.key(key),
-                                         form={"value": value}, timeout=REQUEST_SECONDS)
+                                         form={"value": value}, timeout=self.request_seconds)
                 done = answer.status in (200, 201)
             except ConnectionRefusedError:
                 # Never sent: the value is free to be used again.
@@ -119,11 +119,10 @@ class Chaos:
             if value is not None:
                 self.ledger.read(key, floor, value, f"quorum read at {member.name}")
 
-    @staticmethod
-    def value_of(member, key):
+    def value_of(self, member, key):
         """The value of a quorum read, 0 for no key, None for no answer."""
         answer = rawhttp.request(member.address, "GET", member.key(key) + "?quorum=true",
-                                 timeout=REQUEST_SECONDS)
+                                 timeout=self.request_seconds)
         if answer.status == 200:
             return int(answer.json()["node"]["value"])
         if answer.status == 404 and answer.json().get("errorCode") == 100:

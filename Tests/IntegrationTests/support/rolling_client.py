@@ -17,6 +17,8 @@ import time
 os.environ.setdefault("PROTOCOL_BUFFERS_PYTHON_IMPLEMENTATION", "python")
 import grpc  # noqa: E402 (after its settings)
 
+random.seed(os.environ.get("ETCD_SWIFT_SEED", "1"))
+
 SECONDS = 5
 # As in rolling.py.
 LEASE_SECONDS = 60

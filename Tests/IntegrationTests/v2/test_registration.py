@@ -26,7 +26,7 @@ def register(addresses, key, ttl, beats, pause, reports):
             address = addresses[attempt % len(addresses)]
             before = time.time()
             try:
-                answer = rawhttp.request(address, "PUT", "/v2/keys" + key, form=fields, timeout=1)
+                answer = rawhttp.request(address, "PUT", "/v2/keys" + key, form=fields, timeout=5)
                 if answer.status in (200, 201):
                     return before, time.time()
             except OSError:
