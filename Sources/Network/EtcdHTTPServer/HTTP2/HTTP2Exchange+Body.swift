@@ -153,6 +153,7 @@ extension HTTP2Exchange {
     }
 
     private func respondTooLarge() {
+        exceedsLimit = true
         respond(
             status: 413, headers: ["Content-Type": "text/plain; charset=utf-8"],
             body: ByteBuffer(string: HTTP1ErrorResponse.bodyTooLarge.body))

@@ -24,6 +24,8 @@ final class HTTP2Exchange: HTTP2Stream, HTTPResponder {
     /// Size of the part that the sink is processing.
     var bytesInSink = 0
     var isFeeding = false
+    /// Whether the body was too large, so that no more of it is to be read.
+    var exceedsLimit = false
 
     // The response.
     private var parts = CircularBuffer<ByteBuffer>(initialCapacity: 0)
@@ -120,8 +122,7 @@ final class HTTP2Exchange: HTTP2Stream, HTTPResponder {
     override var awaitsClient: Bool { !sinkIsBusy && super.awaitsClient }
 
     override var canDiscardRest: Bool {
-        guard case .discarding = body, let remainingLength else { return false }
-        return remainingLength <= HTTP2Limits.discardedBodyBytes && !fields.expectsContinue
+        if case .discarding = body { !fields.expectsContinue && !exceedsLimit } else { false }
     }
 
     override var abandonedBytes: Int {

@@ -26,8 +26,6 @@ enum HTTP2Limits {
     static let yieldDelay = TimeAmount.microseconds(5)
     /// Body parts that wait for a slow handler are joined up to this size.
     static let joinedPartBytes = 16 << 10
-    /// The longest rest of a request body that is received and discarded after an early response.
-    static let discardedBodyBytes = 64 << 10
     /// Unsent body bytes of one stream at which `isWritable` becomes false, and true again.
     static let streamHighWater = 256 << 10
     static let streamLowWater = 64 << 10

@@ -108,11 +108,12 @@ extension HTTP2Session {
         flushSoon()
     }
 
-    /// Handles the end of a response. If the client is still sending its request, resets the
-    /// stream, unless the rest is short. curl 7.88 takes such a reset for a failure of the request.
+    /// Handles the end of a response. If the client is still sending its request, discards the
+    /// rest if possible, because curl 7.88 takes a reset for a failure of the request.
     func responseSent(_ stream: HTTP2Stream) {
         guard !stream.requestHasEnded else { return }
-        if stream.canDiscardRest { stream.discardRest() } else { reset(stream, NGHTTP2_NO_ERROR) }
+        if stream.canDiscardRest, !loop.isDraining { return stream.discardRest() }
+        reset(stream, NGHTTP2_NO_ERROR)
     }
 
     private static let supplyBody: nghttp2_data_source_read_callback = {

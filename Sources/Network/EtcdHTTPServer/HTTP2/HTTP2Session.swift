@@ -323,6 +323,7 @@ final class HTTP2Session: ChannelDuplexHandler, ServerConnection, RequestHolder 
     func drain() {
         guard phase < .announcingShutdown else { return }
         advance(to: .announcingShutdown)
+        for stream in streams where stream.isDiscardingRest { reset(stream, NGHTTP2_NO_ERROR) }
         nghttp2_submit_shutdown_notice(session)
         // Otherwise libnghttp2 would send the ping before the GOAWAY.
         flush()

@@ -94,7 +94,7 @@ package class HTTP2Stream {
         !requestHasEnded && (isDiscardingRest || headBytes + collectedBytes > 0)
     }
 
-    /// Whether the rest of the request is short, on its way, and of no use to the handler.
+    /// Whether the rest of the request is on its way, and of no use to the handler.
     var canDiscardRest: Bool { false }
 
     /// Keeps the stream open after its response, within the limits of unfinished requests.

@@ -115,19 +115,18 @@ struct UnfinishedRequestsTests {
     }
 
     /// curl 7.88 drops a complete response if the stream is reset before it has sent its request.
-    @Test("after an early response, HTTP/2 waits for a short body instead of resetting the stream")
+    @Test("after an early response, HTTP/2 discards the body instead of resetting the stream")
     func earlyResponse() throws {
         let client = try ServedConnection()
         let heads = [
-            (1, "2", []), (3, "2", []), (5, "2", []), (7, "70000", []),
-            (9, "2", [("expect", "100-continue")]),
+            (1, "2", []), (3, "200000", []), (5, "2", []), (7, "2", [("expect", "100-continue")]),
         ].flatMap { (stream: UInt32, length, fields: [(String, String)]) in
             HTTP2Wire.request(
                 "POST", "/early", stream: stream, ends: false,
                 fields: [("content-length", length)] + fields)
         }
         try client.send(Self.http2 + heads)
-        #expect(try resets(client) == [7, 9])
+        #expect(try resets(client) == [7])
         // After an error, curl may end the request without its body.
         try client.send(
             HTTP2Wire.data("ab", stream: 1, ends: true) + HTTP2Wire.data("", stream: 3, ends: true))
@@ -135,6 +134,11 @@ struct UnfinishedRequestsTests {
         wait(client, seconds: 32)
         let noError = HTTP2Wire.frame(type: 3, stream: 5, [0, 0, 0, 0])
         #expect(try client.channel.sentBytes() == noError && client.isOpen)
+        // A member that stops does not wait for such a body.
+        try client.send(HTTP2Wire.request("POST", "/early", stream: 9, ends: false))
+        #expect(try resets(client) == [])
+        client.loop.drain()
+        #expect(try resets(client) == [9])
     }
 
     @Test("a header block of HTTP/2 that never ends closes its connection")
