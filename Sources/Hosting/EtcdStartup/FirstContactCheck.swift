@@ -82,6 +82,10 @@ package final class FirstContactCheck: PeerTransportDelegate {
     }
 
     private func deliver(_ message: Message) {
+        // A rejection would raise this member's term, and its next start would have no check. The
+        // peer with the higher term can campaign instead.
+        let isRejection = message.kind == .preVoteResponse && message.reject
+        if isRejection, !hasEnded.load(ordering: .acquiring) { return }
         if ![.preVote, .preVoteResponse, .vote].contains(message.kind) {
             hasEnded.store(true, ordering: .releasing)
         }
