@@ -13,6 +13,7 @@ attempt. What this machine cannot run is left out and named; with CI=true, that 
   quick        the lint and most Swift tests; installs nothing
   threads      the Swift tests of concurrent code with the thread sanitizer; only on request"""
 
+import contextlib
 import os
 import shutil
 import signal
@@ -156,10 +157,11 @@ def main(words):
         print("swift is not on the PATH; install Swift 6.3 from https://www.swift.org/install", file=sys.stderr)
         return 1
     report, repetition = run.report, commands.shell_line(["scripts/test.sh", *words])
-    signal.signal(signal.SIGTERM, signal.default_int_handler)
-    try:
+    for number in (signal.SIGINT, signal.SIGTERM):
+        signal.signal(number, lambda *_: commands.interrupted.set())
+    with contextlib.suppress(KeyboardInterrupt):
         run.run()
-    except KeyboardInterrupt:
+    if commands.interrupted.is_set():
         report.fail("the run was interrupted", repetition)
     if os.environ.get("CI") == "true" and report.omissions and not report.failures:
         report.fail("with CI=true, nothing may be left out", f"CI=true {repetition}")

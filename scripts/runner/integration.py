@@ -9,7 +9,9 @@ import commands
 FOLDER = "Tests/IntegrationTests"
 PYTEST = ".build/venv/bin/pytest"
 # Most tests wait much of their time, for elections, timeouts and ends of leases.
-SIDE_BY_SIDE = ["-n", str(min(5 * commands.CORES, 16)), "--dist", "loadgroup", "--no-loadscope-reorder"]
+SIDE_BY_SIDE = ["-n", str(min(5 * commands.CORES, 16)), "--dist", "loadgroup", "--no-loadscope-reorder",
+                # A new process would give a second attempt to the test that has killed the old one.
+                "--max-worker-restart=0"]
 # The exit code of pytest if no test has the chosen markers.
 NO_TESTS = "exit code 5"
 
@@ -39,6 +41,11 @@ def run(stage, folders, markers, environment, options=(), may_be_empty=False):
     is_explained = (error == NO_TESTS and may_be_empty) or (error == "exit code 1" and stage.failures)
     if error and not is_explained:
         stage.fail(f"pytest has failed: {error}", commands.shell_line(words, environment))
+    elif not results and not may_be_empty:
+        stage.fail("pytest has run no test", commands.shell_line(words, environment))
+    elif any(report.get("when") == "???" for report in reports):
+        stage.fail("a process of pytest has died, so that some tests have not run",
+                   commands.shell_line(words, environment))
 
 
 def without_group(test):

@@ -22,12 +22,9 @@ def run(stage, omitted_targets=()):
         print(listing.output)
         stage.fail(f"cannot list the Swift tests: {listing.error or 'there are none'}", "scripts/swift.sh test list")
         return
-    pool = concurrent.futures.ThreadPoolExecutor(commands.CORES)
-    try:
+    with concurrent.futures.ThreadPoolExecutor(commands.CORES) as pool:
         for target in pool.map(lambda name: Target(name).run(), targets):
             target.add_to(stage)
-    finally:
-        pool.shutdown(cancel_futures=True)
 
 
 def run_programs(stage):
@@ -55,7 +52,7 @@ class Target:
 
     def run(self):
         began = time.monotonic()
-        while self._run_remaining_tests():
+        while self._run_remaining_tests() and not commands.interrupted.is_set():
             pass
         self.seconds = time.monotonic() - began
         return self

@@ -191,7 +191,7 @@ def test_certificate_while_users_are_added(tmp_path, closing):
     assert [kv.version for kv in observer.keys("key/")] == [1] * 40
 
 
-def test_renewals_through_the_proxy_of_etcd(start, closing):
+def test_renewals_through_the_proxy_of_etcd(start, closing, reference):
     """It cancels a renewal whose request stream has ended."""
     member = start()
     proxy = closing(Proxy(REFERENCE, [member.client])).start()

@@ -40,7 +40,7 @@ STAND_INS = {
     ".build/debug/etcd-swift": "", ".build/debug/EmbeddedReplica": "echo start 2",
     ".build/release/etcd-sim": "echo '2 passed, 0 failed'", ".build/release/etcd-swift": "",
     ".build/portable/etcd-swift": "", ".build/venv/bin/pytest": f'exec {sys.executable} -m pytest "$@" -n 1',
-    "bin/swift": "", "bin/apt-get": "", "bin/sudo": 'exec "$@"', "bin/python3": f'exec {sys.executable} "$@"'}
+    "bin/swift": "", "bin/apt-get": "", "bin/sudo": "", "bin/python3": f'exec {sys.executable} "$@"'}
 PASSING = """
 import pytest
 def test_passes(): pass
@@ -158,3 +158,22 @@ def test_quick_installs_nothing_and_needs_no_release_build(tree):
     assert code == 0 and "lint.sh" in output and "installing" not in output and "release" not in output, output
     code, output = tree.run("scripts/test.sh quick", MISSING="--build")
     assert code == 1 and "scripts/install.sh --build" in output
+
+
+def test_run_without_results_or_with_lost_ones_fails(tree):
+    code, output = tree.run("scripts/test.sh v2", PYTEST_ADDOPTS="--collect-only")
+    assert code == 1 and "pytest has run no test" in output, output
+    tree.write("Tests/IntegrationTests/v2/test_dying.py",
+               "import os\ndef test_dies(): os.system('echo >>attempts'); os.kill(os.getpid(), 9)")
+    code, output = tree.run("scripts/test.sh v2")
+    assert code == 1 and "some tests have not run" in output and "test_dying.py::test_dies\n" in output, output
+    assert (tree.root / "attempts").read_text() == "\n"
+
+
+def test_signal_ends_the_run_with_its_results(tree):
+    tree.program(".build/release/etcd-sim", """case $* in
+        --workers*--mutations*) echo 'etcd-sim --seed 7: a write is lost'; exit 1 ;;
+        *) kill $PPID; exec sleep 3000 ;;
+        esac""")
+    code, output = tree.run("scripts/test.sh simulation")
+    assert code == 1 and "a write is lost\n    .build" in output and "the run was interrupted" in output, output

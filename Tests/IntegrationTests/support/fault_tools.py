@@ -216,6 +216,8 @@ def drop_responses(member, condition=""):
 
 def grouped(member):
     """Lets a member run in a group of its own."""
+    if os.geteuid() != 0:
+        pytest.skip("needs root")
     member.group = new_group()
     member.wrapper = in_group(member.group)
     return member
