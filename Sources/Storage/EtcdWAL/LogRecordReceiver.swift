@@ -30,6 +30,11 @@ extension LogRecordReceiver {
             case .state:
                 let state = try HardState(decoding: record.data)
                 if let problem = problem(state.term, state.commit) { return problem }
+                // The checksum does not cover the type of a record, and one bit turns that of an
+                // entry into this one.
+                if state.term == 0 || record.data.count > state.encodedSize {
+                    return "a record has the type of a hard state, but other content"
+                }
                 hardState = state
                 return nil
             case .entry:

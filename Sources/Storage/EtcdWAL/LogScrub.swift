@@ -1,6 +1,7 @@
 //  Verifies the log and the snapshot file as the device has them, in steps, while they are in use.
 
 import EtcdProto
+import Raft
 package import RuntimeCore
 
 /// A place between two records.
@@ -36,6 +37,7 @@ package struct LogScrub: Sendable {
     package private(set) var isComplete = false
     private let log: DurableLog
     private var position: LogPosition
+    private var content = LogSequence()
 
     package init(_ log: DurableLog) {
         self.log = log
@@ -65,7 +67,7 @@ package struct LogScrub: Sendable {
             return needed.snapshot == log.snapshot ? StorageDamage(.database, problem) : nil
         }
         if needed.firstSegment <= position.segment { return StorageDamage(.log, problem) }
-        position = LogPosition(segment: needed.firstSegment)
+        (position, content) = (LogPosition(segment: needed.firstSegment), LogSequence())
         return nil
     }
 
@@ -139,10 +141,51 @@ package struct LogScrub: Sendable {
             } else if record.crc != CRC32C.extend(position.checksum ?? 0, with: record.data) {
                 return "a record does not match its checksum"
             }
+            if let problem = content.check(record, at: position.offset) { return problem }
             reader.accept(frame)
             bytes += reader.offset - position.offset
             (position.offset, position.checksum) = (reader.offset, record.crc)
         }
+        return nil
+    }
+}
+
+/// Decodes consecutive records as a start does, without keeping them. That finds a changed type,
+/// which the checksum of a record does not cover.
+private struct LogSequence: LogRecordReceiver, Sendable {
+    /// The types of the first records of each segment.
+    private static let head: [WALRecord.Kind] = [.crc, .metadata]
+
+    var metadata: Bytes?
+    var hardState = HardState.initial
+    /// The last entry or a later snapshot; `nil` before the first entry.
+    private var lastIndex: LogIndex?
+    private var recordsInSegment = 0
+
+    /// Returns what is wrong with the record at `offset` of its segment, if anything.
+    mutating func check(_ record: WALRecord, at offset: Int) -> String? {
+        if offset == 0 { recordsInSegment = 0 }
+        defer { recordsInSegment += 1 }
+        if let expected = Self.head.dropFirst(recordsInSegment).first, record.kind != expected {
+            return "the head of the segment has a record of another type"
+        }
+        return take(record)
+    }
+
+    mutating func take(_ entry: Entry) -> String? {
+        if entry.term == 0 || entry.index <= hardState.commit
+            || entry.kind == .confChange && entry.data.isEmpty
+        {
+            return "a record has the type of an entry, but other content"
+        }
+        guard let last = exchange(&lastIndex, with: entry.index), entry.index > last.next else {
+            return nil
+        }
+        return "entry \(entry.index) follows entry \(last)"
+    }
+
+    mutating func take(_ snapshot: WALSnapshot) -> String? {
+        lastIndex = lastIndex.map { max($0, snapshot.index) }
         return nil
     }
 }

@@ -53,6 +53,21 @@ import Testing
         #expect(try finding() == nil)
     }
 
+    @Test("a changed type of a record is damage, although no checksum covers it")
+    func types() throws {
+        for path in fixture.segments.map(fixture.path) {
+            let intact = try fixture.disk.contents(of: path)
+            for offset in frameOffsets(intact).dropLast() {
+                for bit in 0..<3 {
+                    // The type follows the length and one tag.
+                    fixture.disk[path]?[offset + 9] ^= 1 << bit
+                    #expect(try finding() == .log, "bit \(bit) at \(offset) of \(path)")
+                    fixture.disk[path] = intact
+                }
+            }
+        }
+    }
+
     @Test("a changed snapshot file is damage to the applied state")
     func snapshotFile() throws {
         let name = try #require(try fixture.disk.list("/snap").first)
