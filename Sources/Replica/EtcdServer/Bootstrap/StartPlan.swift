@@ -92,7 +92,12 @@ package struct StartPlan {
         {
             throw StorageMismatch(path: database.path, description: "\(database.path): \(damage)")
         }
-        if isSnapshotRebuilt { rebuildSnapshot(at: start, from: database) }
+        guard isSnapshotRebuilt else { return }
+        let keys = try? V2KeysRecords.load(unlocked: database.path, in: fileSystem)
+        if let keys, keys.status.index <= database.applied, rebuildSnapshot(at: start, from: keys) {
+            return
+        }
+        rebuildSnapshot(at: start, from: database)
     }
 
     /// Returns the entries if they are intact, and rebuild the database from nothing; otherwise
@@ -138,15 +143,31 @@ package struct StartPlan {
         return (try? file?.content.get())?.data.isEmpty == true
     }
 
+    /// Makes a snapshot as of the saved v2 keys, which contain the membership of their time. A
+    /// later one would skip v2 requests that they lack.
+    ///
+    /// - Returns: false if the keys are outdated, or not of this log.
+    private mutating func rebuildSnapshot(
+        at record: WALSnapshot, from keys: (status: V2KeysStatus, store: Bytes)
+    ) -> Bool {
+        var metadata = SnapshotMetadata(index: keys.status.index, term: keys.status.term)
+        let term = metadata.index == record.index ? record.term : contents.term(at: metadata.index)
+        guard keys.status.isCurrent, term == metadata.term,
+            let cluster = try? V2State().restore(Snapshot(metadata: metadata, data: keys.store))
+                .get(), !cluster.members.isEmpty
+        else { return false }
+        metadata.confState = ConfState(cluster)
+        contents.entries.removeFirst(metadata.index - record.index)
+        snapshot = Snapshot(metadata: metadata, data: ClusterRecords.saved(cluster))
+        return true
+    }
+
     /// Makes a snapshot with the membership in the database. It is that of the last membership
     /// change which the database contains, because a replay would judge that change by its result.
     private mutating func rebuildSnapshot(at record: WALSnapshot, from database: StoredDatabase) {
         var cluster = database.cluster
         var metadata = SnapshotMetadata(
-            confState: ConfState(
-                voters: cluster.members.filter { !$0.isLearner }.map(\.id),
-                learners: cluster.members.filter(\.isLearner).map(\.id)),
-            index: record.index, term: record.term)
+            confState: ConfState(cluster), index: record.index, term: record.term)
         if let change = contents.entries.last(where: {
             $0.kind != .normal && $0.index <= database.applied && !database.isReceived
         }) {
@@ -195,7 +216,8 @@ struct StoredDatabase {
                 part: .database)
         }
         throw mismatch(
-            "the newest snapshot is at \(snapshot.index) (failed to find database snapshot file)",
+            "the newest snapshot is at \(snapshot.index), so the start has failed to find database "
+                + "snapshot file (snap: snapshot file doesn't exist)",
             in: .database)
     }
 
@@ -282,5 +304,13 @@ extension WALContents {
 extension WALSnapshot {
     init(_ metadata: SnapshotMetadata) {
         self.init(index: metadata.index, term: metadata.term, confState: metadata.confState)
+    }
+}
+
+extension ConfState {
+    init(_ cluster: Cluster) {
+        self.init(
+            voters: cluster.members.filter { !$0.isLearner }.map(\.id),
+            learners: cluster.members.filter(\.isLearner).map(\.id))
     }
 }
