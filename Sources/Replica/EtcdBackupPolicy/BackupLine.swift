@@ -20,7 +20,7 @@ package struct BackupLine: Sendable {
 
 extension StoredBackup {
     /// The key by which the backups of a line are sorted.
-    var order: (UInt64, String) { (name.index, file.name) }
+    var order: (UInt64, String, Int) { (name.index, file.name, file.size) }
 }
 
 /// The random number that distinguishes histories with the same cluster id: a request to set it, or

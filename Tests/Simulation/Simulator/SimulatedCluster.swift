@@ -333,7 +333,7 @@ final class SimulatedCluster {
         case .termStarted: try process.procedures.versionMonitor?.run(.termStarted)
         case .removed:
             trace.add(time.now, member.number, "removed; stops")
-            member.isRetired = true
+            (member.isRetired, member.wasRemoved) = (true, true)
             member.kill()
         case .failed(let reason):
             if plan.damage != nil, let damage = process.replica.status.damage {

@@ -196,6 +196,8 @@ final class SimulatedMember {
     private(set) var promise = Promise()
     /// Removed from the cluster, or stopped by a fatal error.
     var isRetired = false
+    /// It has applied its own removal.
+    var wasRemoved = false
     /// Its removal was requested.
     var isLeaving = false
     /// The last entry whose response this member has sent since its disk last lost or rejected a

@@ -124,6 +124,11 @@ package struct Simulation {
         if plan.releases.kind == .mixed { planReleaseChange() }
         while cluster.time.now < end, try step(until: end) {}
         try heal()
+        if cluster.hasLostLastRemoval {
+            cluster.trace.add(cluster.time.now, nil, "the last member needs --force-new-cluster")
+            try workload.checkLinearizable()
+            return try kv.checkLinearizable()
+        }
         if plan.releases.kind == .mixed { try unifyReleases() }
         try settle()
         try checkLeadershipSettles()
@@ -456,4 +461,19 @@ package struct Simulation {
 
 extension SimulatedMember.Process {
     var v2State: V2State { replica.v2State }
+}
+
+extension SimulatedCluster {
+    /// Whether two members have shrunk to one, whose power has failed before it had synced that the
+    /// removal was committed. As with etcd, it then waits for the vote of the removed member, and
+    /// the manual has the step for its operator.
+    fileprivate var hasLostLastRemoval: Bool {
+        let remaining = members.filter { !$0.isRetired }
+        guard remaining.count == 1, let replica = remaining[0].process?.replica else {
+            return false
+        }
+        let voters = replica.members.list.filter { !$0.isLearner }
+        return voters.count == 2 && replica.status.committed < checkers.highestCommitted
+            && voters.contains { member($0.id)?.wasRemoved == true }
+    }
 }

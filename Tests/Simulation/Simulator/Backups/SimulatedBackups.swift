@@ -208,6 +208,8 @@ final class SimulatedBackups {
         cluster.trace.add(now, job.member.number, "saves \(name)")
         cluster.occurrences[.savedBackup] += 1
         store.write(file, at: now)
+        // It may replace a damaged file of the same name.
+        job.state.look.damaged.remove(name)
         let rarity = mutation == .trustsDamagedBackups ? 2 : 5
         if plan.damages, !cluster.isHealed, random.oneIn(rarity) { damage(file.name) }
         request(job) { [self] in

@@ -58,6 +58,7 @@ extension SimulatedCluster {
                 of: process, member: member.number, "before its release changes")
         }
         member.stop()
+        for peer in members { peer.process?.connectivity.disconnect(member.id) }
         member.release = release
         agenda.plan(.restart(member.number), at: time.now + nanoseconds)
     }

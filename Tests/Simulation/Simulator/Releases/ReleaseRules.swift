@@ -49,7 +49,8 @@ extension SimulatedCluster {
     ) -> Bool {
         if release.program == .etcdSwift { return true }
         if release.storesV2Keys { return permitsEtcd35(for: member, others, version) }
-        guard version >= .etcd36, !others.contains(where: \.isLeaving),
+        // During a downgrade, v2 requests in the old form may be on their way.
+        guard version >= .etcd36, !isDowngrading, !others.contains(where: \.isLeaving),
             !others.contains(where: { $0.release.program == .etcd && $0.release.storesV2Keys })
         else { return false }
         // A member that lagged behind may still send bare v2 requests.
