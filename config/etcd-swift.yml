@@ -23,7 +23,7 @@ election-timeout: 1000
 initial-election-tick-advance: true
 # From -100 to 100; of the healthy voters, one with the highest value leads.
 leader-priority: 0
-# Repair a damaged log or database from the other members.
+# Replace damaged files, from its own log or from the other members.
 auto-repair: true
 # Most repairs in 24 hours; at further damage the member stops.
 auto-repair-limit: 5

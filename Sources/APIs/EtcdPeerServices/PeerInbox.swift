@@ -1,5 +1,6 @@
 //  Passes events of the peer transport to the roles.
 
+package import EtcdMembership
 package import EtcdServer
 package import EtcdTransport
 package import Raft
@@ -44,6 +45,8 @@ package struct TransportConnectivity: PeerConnectivity {
     package func activeSince(_ id: MemberID) -> Instant? { transport.activeSince(id) }
 
     package func release(of id: MemberID) -> SemanticVersion? { transport.program(of: id)?.release }
+
+    package func history(of id: MemberID) -> HistoryID? { transport.program(of: id)?.history }
 
     package func v2Keys(of id: MemberID) -> PeerV2Keys {
         guard let program = transport.program(of: id) else { return .unknown }

@@ -22,7 +22,8 @@ package struct PeerRelay: QueryRelay, PromotionRelay, PeerStatusSource {
         loops: EventLoops
     ) {
         client = PeerServiceClient(
-            client: queries.client, clusterID: handler.members.clusterID, loops: loops.all)
+            client: queries.client, clusterID: handler.members.clusterID,
+            history: { handler.v3.historyID }, loops: loops.all)
         self.queries = queries
         self.transport = transport
         limit = .milliseconds(Int64(clamping: handler.requestTimeoutMilliseconds))

@@ -15,6 +15,15 @@ extension PeerTransport {
             sendSnapshot(message, database: database.map { SnapshotImage(pinned: $0) })
         }
     }
+
+    /// Sends the present database to a damaged member that has asked for it with `token`.
+    package func deliverDatabase(to id: MemberID, token: String, from member: MemberQueries)
+        async throws(DatabaseDelivery.Failure)
+    {
+        try await deliverDatabase(to: id, token: token) {
+            await member.database().map { SnapshotImage(pinned: $0) }
+        }
+    }
 }
 
 private struct SnapshotImage: DatabaseImage {

@@ -13,12 +13,32 @@ package struct StorageDamage: Error, Sendable, Equatable, CustomStringConvertibl
         case log
     }
 
-    package let part: Part
-    /// What is wrong and where, without keys or values.
-    package let description: String
+    /// The kind of proof, which decides what else could explain it.
+    package enum Evidence: Sendable, Equatable {
+        /// A file is missing, cannot be read, or fails its checksum.
+        case unreadable
+        /// Invalid bytes follow the last record of the log, as some disks leave them in a power
+        /// failure. They may also have replaced records.
+        case invalidEnd
+        /// The log is intact, but ends before the last entry that the database has applied.
+        case shortLog
+        /// The files are intact, but do not fit together. An operator may have put them there.
+        case mismatch
+        /// The files are intact, but peers that have reached this term and index contradict them.
+        /// The peers may be the ones that are wrong.
+        case peers(term: UInt64, index: UInt64)
+    }
 
-    package init(_ part: Part, _ description: String) {
+    package var part: Part
+    /// What is wrong and where, without keys or values.
+    package var description: String
+    package let evidence: Evidence
+
+    package init(_ part: Part, _ description: String, evidence: Evidence = .unreadable) {
         self.part = part
         self.description = description
+        self.evidence = evidence
     }
+
+    package var isFromPeers: Bool { if case .peers = evidence { true } else { false } }
 }

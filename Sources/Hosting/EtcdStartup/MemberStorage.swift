@@ -71,13 +71,15 @@ package struct MemberStorage: Sendable {
 
     /// Opens or creates the database for the log's latest snapshot.
     func openDatabase(
-        snapshot: SnapshotMetadata, cluster: Cluster, tokens: TokenKind, release: SemanticVersion
+        snapshot: SnapshotMetadata, committed: ArraySlice<Entry>, cluster: Cluster,
+        tokens: TokenKind, release: SemanticVersion
     ) throws(BootstrapError) -> V3State {
         let size = (try? fileSystem.info(directory.database))?.size ?? 0
         let database = try progress.during("reading the database", of: size) {
             () throws(BootstrapError) in
             try Bootstrap.openV3State(
-                directory, in: fileSystem, snapshot: snapshot, cluster: cluster,
+                directory, in: fileSystem, snapshot: snapshot, committed: committed,
+                cluster: cluster,
                 settings: V3State.Settings(config, tokens: tokens, release: release),
                 random: RandomSource(seed: SystemEntropy.seed()),
                 willReplace: { applied in

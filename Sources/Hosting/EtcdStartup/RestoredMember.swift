@@ -45,7 +45,8 @@ extension MemberStorage {
         var (opened, cluster) = try open(mode, v2State: v2State)
         let release = release(joined: joined, opened, snapshot: cluster)
         let database = try openDatabase(
-            snapshot: opened.snapshotMetadata, cluster: cluster, tokens: tokens, release: release)
+            snapshot: opened.snapshotMetadata, committed: opened.committed, cluster: cluster,
+            tokens: tokens, release: release)
         let applied = DatabaseRecords.membership(in: database.backend, otherwise: cluster)
         try ReleaseCheck.run(
             database, applied, own: release, newest: config.serverVersion, logger: logger)

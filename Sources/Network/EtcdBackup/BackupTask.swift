@@ -17,14 +17,14 @@ package struct BackupTask {
         /// Returns the member's history, with all writes acknowledged before.
         package let history: @Sendable () async throws -> BackupHistory
         /// Puts a request into the log.
-        package let propose: @Sendable (BackupEpoch) -> Void
+        package let propose: @Sendable (HistoryBranch) -> Void
         /// Returns the present state.
         package let open: @Sendable () async throws -> BackupImage
 
         package init(
             slot: @escaping @Sendable () -> (position: Int, voters: Int)?,
             suspects: @escaping @Sendable () -> [UInt64] = { [] },
-            propose: @escaping @Sendable (BackupEpoch) -> Void = { _ in },
+            propose: @escaping @Sendable (HistoryBranch) -> Void = { _ in },
             history: @escaping @Sendable () async throws -> BackupHistory,
             open: @escaping @Sendable () async throws -> BackupImage
         ) {
@@ -105,8 +105,8 @@ package struct BackupTask {
         case .remove(let file):
             try await store.remove(file.name)
             return .done
-        case .propose(let epoch):
-            member.propose(epoch)
+        case .propose(let branch):
+            member.propose(branch)
             return nil
         }
     }

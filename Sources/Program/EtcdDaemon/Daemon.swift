@@ -43,7 +43,8 @@ package enum Daemon {
         case .failure(let message, let exitCode):
             QueuedLog.reportFailure(message)
             return exitCode
-        case .run(let config, let notices):
+        case .run(var config, let notices):
+            if ProcessRestart.ignoresForce { config.forceNewCluster = false }
             return await run(config, notices: notices)
         }
     }

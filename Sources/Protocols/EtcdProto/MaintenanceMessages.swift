@@ -218,6 +218,9 @@ package struct HashKVResponse: ProtobufMessage {
     /// Another hash that a member with the same data may report; not part of the message. etcd's
     /// hash of a revision that deletes the last keys changes when that revision is compacted.
     package var equivalentHash: UInt32?
+    /// Whether the database has come from another member, and no comparison has confirmed it since.
+    /// Only members tell each other that; it is not part of the message.
+    package var isOfCopy = false
 
     package init() {}
 

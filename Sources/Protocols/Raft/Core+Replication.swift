@@ -283,6 +283,40 @@ extension Core {
 
     // MARK: Follower
 
+    /// Returns whether this message of the leader, or an earlier one, contradicts a committed
+    /// entry.
+    ///
+    /// Every leader has all committed entries (paper 5.4), unless the disks of its voters were
+    /// emptied or put back. This member may then have the only copy, which a snapshot would
+    /// replace.
+    mutating func conflicts(_ message: Message) -> Bool {
+        if conflictingTerm == term { return true }
+        let known: LogPosition
+        if let metadata = message.snapshot?.metadata, message.kind == .snapshot {
+            known = LogPosition(index: metadata.index, term: metadata.term)
+        } else if message.kind == .append {
+            let last = message.entries.last { $0.index <= log.committed }
+            known = LogPosition(
+                index: last?.index ?? message.index, term: last?.term ?? message.logTerm)
+        } else {
+            return false
+        }
+        guard known.index > 0, known.index <= log.committed, known.term <= term else {
+            return false
+        }
+        // Terms never decrease in a log, which also applies to its compacted part.
+        guard log.term(at: known.index).map({ $0 != known.term }) ?? (known.term > log.base.term)
+        else { return false }
+        reportConflict()
+        return true
+    }
+
+    mutating func reportConflict() {
+        guard raftState == .follower, leader != .none, conflictingTerm != term else { return }
+        conflictingTerm = term
+        events.append(.conflictingLeader(leader, term: term))
+    }
+
     /// Stores the entries of an append if the log matches the leader's before them. Two logs with
     /// the same term at an index are equal up to that index (paper 5.3), so one comparison
     /// suffices.

@@ -49,6 +49,8 @@ struct Core: ~Copyable {
     /// This member has lost entries that it had acknowledged. Its votes and acknowledgements are no
     /// longer valid, so it ignores all messages and does not campaign.
     var hasLostEntries = false
+    /// The last term whose leader has contradicted committed entries of this member.
+    var conflictingTerm = Term(0)
     /// Whether the disk of the log is full; see `canKeepVote`.
     var isStorageFull = false
     /// Follower only: set from a refused connection to the leader until its next message, its
@@ -271,13 +273,13 @@ struct Core: ~Copyable {
         switch message.kind {
         case .append:
             receivedFromLeader(message.from)
-            handleAppend(message)
+            if !conflicts(message) { handleAppend(message) }
         case .heartbeat:
             receivedFromLeader(message.from)
-            handleHeartbeat(message)
+            if !conflicts(message) { handleHeartbeat(message) }
         case .snapshot:
             receivedFromLeader(message.from)
-            handleSnapshot(message)
+            if !conflicts(message) { handleSnapshot(message) }
         case .preVoteResponse:
             handleEarlyPreVote(message)
         case .transferLeader:

@@ -27,4 +27,7 @@ package enum RaftEvent: Sendable, Hashable {
     /// disk lost data or was replaced by an older copy. The core ignores all messages from here on;
     /// the member must be stopped and replaced.
     case lostEntries(committed: LogIndex, lastIndex: LogIndex)
+    /// The log of the leader contradicts entries that this member has committed, so the two have
+    /// different histories. The core takes nothing from the leader of this term.
+    case conflictingLeader(MemberID, term: Term)
 }

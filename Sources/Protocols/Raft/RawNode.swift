@@ -100,6 +100,10 @@ package struct RawNode: ~Copyable {
     /// That begins with a pre-vote even if other elections do not.
     package mutating func reportRefused(_ id: MemberID) { core.reportRefused(id) }
 
+    /// Reports that the leader lacks entries which this member has committed. The member takes
+    /// nothing from it for the rest of the term.
+    package mutating func reportConflict() { core.reportConflict() }
+
     /// Reports the end of a snapshot transfer. `succeeded` is also false if the requested snapshot
     /// cannot be created now.
     package mutating func reportSnapshot(_ id: MemberID, succeeded: Bool) {

@@ -2,7 +2,7 @@
 
 import RuntimeCore
 
-/// The backups of one cluster id and epoch.
+/// The backups of one cluster id and branch.
 package struct BackupLine: Sendable {
     /// Oldest first, by log index, which does not depend on any clock. Never empty.
     package let backups: [StoredBackup]
@@ -23,9 +23,9 @@ extension StoredBackup {
     var order: (UInt64, String, Int) { (name.index, file.name, file.size) }
 }
 
-/// The random number that distinguishes histories with the same cluster id: a request to set it, or
-/// its record in the database.
-package struct BackupEpoch: Sendable, Hashable {
+/// The number that names the backups of a history: a request to change it, or its record in the
+/// database. It is taken from the history's id, and changes when a copy continues by itself.
+package struct HistoryBranch: Sendable, Hashable {
     /// 0 if the next backup needs a new one.
     package let value: UInt32
     /// Of a request, the last entry that its sender knew; of the record, the entry that set it.
@@ -41,18 +41,18 @@ package struct BackupHistory: Sendable {
     let index: UInt64
     let revision: Int64
     /// 0 if the cluster has none.
-    package var epoch: UInt32
+    package var branch: UInt32
 
-    package init(cluster: UInt64, member: UInt64, index: UInt64, revision: Int64, epoch: UInt32) {
+    package init(cluster: UInt64, member: UInt64, index: UInt64, revision: Int64, branch: UInt32) {
         self.cluster = cluster
         self.member = member
         self.index = index
         self.revision = revision
-        self.epoch = epoch
+        self.branch = branch
     }
 
     /// The id of the line that this history continues.
-    package var line: String { String(epoch ^ UInt32(truncatingIfNeeded: cluster), radix: 16) }
+    package var line: String { String(branch ^ UInt32(truncatingIfNeeded: cluster), radix: 16) }
 
     /// Returns whether a backup of this cluster has a higher revision.
     func isBehind(_ name: BackupName) -> Bool {

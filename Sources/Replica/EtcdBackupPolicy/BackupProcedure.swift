@@ -39,7 +39,7 @@ package struct BackupProcedure: Procedure {
         /// Response: `done`.
         case remove(StoredFile)
         /// Put this request into the log. No response.
-        case propose(BackupEpoch)
+        case propose(HistoryBranch)
     }
 
     package enum Event: ProcedureEvent {
@@ -124,8 +124,8 @@ package struct BackupProcedure: Procedure {
     private var completed: WallTime?
     /// Distinguishes the backups of this process from those of a copy of the member.
     private let process: UInt32
-    /// The last known epoch. A snapshot from a leader of etcd may lack it.
-    private var epoch: UInt32 = 0
+    /// The last known branch. A snapshot from a leader of etcd may lack it.
+    private var branch: UInt32 = 0
     /// The backups at the first attempt, and the line that this member leaves to its twin.
     private var inherited: Set<BackupName>?
     private var sharedLine: String?
@@ -290,8 +290,10 @@ package struct BackupProcedure: Procedure {
         }
         let isOlder =
             !hasTwin && names.contains { $0.index > history.index || history.isBehind($0) }
-        if history.epoch == 0 || isOlder || sharedLine == history.line { return beginLine(history) }
-        epoch = history.epoch
+        if history.branch == 0 || isOlder || sharedLine == history.line {
+            return beginLine(history)
+        }
+        branch = history.branch
         let others = lines.filter { $0.id != history.line }
         let start = schedule.start(of: attempt.time)
         if completed == nil, inventory.own.isEmpty {
@@ -306,11 +308,12 @@ package struct BackupProcedure: Procedure {
             .check(newest.file), .checkingNewest(newest, otherwise: name, member: history.member))
     }
 
-    /// Proposes an epoch, and tries again when the log should have it.
+    /// Proposes a branch, and tries again when the log should have it.
     private mutating func beginLine(_ history: BackupHistory) -> Step {
-        if history.epoch != 0 || epoch == 0 { epoch = .random(in: 1 ... .max, using: &random) }
+        if history.branch != 0 || branch == 0 { branch = .random(in: 1 ... .max, using: &random) }
         let next = min(now.wall.advanced(bySeconds: 1), schedule.slot(1, of: 9, from: now.wall))
-        return sleep(until: next, after: .ask(.propose(BackupEpoch(epoch, index: history.index))))
+        return sleep(
+            until: next, after: .ask(.propose(HistoryBranch(branch, index: history.index))))
     }
 
     /// Leaves a line that a twin uses, too. Neither knows which of them is the copy, so each saves

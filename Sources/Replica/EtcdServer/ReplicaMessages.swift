@@ -114,6 +114,8 @@ package enum LogInput: Sendable {
     case append(LogRequest)
     /// From the apply role: a snapshot of the local state.
     case saveSnapshot(Snapshot)
+    /// From the apply role: write nothing more into the segment with this sequence number.
+    case leaveSegment(UInt64)
     /// Write what is waiting, and release the files.
     case close
 }

@@ -16,6 +16,7 @@ package final class ReplicaStatus: Sendable {
     private let stoppingValue = Atomic<Bool>(false)
     private let leaderLostValue = Atomic<UInt64>(0)
     private let earlyElectionValue = Atomic<UInt64>(0)
+    private let conflictingTermValue = Atomic<UInt64>(0)
     private let storageFullValue = Atomic<Bool>(false)
     private let databaseFullValue = Atomic<Bool>(false)
     private let undisputedValue = Atomic<Bool>(false)
@@ -27,6 +28,7 @@ package final class ReplicaStatus: Sendable {
     private let watchBacklogValue = Atomic<Int>(0)
     private let consensusFailureValue = Mutex<String?>(nil)
     private let damageValue = Mutex<StorageDamage?>(nil)
+    private let healedLogValue = Mutex<LogHealing.Finding?>(nil)
     private let acknowledgements = Mutex<[MemberID: Acknowledgement]>([:])
 
     package init() {}
@@ -77,6 +79,21 @@ package final class ReplicaStatus: Sendable {
     }
     /// The last term in which this member has campaigned before the election timeout; 0 if none.
     var earlyElection: Term { Term(earlyElectionValue.load(ordering: .acquiring)) }
+
+    /// Whether the present leader lacks entries that this member has committed.
+    package var conflictsWithLeader: Bool {
+        term > 0 && conflictingTermValue.load(ordering: .relaxed) == term.rawValue
+    }
+
+    func publish(conflictingTerm term: Term) {
+        conflictingTermValue.store(term.rawValue, ordering: .relaxed)
+    }
+
+    /// Returns, once, a damaged segment that the log no longer needs and that should be moved
+    /// aside.
+    package func takeHealedLog() -> LogHealing.Finding? { healedLogValue.withLock { $0.take() } }
+
+    func publish(healedLog: LogHealing.Finding) { healedLogValue.withLock { $0 = healedLog } }
 
     /// The commands of watch streams that the apply role has received and not executed.
     var watchBacklog: Int { watchBacklogValue.load(ordering: .relaxed) }

@@ -11,6 +11,8 @@ struct LogReader {
     struct Tear {
         let offset: Int
         let reason: String
+        /// Whether it has bytes that no write has had, instead of zeros for those that are missing.
+        var isInvalid = false
     }
 
     /// The checksum chain after the last record.
@@ -82,7 +84,7 @@ struct LogReader {
                 guard isInLastSegment, lastOffset > 0 else { throw damaged(reason) }
                 tear = Tear(offset: lastOffset, reason: reason)
             case .invalid(let reason):
-                throw damaged(reason)
+                try endAtInvalidBytes(reason)
             case .frame(let frame, let size):
                 if let record = try checked(frame, size) {
                     reader.accept(frame)
@@ -125,7 +127,7 @@ struct LogReader {
                 "\(reason), but the record at byte \(later) was written after this one had been "
                     + "synced")
         }
-        tear = Tear(offset: end, reason: reason)
+        tear = Tear(offset: end, reason: reason, isInvalid: tear?.isInvalid ?? false)
     }
 
     /// Returns the record of a frame, or `nil` after setting `tear`.
@@ -152,11 +154,35 @@ struct LogReader {
         case .failure(let error):
             reason = "\(error)"
         }
-        guard isInLastSegment, Frame.isTorn(frame, at: lastOffset + Frame.headerBytes) else {
-            throw damaged(reason)
+        if isInLastSegment, Frame.isTorn(frame, at: lastOffset + Frame.headerBytes) {
+            tear = Tear(offset: lastOffset, reason: reason)
+        } else {
+            try endAtInvalidBytes(reason)
         }
-        tear = Tear(offset: lastOffset, reason: reason)
         return nil
+    }
+
+    /// Sets `tear` if no record follows the invalid one in the whole log, and throws otherwise.
+    private mutating func endAtInvalidBytes(_ reason: String) throws(WALError) {
+        guard isInLastSegment, lastOffset > 0 else { throw damaged(reason) }
+        var rest = reader
+        var isFollowed = false
+        do throws(FileError) {
+            rest.skipWord()
+            while !isFollowed, try rest.skipZeros() {
+                isFollowed = try rest.record() != nil
+                rest.skipWord()
+            }
+        } catch {
+            throw WALError(error, path: reader.path)
+        }
+        if isFollowed { throw damaged(reason) }
+        tear = Tear(offset: lastOffset, reason: reason, isInvalid: true)
+    }
+
+    /// The error for a `tear` with invalid bytes, which may also have replaced synced records.
+    var invalidEnd: WALError? {
+        tear.flatMap { $0.isInvalid ? .corrupt(reader.path, at: $0.offset, $0.reason) : nil }
     }
 
     private func decoded(_ bytes: Bytes) -> Result<WALRecord, any Error> {

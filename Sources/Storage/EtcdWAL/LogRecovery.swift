@@ -55,7 +55,9 @@ struct LogRecovery: LogRecordReceiver {
         }
         try reader.checkEnd(hardState: hardState, lastIndex: lastIndex)
         let metadata = try finish(in: directory)
-        return WALContents(metadata: metadata, hardState: hardState, entries: entries)
+        return WALContents(
+            metadata: metadata, hardState: hardState, entries: entries,
+            invalidEnd: reader.invalidEnd)
     }
 
     /// Completes the recovery after the last record.

@@ -1,7 +1,7 @@
 //  Verifies the log and the snapshot file as the device has them, in steps, while they are in use.
 
 import EtcdProto
-import Raft
+package import Raft
 package import RuntimeCore
 
 /// A place between two records.
@@ -16,7 +16,10 @@ struct LogPosition: Sendable, Equatable {
 /// The synced data that a start would read. It does not change as long as it is needed.
 package struct DurableLog: Sendable {
     let directory: String
-    let firstSegment: UInt64
+    /// The sequence number of the first segment that a start reads.
+    package let firstSegment: UInt64
+    /// The segment that is being written, and the index in its name.
+    package let tail: (sequence: UInt64, firstIndex: LogIndex)
     let end: LogPosition
     let snapshotDirectory: String
     let snapshot: String?
@@ -24,6 +27,7 @@ package struct DurableLog: Sendable {
     package init(_ wal: WAL, _ snapshotter: Snapshotter) {
         directory = wal.directory.path
         firstSegment = (wal.finished.first ?? wal.tail.segment).name.sequence
+        tail = (wal.tail.segment.name.sequence, wal.tail.segment.name.firstIndex)
         end = wal.syncedEnd
         snapshotDirectory = snapshotter.directory
         snapshot = snapshotter.newestInLog
@@ -31,6 +35,8 @@ package struct DurableLog: Sendable {
 }
 
 /// One pass over what was durable at its beginning. Its steps can run on any thread.
+///
+/// It includes the segments before the last snapshot, because a start of etcd reads those, too.
 package struct LogScrub: Sendable {
     /// The bytes that all steps have verified.
     package private(set) var bytes = 0
@@ -38,6 +44,10 @@ package struct LogScrub: Sendable {
     private let log: DurableLog
     private var position: LogPosition
     private var content = LogSequence()
+    private var hasBegun = false
+
+    /// The sequence number of the segment that was read last.
+    package var segment: UInt64 { position.segment }
 
     package init(_ log: DurableLog) {
         self.log = log
@@ -52,6 +62,9 @@ package struct LogScrub: Sendable {
     package mutating func advance(
         by count: Int, in fileSystem: any FileSystem, current: () -> DurableLog?
     ) throws(FileError) -> StorageDamage? {
+        if !exchange(&hasBegun, with: true), let oldest = try segments(in: fileSystem).first {
+            position.segment = min(position.segment, oldest)
+        }
         let isInLog = position.segment <= log.end.segment
         let problem: String?
         do throws(FileError) {
@@ -66,9 +79,25 @@ package struct LogScrub: Sendable {
         guard isInLog else {
             return needed.snapshot == log.snapshot ? StorageDamage(.database, problem) : nil
         }
-        if needed.firstSegment <= position.segment { return StorageDamage(.log, problem) }
-        (position, content) = (LogPosition(segment: needed.firstSegment), LogSequence())
+        // A file that is purged during the pass is reused, and then reads like a damaged one.
+        let present = try segments(in: fileSystem)
+        if position.segment < needed.firstSegment, !present.contains(position.segment) {
+            let next = present.first { $0 > position.segment } ?? .max
+            position = LogPosition(segment: min(next, needed.firstSegment))
+        } else if position.offset == 0, position.checksum != nil,
+            !present.contains(position.segment - 1)
+        {
+            position.checksum = nil
+        } else {
+            return StorageDamage(.log, problem)
+        }
+        content = LogSequence()
         return nil
+    }
+
+    /// Returns the sequence numbers in the directory, in ascending order.
+    private func segments(in fileSystem: any FileSystem) throws(FileError) -> [UInt64] {
+        try LogDirectory(fileSystem: fileSystem, path: log.directory).segments().map(\.sequence)
     }
 
     /// Returns `nil` if the file is missing. Throws if its directory is, which may only have been

@@ -13,6 +13,8 @@ package struct WALContents: Sendable {
     /// All entries after the snapshot, without gaps, and without those that a received snapshot has
     /// replaced.
     package var entries: [Entry]
+    /// Set if invalid bytes follow the last record. Opening the log removes them like a torn write.
+    package var invalidEnd: WALError?
 }
 
 /// A log that has been locked and read, but not changed. Confined to one thread.

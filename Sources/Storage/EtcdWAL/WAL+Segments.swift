@@ -1,7 +1,7 @@
 //  Manages segments: prepares the next one, switches to it, releases and purges old ones.
 
 package import Raft
-import RuntimeCore
+package import RuntimeCore
 
 extension WAL {
     // MARK: Preparation
@@ -64,6 +64,20 @@ extension WAL {
         try checkUsable()
         guard nextSegment.hasFile else { return false }
         return try cut()
+    }
+
+    /// Starts a new segment if the current one has this sequence number, unless the disk is full.
+    package func cut(after sequence: UInt64) throws(WALError) {
+        try checkUsable()
+        if tail.segment.name.sequence == sequence { try cut() }
+    }
+
+    /// Returns the paths of the segments up to a sequence number, oldest first.
+    package static func segments(
+        through sequence: UInt64, in directory: String, fileSystem: any FileSystem
+    ) throws(FileError) -> [String] {
+        let place = LogDirectory(fileSystem: fileSystem, path: directory)
+        return try place.segments().filter { $0.sequence <= sequence }.map(place.path)
     }
 
     /// - Returns: false if the disk is full; the current segment then stays in use.

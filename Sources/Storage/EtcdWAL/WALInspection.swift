@@ -164,7 +164,10 @@ private struct LogSurveyor: LogRecordReceiver {
                 StorageFinding(
                     .note, path: files[files.count - 1].path, offset: tear.offset,
                     index: survey.lastIndex,
-                    "the last write is incomplete (\(tear.reason)); a start removes it"))
+                    tear.isInvalid
+                        ? "invalid bytes follow the last record (\(tear.reason)); a start removes "
+                            + "them, unless the other members can repair this one"
+                        : "the last write is incomplete (\(tear.reason)); a start removes it"))
         }
         return files.count
     }

@@ -7,7 +7,7 @@ package import RuntimeCore
 /// The records of a log that have valid checksums, before and after any damage.
 package struct WALSalvage: LogRecordReceiver {
     var metadata: Bytes?
-    var hardState = HardState.initial
+    package var hardState = HardState.initial
     /// In ascending order, with a gap for each lost record.
     package private(set) var entries: [Entry] = []
     /// The number of entries with a wrong checksum since the last intact one.

@@ -47,11 +47,14 @@ enum DirectorySurvey {
                         next: .shell("openssl x509 -in \(path) -noout -dates")))
             }
         }
-        let inspection = try DataDirectoryInspection(directory)
-        found.remedy = inspection.remedy?.description
         if directory != DataDirectory(root: directory.root, walDirectory: "") {
             found.logDirectory = directory.log
         }
+        // Such a member usually runs, and locks its files, but serves no client.
+        found.conflict = RepairFiles(directory, in: PosixFileSystem()).record.conflict
+        if found.conflict != nil { return found }
+        let inspection = try DataDirectoryInspection(directory)
+        found.remedy = inspection.remedy?.description
         found.damages = inspection.findings
             .filter { $0.severity == .damage }.map { "\($0.path): \($0.text)" }
         if found.damages.isEmpty {

@@ -93,6 +93,8 @@ struct Measurements: Sendable {
     var directoryVersion: SemanticVersion?
     /// What `check` reports about the data directory.
     var damages: [String] = []
+    /// What the member and its peers hold, if it has found that they conflict.
+    var conflict: String?
     /// The repair of these errors that loses the least data.
     var remedy: String?
     /// The directory of the log, if it is not in the data directory.

@@ -21,6 +21,8 @@ struct MetricsReading: Sendable {
     private(set) var clusterVersion: String?
     /// The ids of the connected members; `nil` if the page names no peer.
     private(set) var activePeers: Set<UInt64>?
+    /// The peers that have another history, and what each of them holds.
+    private(set) var otherHistories: [(member: String, holdings: String)] = []
 
     init(_ text: String) {
         for line in text.split(separator: "\n") where !line.hasPrefix("#") {
@@ -40,6 +42,9 @@ struct MetricsReading: Sendable {
                 var peers = activePeers ?? []
                 if let peer, value > 0 { peers.insert(peer) }
                 activePeers = peers
+            }
+            if name == "etcd_swift_other_history", let member = Self.label("member", in: line) {
+                otherHistories.append((member, Self.label("holds", in: line) ?? ""))
             }
             if name == "etcd_swift_version" { ownVersion = Self.label("version", in: line) }
             if name == "etcd_cluster_version" {

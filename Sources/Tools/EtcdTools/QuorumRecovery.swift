@@ -1,5 +1,6 @@
 //  Continues a cluster that has lost its quorum with one of its members: `recover`. Like starting
-//  with `--force-new-cluster`, but for a stopped member, and with a report.
+//  with `--force-new-cluster`, but for a stopped member, and with a report. Its other two
+//  forms bring a member back into the cluster that it has.
 
 import EtcdBackend
 import EtcdCommandLine
@@ -19,13 +20,13 @@ struct QuorumRecovery {
 
     /// Returns a report of the changes, line by line.
     func run() throws(ToolError) -> [String] {
-        let survey = try DataDirectoryInspection(directory)
+        let survey = try DataDirectoryInspection(directory, trustsPeers: false)
         if !survey.canStart {
             throw ToolError(DirectoryCheck.text(survey) + "Nothing was changed.")
         }
         do {
             var opened = try directory.showingProgress("reading") { () throws(BootstrapError) in
-                try Bootstrap.open(directory, in: PosixFileSystem())
+                try Bootstrap.open(directory, in: PosixFileSystem(), removesInvalidEnd: true)
             }
             defer { opened.wal.close() }
             let v2State = V2State()
@@ -36,11 +37,62 @@ struct QuorumRecovery {
             let result = try Bootstrap.forceNewCluster(
                 &opened, applied: applied, peerURLs: peerURLs ?? [], movesTo: peerURLs)
             opened.wal.close()
+            let repair = RepairFiles(directory, in: PosixFileSystem())
+            if repair.record.damage != nil { try repair.note(nil) }
+            if repair.record.conflict != nil { try repair.note(conflict: nil) }
             try Ownership.restore(directory)
             return report(result, local: opened.localID, before: before)
         } catch {
             throw error as? ToolError ?? ToolError("\(error)")
         }
+    }
+
+    /// Lets a log that has lost its end continue from the database. Returns a report.
+    func continueFromDatabase() throws(ToolError) -> [String] {
+        // Throws if a member is using the directory.
+        _ = try DataDirectoryInspection(directory)
+        do {
+            let index = try Bootstrap.continueLog(of: directory, in: PosixFileSystem())
+            try Ownership.restore(directory)
+            return [
+                "the log continues from the database, after entry \(index)",
+                "the members are the same; start them with the settings they had",
+            ]
+        } catch {
+            throw error as? ToolError ?? ToolError("\(error)")
+        }
+    }
+
+    /// Moves the files aside, so that the member returns with the data of the others. Returns a
+    /// report.
+    func returnToPeers() throws(ToolError) -> [String] {
+        _ = try DataDirectoryInspection(directory)
+        let repair = RepairFiles(directory, in: PosixFileSystem())
+        let origin = repair.origin()
+        let others = origin.members.filter { $0.id != origin.localID }
+        guard let clusterID = origin.clusterID, !others.isEmpty else {
+            throw ToolError(
+                "\(directory.root) names no other members. Move it aside, and start the member "
+                    + "with --join. Nothing was changed.")
+        }
+        var rejoin = Rejoin(
+            formerID: .none, clusterID: clusterID, peerURLs: others.flatMap(\.peerURLs),
+            isLearner: origin.members.contains { $0.id == origin.localID && $0.isLearner })
+        rejoin.hasBegun = true
+        do {
+            try repair.setAllAside(
+                for: StorageDamage(
+                    .log, "an operator has given these files up", evidence: .mismatch),
+                as: rejoin, at: CivilDate(SystemClock().now().wall).unixSeconds)
+            try Ownership.restore(directory)
+        } catch {
+            throw error as? ToolError ?? ToolError("\(error)")
+        }
+        return [
+            "moved the files to \(repair.lastAside ?? directory.member)",
+            "start the member with the settings it had; it returns under a new id, with the data "
+                + "of the others",
+        ]
     }
 
     /// Rejects a member that the log removes or has never added.
@@ -107,6 +159,11 @@ struct QuorumRecovery {
                 isRequired: true),
             .text("wal-dir", "Path to the WAL directory (use --data-dir if none given)"),
             .text(
+                "from",
+                "log: continue as the only member; database: stay in the cluster after the log has "
+                    + "lost its end; peers: move the files aside, and take the data of the others",
+                initial: "log", choices: ["log", "database", "peers"]),
+            .text(
                 "initial-advertise-peer-urls",
                 "New peer URLs of the member (default: those it has)"),
         ],
@@ -124,7 +181,17 @@ struct QuorumRecovery {
                 directory: DataDirectory(
                     root: invocation.text("data-dir"), walDirectory: invocation.text("wal-dir")),
                 peerURLs: urls)
-            ToolOutput.write(try recovery.run().map { $0 + "\n" }.joined())
+            let report =
+                switch invocation.text("from") {
+                case "log": try recovery.run()
+                case "database" where urls == nil: try recovery.continueFromDatabase()
+                case "peers" where urls == nil: try recovery.returnToPeers()
+                default:
+                    throw ToolError(
+                        "--from must be log, database or peers, and only log takes new peer URLs",
+                        exitCode: ToolExit.badArguments)
+                }
+            ToolOutput.write(report.map { $0 + "\n" }.joined())
             return 0
         })
 }

@@ -172,7 +172,7 @@ def overwrite_v2_key(member):
 @pytest.mark.long_except("leaves", "missing")
 def test_damaged_database(start, tmp_path, damage, flags):
     """The log is complete, so nothing is lost, also after another crash."""
-    member = start(flags=flags)
+    member = start(flags=[*flags, "--auto-repair=false"])
     fill_both(member)
     expected = counts(member)
     member.terminate()
@@ -180,7 +180,7 @@ def test_damaged_database(start, tmp_path, damage, flags):
     advice = refusal(member)
     assert "loses no write" in advice and "restore" not in advice
     tools_agree(member, advice)
-    member.flags = []
+    member.flags = ["--auto-repair=false"]
     assert counts(follow(advice, member, tmp_path)) == expected
     kill_after_commit(member)
     assert counts(member.start().wait_ready()) == expected

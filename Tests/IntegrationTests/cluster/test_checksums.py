@@ -97,7 +97,7 @@ def hash_all(client):
 
 @pytest.mark.parametrize("use", [read, compare, watch_history, watch_previous, snapshot, defragment, hash_all])
 def test_change_under_a_running_member(start, use):
-    member = with_account(start(flags=["--scrub-interval=0"]))
+    member = with_account(start(flags=["--scrub-interval=0", "--auto-repair=false"]))
     with Client(member.client) as client:
         assert client.value("account") == b"balance=1000"
         damage(database(member))
@@ -178,4 +178,4 @@ def test_etcd_runs_on_the_directory_and_back(start, reference):
     member.terminate()
     # The page that etcd has written is covered now.
     damage(database(member))
-    assert member.start().wait_exit() == 1 and "wrong checksum" in member.log()
+    assert member.start(["--auto-repair=false"]).wait_exit() == 1 and "wrong checksum" in member.log()

@@ -6,7 +6,6 @@ import concurrent.futures
 import contextlib
 import os
 import random
-import shutil
 import threading
 import time
 
@@ -14,6 +13,7 @@ import pytest
 
 import harness
 import releases
+from damage import restore
 from v3_client import Client
 
 CHANCE = random.Random(harness.SEED)
@@ -40,14 +40,6 @@ def call(member, method, **fields):
 
 def balance(member):
     return call(member, "Range", key="account").kvs[0].value
-
-
-def restore(member, backup, *flags):
-    member.kill()
-    shutil.rmtree(member.data_dir, ignore_errors=True)
-    harness.run([harness.OURS, "snapshot", "restore", str(backup), "--data-dir", member.data_dir,
-                 "--name", member.name, "--initial-cluster", member.initial_cluster,
-                 "--initial-advertise-peer-urls", member.peer, *flags], check=True)
 
 
 def test_restored_member_waits_until_its_old_cluster_is_restored(closing, tmp_path):
@@ -78,32 +70,6 @@ def test_restored_member_waits_until_its_old_cluster_is_restored(closing, tmp_pa
         member.start().wait_ready()
     assert [balance(member.wait_ready()) for member in cluster.members] == [b"1000"] * 3
     expect_log(first, AGREES, agreed + 1)
-
-
-@pytest.mark.parametrize("difference", ["value", "revision"])
-def test_member_that_was_restored_differently_is_outvoted(closing, start, tmp_path, difference):
-    """Its files are intact, so that only the comparison can find it."""
-    for value in ("1000", "9000"):
-        source = start()
-        call(source, "Put", key="account", value=value)
-        releases.save(source, tmp_path / value)
-        source.kill()
-    cluster = closing(harness.Cluster(3, flags=["--compare-interval=500ms"]))
-    wrong, *right = cluster.members
-    for member in right:
-        restore(member, tmp_path / "1000")
-    if difference == "value":
-        restore(wrong, tmp_path / "9000")
-    else:
-        restore(wrong, tmp_path / "1000", "--bump-revision=1000", "--mark-compacted")
-    for member in cluster.members:
-        member.start()
-    expect_log(wrong, "this member differs from the majority", 2)
-    for member in right:
-        expect_log(member, AGREES)
-        call(member, "Put", key="other")
-        assert not call(member, "Alarm").alarms
-        assert "this member differs" not in member.log()
 
 
 @contextlib.contextmanager

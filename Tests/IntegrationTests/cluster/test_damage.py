@@ -111,6 +111,8 @@ def test_nothing_is_changed(directory, fault):
     before = directory.digests()
     assert directory.tool("check").returncode == 1
     assert directory.tool("recover").returncode == 1
+    # A repair would rebuild an empty database.
+    directory.member.flags = ["--auto-repair=false"] * (fault == "empty database")
     for flags in ([], ["--force-new-cluster"]):
         assert directory.member.start(flags).wait_exit(15) == 1
         last = directory.member.log_tail(1)

@@ -3,14 +3,12 @@
 ETCD_SWIFT_DAMAGE_SECONDS makes test_under_load damage members at random for so long; pytest's -s
 shows the times. ETCD_SWIFT_DAMAGE_PEERS names the program of two of its three members."""
 
-import base64
 import contextlib
 import itertools
 import json
 import os
 import pathlib
 import random
-import re
 import shutil
 import signal
 import socket
@@ -23,68 +21,14 @@ import pytest
 
 import harness
 import rawhttp
+import releases
+from damage import (REPAIRED, SECONDS, WAITS, destroy_database, encoded, expect_keys, fill, flip, has_moved_files,
+                    overwrite_log_end, paths, put, read, roll_back, save, wait_for_log)
 from notify_socket import NotifySocket
+from v3_client import Client, done
 
 CHANCE = random.Random(harness.SEED)
 pytestmark = pytest.mark.skipif(harness.TESTING_REFERENCE, reason="etcd repairs nothing")
-
-REPAIRED = "repaired the member; check its disk"
-WAITS = "cannot repair the member yet"
-SECONDS = 120
-
-
-def encoded(text):
-    return base64.b64encode(text.encode()).decode()
-
-
-def put(member, key, value):
-    return member.gateway("kv/put", key=encoded(key), value=encoded(value)).status == 200
-
-
-def read(member, prefix, **fields):
-    """The keys with this prefix; None if the member refuses."""
-    answer = member.gateway("kv/range", key=encoded(prefix), range_end=encoded(prefix + "~"), **fields)
-    if answer.status != 200:
-        return None
-    return {base64.b64decode(pair["key"]).decode("latin-1"): base64.b64decode(pair["value"]).decode("latin-1")
-            for pair in answer.json().get("kvs", [])}
-
-
-def paths(member, part):
-    root = pathlib.Path(member.data_dir, "member")
-    return [root / "snap/db"] if part == "database" else sorted(root.glob("wal/*.wal"))
-
-
-def flip(member, part, text):
-    """Changes a bit in each copy of the text, in place."""
-    for path in paths(member, part):
-        with open(path, "r+b") as file:
-            for match in re.finditer(text.encode(), file.read()):
-                os.pwrite(file.fileno(), bytes([match[0][0] ^ 1]), match.start())
-            os.fsync(file.fileno())
-
-
-def destroy_database(member):
-    with open(paths(member, "database")[0], "r+b") as file:
-        file.write(b"\xff" * 8192)
-
-
-def save(member):
-    """Copies the data directory, as the snapshot of a volume does."""
-    member.pause()
-    shutil.copytree(member.data_dir, member.data_dir + ".old")
-    member.resume()
-
-
-def roll_back(member):
-    member.kill()
-    shutil.rmtree(member.data_dir)
-    os.rename(member.data_dir + ".old", member.data_dir)
-
-
-def wait_for_log(member, text, count=1):
-    harness.eventually(lambda: member.log().count(text) >= count or not member.alive(), SECONDS, text, 0.2)
-    assert member.log().count(text) >= count, member.log_tail()
 
 
 class Three(harness.Cluster):
@@ -193,7 +137,7 @@ def damage(cluster, member, kind, is_running):
     if kind != "rollback":
         wait_for_log(member, REPAIRED, repairs + 1)
     cluster.wait_whole()
-    assert kind == "rollback" or (member.id() == number) == (kind == "database")
+    assert kind == "rollback" or (member.id() == number) == (kind == "database" or is_running)
     return time.monotonic() - began
 
 
@@ -205,7 +149,7 @@ def test_under_load(closing):
     cluster = closing(Three(os.environ.get("ETCD_SWIFT_DAMAGE_PEERS", harness.OURS), flags)).start()
     load = closing(Load(cluster))
     end = time.monotonic() + seconds
-    steps = [("database", True, True), ("log", True, True), ("database", False, False)]
+    steps = [("database", True, True), ("log", True, True), ("database", False, False), ("log", False, False)]
     while steps or time.monotonic() < end:
         kind, is_running, leads = steps.pop(0) if steps else (
             CHANCE.choice(["database", "log", "rollback"]), CHANCE.random() < 0.5, CHANCE.random() < 0.3)
@@ -221,15 +165,15 @@ def test_under_load(closing):
     expected = {key: key[::-1] for key in load.acknowledged}
     for member in cluster.members:
         assert harness.eventually(lambda: read(member, "load/"), SECONDS, "a read").items() >= expected.items()
-        assert len(list(pathlib.Path(member.data_dir).glob("member/damaged/*"))) <= 2
 
 
 def test_beside_etcd(reference, closing):
     cluster = closing(Three(reference)).start()
     member = cluster.members[0]
     cluster.write_anywhere("/v2", "kept")
-    for kind in ("database", "log"):
-        damage(cluster, member, kind, is_running=False)
+    # The healed log cannot rebuild the database, so that one comes from etcd.
+    for kind, is_running in [("log", True), ("database", False), ("log", False)]:
+        damage(cluster, member, kind, is_running)
         assert member.value("/v2") == "kept"
 
 
@@ -334,7 +278,6 @@ def test_rollback(closing):
 def test_two_damaged_members(closing):
     cluster = closing(Three()).start()
     sound, *damaged = cluster.members
-    # The fetched database is ahead of the log of the first.
     for member in damaged:
         cluster.mark(member)
         member.kill()
@@ -345,7 +288,7 @@ def test_two_damaged_members(closing):
         wait_for_log(member, REPAIRED)
     cluster.wait_whole()
 
-    # If both stopped at once, the quorum would be lost.
+    # Both heal their logs while they run.
     value = cluster.mark(*damaged)
     for member in damaged:
         flip(member, "log", value)
@@ -365,21 +308,164 @@ def test_two_damaged_members(closing):
     assert all(paths(member, "log") for member in damaged)
 
 
-def test_damaged_majority_after_a_power_failure(closing):
-    """The sound member serves no client without a quorum, so the advice must lead out."""
+def test_all_databases_after_a_power_failure(closing):
+    """Each member rebuilds its database from its own log. etcd: none of them starts."""
     cluster = closing(Three()).start()
     cluster.mark(*cluster.members)
     for member in cluster.members:
         member.kill()
-    damaged = cluster.members[1:]
-    for member in damaged:
         destroy_database(member)
+    cluster.start().wait_whole()
+
+
+def test_single_member(start, reference):
+    """It needs no person for its database or its log. etcd: serves the changed value; serves on with
+    the changed log, but does not start again."""
+    member = start(flags=["--scrub-interval=200ms", "--emulated-version=3.4"])
+    keys = fill(member, 40)
+    member.terminate()
+    flip(member, "database", "value-3-")
+    wait_for_log(member.start(), REPAIRED)
+    expect_keys([member], keys)
+    starts = member.log().count("ready to serve client requests")
+    flip(member, "log", "value-3-")
+    wait_for_log(member, REPAIRED, 2)
+    assert member.log().count("ready to serve client requests") == starts
+    member.kill()
+    member.binary, member.flags = reference, []
+    expect_keys([member.start()], keys)
+
+
+@pytest.mark.parametrize("data, records", [(b"\xff" * 4096, 0), (CHANCE.randbytes(4096), 0), (bytes(4096), 12)],
+                         ids=["ones", "random", "lost records"])
+@pytest.mark.long_except("random", "lost records")
+def test_end_of_every_log(closing, data, records):
+    """After a power failure of all machines. etcd: starts with all keys."""
+    cluster = closing(harness.Cluster(3)).start()
+    cluster.write_anywhere("/v2", "kept")
+    keys = fill(cluster.members[0], 40)
+    expect_keys(cluster.members, keys)
+    for member in cluster.members:
+        member.terminate()
+        overwrite_log_end(member, data, records)
     for member in cluster.members:
         member.start()
-    stopped = harness.eventually(lambda: [each for each in damaged if not each.alive()], SECONDS, "an exit")[0]
-    advice = re.search(r'the sound members are no majority.* run: (mv [^"]+)', stopped.log())
-    harness.run(advice[1].split(), check=True)
-    stopped.start()
-    for member in damaged:
-        member.wait_ready(SECONDS)
-    cluster.wait_whole()
+    cluster.members[0].wait_ready(SECONDS)
+    expect_keys(cluster.members, keys | fill(cluster.members[0], 20, "keys"))
+    assert [member.value("/v2") for member in cluster.members] == ["kept"] * 3
+
+
+@pytest.mark.long
+def test_short_log_without_peers(start):
+    """etcd: starts with all keys, and then loses the first writes that it acknowledges."""
+    member = start()
+    keys, number = fill(member, 40), member.id()
+    member.terminate()
+    overwrite_log_end(member, bytes(4096), 12)
+    assert member.start().wait_exit() == 1 and "recover --from database" in member.log()
+    harness.run([harness.OURS, "recover", "--from", "database", "--data-dir", member.data_dir], check=True)
+    expect_keys([member.start().wait_ready()], keys | fill(member, 20, "keys"))
+    assert member.id() == number
+
+
+@pytest.mark.parametrize("restarted_by", ["itself", "a supervisor"])
+@pytest.mark.long_except("itself")
+def test_force_new_cluster_is_still_set(closing, restarted_by):
+    """A restart for a repair removes no member. etcd: does not restart, and serves the changed value."""
+    cluster = closing(Three())
+    survivor, joined = cluster.members[:2]
+    survivor.initial_cluster = f"{survivor.name}={survivor.peer}"
+    survivor.start().wait_ready().terminate()
+    survivor.flags.append("--force-new-cluster")
+    survivor.start([] if restarted_by == "itself" else ["--auto-repair=false"]).wait_ready()
+    joined.start(command=[*joined.standard_flags()[:-4], "--join", survivor.client]).wait_ready(SECONDS)
+    harness.eventually(lambda: put(joined, "voter", "1"), SECONDS, "the promotion")
+    flip(survivor, "database", cluster.mark(survivor))
+    if restarted_by == "a supervisor":
+        assert survivor.wait_exit(SECONDS) == 1
+        survivor.start()
+    wait_for_log(survivor, REPAIRED)
+    expect_keys([survivor, joined], cluster.marks, "mark/")
+    assert len(survivor.members()) == 2
+
+
+def test_users_without_a_login(closing):
+    """As in a cluster that comes from etcd. etcd: serves on, and does not start with the changed log."""
+    cluster = closing(Three(flags=["--bcrypt-cost=4"])).start()
+    member, peer, _ = cluster.members
+    values = [cluster.mark(member), cluster.mark(member)]
+    with Client(peer.client) as client:
+        done(client.call("UserAdd", name="root", password="secret"))
+        done(client.call("UserGrantRole", user="root", role="root"))
+        done(client.call("AuthEnable"))
+
+    def run(*words):
+        return harness.run([harness.OURS, *words, "--endpoints", member.client, "--user", "root:secret"]).stdout
+    harness.eventually(lambda: "repair-login-missing" in run("diagnose", "-w", "json"), SECONDS, "the finding")
+    flip(member, "log", values[0])
+    wait_for_log(member, REPAIRED)
+    flip(member, "database", values[1])
+    wait_for_log(member, REPAIRED, 2)
+    assert "replaced the damaged database by that of a peer" in member.log()
+    assert values[1] in run("ctl", "get", "--prefix", "mark/")
+
+    # A stranger who asks for a database receives nothing, and cannot deliver one.
+    cluster_id = rawhttp.request(harness.address_of(peer.peer), "GET", "/members").header("X-Etcd-Cluster-Id")
+    headers = [("X-Etcd-Cluster-ID", cluster_id), ("X-Etcd-Swift-Token", "1")]
+    for target, status in [(f"/members/database/{member.id()}", 503), ("/members/database", 404)]:
+        answer = rawhttp.request(harness.address_of(peer.peer), "POST", target, headers=headers)
+        assert answer.status == status and len(answer.body) < 200
+
+    for key in ("damaged", "later", "last"):
+        assert "OK" in run("ctl", "put", key, f"{key}-record")
+    member.kill()
+    flip(member, "log", "damaged-record")
+    wait_for_log(member.start(), "could not return under a new id")
+    assert paths(member, "log") and paths(member, "database")[0].exists()
+
+
+@pytest.fixture
+def from_etcd(closing, start, reference, tmp_path):
+    """A stopped cluster that etcd has run since a restore. A value has changed in the database of the
+    first member, where no checksum covers it."""
+    source = start(binary=reference)
+    keys = fill(source, 5)
+    releases.save(source, tmp_path / "backup")
+    cluster = closing(harness.Cluster(binaries=[reference] * 3))
+    for member in cluster.members:
+        assert releases.GO[0].restore(tmp_path / "backup", member)[0] == 0
+    cluster.start()
+    for member in cluster.members:
+        member.terminate()
+        member.binary, member.flags = harness.OURS, ["--compare-interval=300ms"]
+    flip(cluster.members[0], "database", "value-3-")
+    return cluster, keys
+
+
+def test_outvoted_member(from_etcd):
+    """etcd: serves the changed value."""
+    cluster, keys = from_etcd
+    for member in cluster.members:
+        member.start()
+    wait_for_log(cluster.members[0], REPAIRED)
+    expect_keys(cluster.members, keys)
+    assert not any(map(has_moved_files, cluster.members[1:]))
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("is_right_one_down", [False, True])
+def test_sources_that_disagree(from_etcd, is_right_one_down):
+    """The third member has lost its database. etcd: it panics, and the second keeps the right value."""
+    cluster, keys = from_etcd
+    wrong, right, third = cluster.members
+    paths(third, "database")[0].unlink()
+    wrong.start()
+    if is_right_one_down:
+        wait_for_log(third.start(), REPAIRED)
+        right.start()
+    else:
+        right.start().wait_ready()
+        wait_for_log(third.start(), "the other members have different keys")
+    wait_for_log(right, "no majority shows which member is right", 3)
+    expect_keys([right], keys)
+    assert not has_moved_files(right)

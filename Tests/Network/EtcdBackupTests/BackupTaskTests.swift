@@ -28,13 +28,13 @@ private final class WrongClock: Clock {
 
 /// A single member whose log applies each request at once.
 private final class LoneHistory: Sendable {
-    let state: Mutex<(index: UInt64, epoch: UInt32)>
+    let state: Mutex<(index: UInt64, branch: UInt32)>
 
-    init(index: UInt64, epoch: UInt32) { state = Mutex((index, epoch)) }
+    init(index: UInt64, branch: UInt32) { state = Mutex((index, branch)) }
 
     var history: BackupHistory {
         state.withLock {
-            BackupHistory(cluster: 1, member: 1, index: $0.index, revision: 5, epoch: $0.epoch)
+            BackupHistory(cluster: 1, member: 1, index: $0.index, revision: 5, branch: $0.branch)
         }
     }
 }
@@ -64,7 +64,7 @@ private final class LoneHistory: Sendable {
             member: BackupTask.Member(slot: slot) {
                 let hour = clock.now().wall.unixNanoseconds / Self.hour
                 return BackupHistory(
-                    cluster: 1, member: member, index: UInt64(hour), revision: hour, epoch: 2)
+                    cluster: 1, member: member, index: UInt64(hour), revision: hour, branch: 2)
             } open: {
                 let hour = clock.now().wall.unixNanoseconds / Self.hour
                 return BackupImage(
@@ -239,7 +239,7 @@ private final class LoneHistory: Sendable {
             store: store,
             member: BackupTask.Member(
                 slot: { (0, 1) },
-                propose: { new in member.state.withLock { $0.epoch = new.value } },
+                propose: { new in member.state.withLock { $0.branch = new.value } },
                 history: { member.history },
                 open: {
                     BackupImage(size: 512, read: { Array(repeating: 0, count: $1) }, check: { [] })
@@ -264,13 +264,13 @@ private final class LoneHistory: Sendable {
         arguments: [0, 1], [(false, 9), (false, 30), (true, 9), (true, 30)] as [(Bool, UInt64)])
     func copy(order: Int, state: (Bool, UInt64)) async throws {
         let (isRestarted, index) = state
-        let original = LoneHistory(index: 9, epoch: 2)
+        let original = LoneHistory(index: 9, branch: 2)
         var tasks = [try process(of: original, retention: .all)]
         await pass(hours: 5, &tasks)
         _ = await tasks[0].run()
         let before = try await store.backups()
         if isRestarted { tasks[0] = try process(of: original, retention: .all) }
-        let copy = LoneHistory(index: index, epoch: 2)
+        let copy = LoneHistory(index: index, branch: 2)
         tasks.insert(try process(of: copy), at: order)
         await pass(hours: 8, &tasks)
         let after = try await store.backups()
@@ -281,7 +281,7 @@ private final class LoneHistory: Sendable {
 
     @Test("A member that restarts every day applies the retention to its daily backups")
     func restarts() async throws {
-        let member = LoneHistory(index: 9, epoch: 0)
+        let member = LoneHistory(index: 9, branch: 0)
         for _ in 0..<5 {
             var tasks = [try process(of: member, hours: 24)]
             await pass(hours: 24, &tasks)
@@ -292,10 +292,10 @@ private final class LoneHistory: Sendable {
 
     @Test("An older copy leaves the line that is ahead of it")
     func olderCopy() async throws {
-        var tasks = [try process(of: LoneHistory(index: 9, epoch: 2))]
+        var tasks = [try process(of: LoneHistory(index: 9, branch: 2))]
         await pass(hours: 3, &tasks)
         let before = try await store.backups()
-        let older = LoneHistory(index: 8, epoch: 2)
+        let older = LoneHistory(index: 8, branch: 2)
         tasks = [try process(of: older)]
         await pass(hours: 5, &tasks)
         #expect(try await store.backups().filter { $0.name.line != older.history.line } == before)

@@ -79,6 +79,7 @@ enum Describe {
         case .abortedTransfer(let id): return "gives up handing over to \(id)"
         case .ignoredConfChange(let error): return "ignores a change: \(error)"
         case .droppedInvalidMessage(let id, let kind): return "drops invalid \(kind) from \(id)"
+        case .conflictingLeader(let id, let term): return "conflicts with \(id) of term \(term)"
         case .lostEntries(let committed, let last):
             return "lost entries: committed \(committed), last \(last)"
         }

@@ -197,7 +197,8 @@ private final class ChaosCluster {
         member.snapshotsWanted = []
         for event in member.events {
             switch event {
-            case .droppedInvalidMessage, .lostEntries: fail("\(member.id): \(event)")
+            case .droppedInvalidMessage, .lostEntries, .conflictingLeader:
+                fail("\(member.id): \(event)")
             default: break
             }
         }

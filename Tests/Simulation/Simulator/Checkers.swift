@@ -1,8 +1,14 @@
 //  The guarantees of the log, checked during the run.
 
+import EtcdMembership
 import EtcdServer
 import Raft
 import RuntimeCore
+
+/// A violated guarantee; the run ends with the first.
+package struct Violation: Error, CustomStringConvertible {
+    package let description: String
+}
 
 struct Checkers {
     /// The v3 state that the log determines.
@@ -60,5 +66,17 @@ struct Checkers {
 
     private func digest(_ entry: Entry) -> UInt64 {
         entry.data.withUnsafeBytes { FNV1a.hash($0) } ^ entry.kind.rawValue
+    }
+}
+
+extension SimulatedCluster {
+    /// All members of a run have one history, so the transport must never keep two of them apart.
+    func checkHistory(
+        of sender: MemberID, at target: SimulatedMember, _ process: SimulatedMember.Process
+    ) throws {
+        guard let theirs = member(sender)?.process?.replica.v3.historyID,
+            theirs.differs(from: process.replica.v3.historyID)
+        else { return }
+        throw Violation(description: "m\(target.number) takes \(sender) for another history")
     }
 }

@@ -36,11 +36,6 @@ enum SimulationEvent {
     case action(() throws -> Void)
 }
 
-/// A violated guarantee; the run ends with the first.
-package struct Violation: Error, CustomStringConvertible {
-    package let description: String
-}
-
 final class SimulatedCluster {
     let plan: SimulationPlan
     let time = VirtualTime()
@@ -247,6 +242,7 @@ final class SimulatedCluster {
         if let received { process.replaceUnknownBucket(by: received) }
         if takesSnapshot { sabotage(process.v2State, of: member) }
         sabotage(&outputs, of: member, process)
+        interruptHealing(of: member, outputs)
         process.router.route(try outputs.map { try member.release.translate($0) })
         try dispatch(from: member, process)
         try checkApplied(by: member, process, takesSnapshot: takesSnapshot)
@@ -400,6 +396,7 @@ final class SimulatedCluster {
     ) throws {
         // The checks of the transport before a message is delivered.
         if process.replica.members.isRemoved(from) { return }
+        try checkHistory(of: from, at: target, process)
         let message: Message
         do {
             message = try Message(decoding: bytes)

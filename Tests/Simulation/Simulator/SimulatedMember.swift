@@ -1,7 +1,7 @@
 //  A member with its disk, clock, roles and mailboxes. The roles are those of production; the
 //  scheduler runs them.
 
-import EtcdMembership
+package import EtcdMembership
 package import EtcdServer
 import EtcdWAL
 import Logging
@@ -42,6 +42,7 @@ package final class SimulatedConnectivity: PeerConnectivity {
     private let since: Mutex<[MemberID: Instant]>
     /// By member, with the number of its start.
     private let reported = Mutex<[MemberID: (start: Int, keys: PeerV2Keys)]>([:])
+    private let histories = Mutex<[MemberID: HistoryID]>([:])
 
     package init(since: [MemberID: Instant] = [:]) { self.since = Mutex(since) }
 
@@ -49,6 +50,11 @@ package final class SimulatedConnectivity: PeerConnectivity {
     package func activeSince(_ id: MemberID) -> Instant? { since.withLock { $0[id] } }
     package func v2Keys(of id: MemberID) -> PeerV2Keys {
         reported.withLock { $0[id]?.keys ?? .unknown }
+    }
+
+    package func history(of id: MemberID) -> HistoryID? { histories.withLock { $0[id] } }
+    package func set(_ history: HistoryID?, of id: MemberID) {
+        histories.withLock { $0[id] = history }
     }
 
     /// Forgets the copy that an ended process has reported, as `TransportConnectivity` does when
@@ -61,6 +67,9 @@ package final class SimulatedConnectivity: PeerConnectivity {
     /// a request for its version.
     func note(_ peer: SimulatedMember, isResponse: Bool = false) {
         guard let start = peer.process?.incarnation else { return }
+        set(
+            peer.release.program == .etcdSwift ? peer.process?.replica.v3.historyID : nil,
+            of: peer.id)
         reported.withLock { reported in
             if isResponse || reported[peer.id]?.start != start {
                 reported[peer.id] = (start, peer.reportedV2Keys)
@@ -261,7 +270,8 @@ final class SimulatedMember {
         let hidden = try hideV2Keys(opened.snapshotMetadata.index)
         let database = try Bootstrap.openV3State(
             SimulatedMember.directory, in: disk, snapshot: opened.snapshotMetadata,
-            cluster: cluster, settings: v3Settings, random: random.split(),
+            committed: opened.committed, cluster: cluster, settings: v3Settings,
+            random: random.split(),
             savesIndex: release.program == .etcdSwift)
         sabotage(database)
         var configuration = ReplicaConfiguration(

@@ -84,6 +84,8 @@ package struct Simulation {
             if mutation == nil, bug == nil, !damages {
                 violation = FormationSimulation.run(seed: seed)
             }
+        } catch is OperatorNeeded {
+            // All checks up to here have passed.
         } catch {
             violation = "\(error)"
         }

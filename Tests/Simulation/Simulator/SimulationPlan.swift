@@ -52,7 +52,7 @@ package enum Mutation: String, Sendable, CaseIterable {
     case trustsDamagedBackups
     /// The members keep fewer backups than the plan says.
     case keepsTooFewBackups
-    /// The members take the backups of another epoch for their own.
+    /// The members take the backups of another branch for their own.
     case continuesOtherLine
     /// A member makes no more backups after a failure.
     case stopsBackups

@@ -9,7 +9,7 @@ struct SimOptions {
         usage: etcd-sim [--seed N | --seeds COUNT [--first N]] [--workers N] [--verbose]
                         [--until-violation]
                         [--damage | --bug NAME | --found-bugs | --mutation NAME | --mutations]
-          --damage                 damages synced files of a minority, which must repair itself
+          --damage                 damages synced files, which the members must repair
           --bug, --found-bugs      runs the seeds with the plan of a found bug, or of each one
           --mutation, --mutations  plants a bug; or each one, which one of the seeds must find
         found bugs: \(FoundBug.allCases.map(\.rawValue).joined(separator: " "))

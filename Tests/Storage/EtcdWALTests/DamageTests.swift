@@ -79,7 +79,10 @@ import Testing
                 let isCut = contents.entries.count < 5 || contents.hardState.vote == 1
                 let isPadding =
                     !isCut && contents.entries == entries(1...4) + [entry(5, bytes: 1_100)]
-                #expect(isPadding || position - start < 8 || isSectorTail(offsets, position))
+                let isReported = start == offsets[9] && contents.invalidEnd != nil
+                #expect(
+                    isPadding || position - start < 8 || isSectorTail(offsets, position)
+                        || isReported)
             } catch let error as WALError {
                 #expect(error.kind == .corrupt || error.kind == .snapshotNotFound, "\(error)")
                 #expect(error.description.contains(LogFixture.directory), "\(error)")

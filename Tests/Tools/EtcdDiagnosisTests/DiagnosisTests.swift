@@ -265,6 +265,13 @@ private let faults: [Fault] = [
         $0.setMetrics(0, "etcd_swift_audit_log_writable 0")
     },
     Fault("repair-pending", .problem, "is 1") { $0.setMetrics(0, "etcd_swift_repair_pending 1") },
+    Fault("repair-login-missing", .note, "--join-user") {
+        $0.setMetrics(0, "etcd_swift_repair_login_missing 1")
+    },
+    Fault("other-history", .problem, "m9 has 300 keys at revision 301") {
+        $0.setMetrics(
+            0, "etcd_swift_other_history{member=\"m9\",holds=\"300 keys at revision 301\"} 1")
+    },
     Fault("repaired", .warning, "less than a day ago") {
         $0.setMetrics(0, "etcd_swift_repair_last_timestamp_seconds \($0.now - 60)")
     },

@@ -54,7 +54,7 @@ private final class Week {
             member: BackupTask.Member(slot: { (0, 1) }) {
                 BackupHistory(
                     cluster: 1, member: 1, index: UInt64(reader.currentRevision),
-                    revision: reader.currentRevision, epoch: 2)
+                    revision: reader.currentRevision, branch: 2)
             } open: {
                 // Between commits, the file is a consistent database.
                 let image = try PosixFileSystem().contents(of: path)

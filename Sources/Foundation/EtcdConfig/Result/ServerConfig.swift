@@ -185,7 +185,7 @@ package struct ServerConfig: Sendable, Hashable {
     package let joining: JoinSettings
     package let strictReconfigCheck: Bool
     package let preVote: Bool
-    package let forceNewCluster: Bool
+    package var forceNewCluster: Bool
 
     // v2 proxy
     package let proxy: ProxySettings

@@ -36,7 +36,7 @@ extension Setting {
             "From -100 to 100; of the healthy voters, one with the highest value leads."),
         Setting(
             "auto-repair", .bool, "true", .member,
-            "Repair a damaged log or database from the other members."),
+            "Replace damaged files, from its own log or from the other members."),
         Setting(
             "auto-repair-limit", .uint(bits: 64), "5", .member,
             "Most repairs in 24 hours; at further damage the member stops."),

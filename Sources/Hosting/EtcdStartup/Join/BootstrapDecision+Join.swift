@@ -1,7 +1,8 @@
 //  The start of a member without data that joins a running cluster with `--join`.
 
 import EtcdConfig
-import EtcdMembership
+import EtcdHTTPClient
+package import EtcdMembership
 import EtcdNet
 import EtcdProto
 import EtcdServer
@@ -144,6 +145,32 @@ extension BootstrapDecision {
             }
         }
         return nil
+    }
+
+    /// Returns why this member could not replace itself through any of these members; `nil` if it
+    /// could. Changes nothing.
+    package func joinProblem(through members: [Member]) async -> String? {
+        var problem = "no member has a client URL"
+        for url in members.flatMap(\.clientURLs) {
+            do {
+                var join = config.joining
+                guard TLSRequirement(join, config).permits(url) else {
+                    throw BootstrapError(description: TLSRequirement.reason([url]))
+                }
+                join.endpoints = [url]
+                try await JoinClient.withClient(join, config, loop: queries.loop) {
+                    try await $0.checkPermission()
+                    _ = try await $0.members(linearizable: true)
+                }
+                return nil
+            } catch {
+                problem = "\(url): \(error)"
+            }
+        }
+        return "it could not return under a new id, so its files stay in place. With users, set "
+            + "--join-user and --join-password-file; if the others demand certificates, its own "
+            + "must permit client authentication, or --client-cert-file must name one that does. "
+            + problem
     }
 
     /// Rejects data that a single member of another cluster has left, such as a service that was

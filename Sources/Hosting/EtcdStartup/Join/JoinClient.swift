@@ -167,6 +167,10 @@ struct JoinClient: Sendable {
             MemberPromoteRequest(id: id.rawValue))
     }
 
+    /// Throws unless this client may change the membership. The call needs the same role, and
+    /// changes nothing.
+    func checkPermission() async throws(GRPCStatus) { try await call(AuthUserListRequest()) }
+
     /// Returns the status of a voter.
     func status() async throws(GRPCStatus) -> StatusResponse {
         let response = try await call(StatusRequest())

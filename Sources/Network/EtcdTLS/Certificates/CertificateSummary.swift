@@ -11,6 +11,8 @@ package struct CertificateSummary: Sendable, Hashable {
     /// Seconds since 1970. Both are included in the period of validity.
     package let notBefore: Int
     package let notAfter: Int
+    /// Whether its extended key usage permits client authentication.
+    package private(set) var permitsClients = true
 
     package init(name: String, notBefore: Int, notAfter: Int) {
         self.name = name
@@ -23,6 +25,8 @@ package struct CertificateSummary: Sendable, Hashable {
         self.init(
             name: name.isEmpty ? certificate.organization : name,
             notBefore: certificate.notBefore, notAfter: certificate.notAfter)
+        permitsClients = certificate.extensions.permits(
+            CertificateVerifier.Purpose.client.identifier)
     }
 
     /// Reads all certificates of a PEM file.

@@ -11,7 +11,7 @@ struct CertificateVerifier: Sendable {
         /// - Parameter host: the name or address that was dialled.
         case server(host: String)
 
-        fileprivate var identifier: ASN1ObjectIdentifier {
+        var identifier: ASN1ObjectIdentifier {
             self == .client ? [1, 3, 6, 1, 5, 5, 7, 3, 2] : [1, 3, 6, 1, 5, 5, 7, 3, 1]
         }
     }
@@ -78,7 +78,6 @@ struct CertificateVerifier: Sendable {
     private static func usable(
         _ chains: [[X509Certificate]], for purpose: ASN1ObjectIdentifier
     ) throws(TLSError) -> [[X509Certificate]] {
-        let anyPurpose: ASN1ObjectIdentifier = [2, 5, 29, 37, 0]
         var rejection: TLSError?
         let named = chains.filter { chain in
             do throws(TLSError) {
@@ -95,11 +94,7 @@ struct CertificateVerifier: Sendable {
             throw TLSError(
                 "x509: no valid chains built: \(chains.count) chains with invalid policies")
         }
-        let usable = allowed.filter { chain in
-            chain.map(\.extensions.purposes).allSatisfy {
-                $0.isEmpty || $0.contains(purpose) || $0.contains(anyPurpose)
-            }
-        }
+        let usable = allowed.filter { $0.allSatisfy { $0.extensions.permits(purpose) } }
         guard !usable.isEmpty else {
             throw TLSError("x509: certificate specifies an incompatible key usage")
         }
@@ -261,5 +256,13 @@ extension X509Certificate {
     fileprivate var title: String {
         if !commonName.isEmpty { return commonName }
         return organization.isEmpty ? "a certificate without name" : organization
+    }
+}
+
+extension CertificateExtensions {
+    /// Returns whether the extended key usage includes a purpose.
+    func permits(_ purpose: ASN1ObjectIdentifier) -> Bool {
+        let anyPurpose: ASN1ObjectIdentifier = [2, 5, 29, 37, 0]
+        return purposes.isEmpty || purposes.contains(purpose) || purposes.contains(anyPurpose)
     }
 }

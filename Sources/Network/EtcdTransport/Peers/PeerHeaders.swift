@@ -1,6 +1,7 @@
 //  The headers by which members identify themselves in every peer request, and how the receiver
 //  checks them (Protocol/peer-and-disk.md 2.1).
 
+import EtcdMembership
 import NIOHTTP1
 import Raft
 import RuntimeCore
@@ -27,9 +28,14 @@ struct PeerIdentity: Sendable {
     /// The version of this program, not of the release that it reports.
     let programVersion: String
     let v2Keys: @Sendable () -> V2KeysCopy
+    var history: @Sendable () -> HistoryID = { .unknown }
 
     /// The header by which other members recognise this program.
-    var program: String { "\(programVersion); \(v2Keys())" }
+    var program: String {
+        let history = history()
+        return "\(programVersion); \(v2Keys()); origin=\(history.origin); history=\(history.value)"
+    }
+
     var clusterIDText: String { String(clusterID, radix: 16) }
 
     /// The headers of every request to a peer.
@@ -56,7 +62,11 @@ struct PeerIdentity: Sendable {
         if headers.first(name: PeerHeader.clusterID) != clusterIDText {
             return PeerRejection.clusterIDMismatch
         }
-        return nil
+        return hasOtherHistory(PeerProgram(headers)) ? PeerRejection.historyMismatch : nil
+    }
+
+    func hasOtherHistory(_ peer: PeerProgram?) -> Bool {
+        peer?.history?.differs(from: history()) ?? false
     }
 
     /// Major and minor version, which decide on compatibility. Releases before 2.1 do not send
@@ -69,6 +79,8 @@ struct PeerIdentity: Sendable {
 enum PeerRejection {
     static let incompatibleVersion = "incompatible version"
     static let clusterIDMismatch = "cluster ID mismatch"
+    /// Not in etcd.
+    static let historyMismatch = "history mismatch"
     static let removedMember = "removed member"
     static let receiverMismatch = "to field mismatch"
 }

@@ -1,6 +1,7 @@
 //  The program that another member runs, as its headers report it. Only this program keeps the v2
-//  keys of clusters from 3.6 on.
+//  keys of clusters from 3.6 on, and knows the identity of its history.
 
+package import EtcdMembership
 package import NIOHTTP1
 package import Raft
 package import RuntimeCore
@@ -26,6 +27,8 @@ package struct PeerProgram: Sendable, Hashable {
     package let release: SemanticVersion?
     /// `nil` for etcd.
     package let v2Keys: V2KeysCopy?
+    /// `nil` for etcd.
+    package let history: HistoryID?
 
     /// - Parameter release: the release if the headers do not contain it.
     package init(_ headers: HTTPHeaders, release: SemanticVersion? = nil) {
@@ -39,6 +42,7 @@ package struct PeerProgram: Sendable, Hashable {
         v2Keys = values["v2"].map {
             V2KeysCopy(lastChange: LogIndex($0), isCurrent: values["current"] == 1)
         }
+        history = values["history"].map { HistoryID(origin: values["origin"] ?? 0, value: $0) }
     }
 }
 

@@ -39,11 +39,15 @@ package final class PeerTransport: Sendable {
         package var programVersion: String
         /// The state of the local copy of the v2 keys.
         package var v2Keys: @Sendable () -> V2KeysCopy
+        /// The identity of the local history. No messages are exchanged with members of another
+        /// one.
+        package var history: @Sendable () -> HistoryID
 
         package init(
             localID: MemberID, clusterID: UInt64, localPeerURLs: [String],
             serverVersion: SemanticVersion, programVersion: String,
-            minimumClusterVersion: String = "3.0.0", v2Keys: @escaping @Sendable () -> V2KeysCopy
+            minimumClusterVersion: String = "3.0.0", v2Keys: @escaping @Sendable () -> V2KeysCopy,
+            history: @escaping @Sendable () -> HistoryID = { .unknown }
         ) {
             self.localID = localID
             self.clusterID = clusterID
@@ -52,6 +56,7 @@ package final class PeerTransport: Sendable {
             self.minimumClusterVersion = minimumClusterVersion
             self.programVersion = programVersion
             self.v2Keys = v2Keys
+            self.history = history
         }
     }
 
@@ -76,7 +81,7 @@ package final class PeerTransport: Sendable {
     let statistics = PeerStatistics()
     let disagreements: PeerDisagreements
     let logger: Logger
-    private let client: HTTPClient
+    let client: HTTPClient
     private let loops: [any EventLoop]
     private let state = Mutex(State())
     /// Counters of all peers since the start, so that totals survive the replacement of a peer.
@@ -92,7 +97,8 @@ package final class PeerTransport: Sendable {
             localID: settings.localID, clusterID: settings.clusterID,
             localPeerURLs: settings.localPeerURLs, serverVersion: settings.serverVersion,
             minimumClusterVersion: settings.minimumClusterVersion,
-            programVersion: settings.programVersion, v2Keys: settings.v2Keys)
+            programVersion: settings.programVersion, v2Keys: settings.v2Keys,
+            history: settings.history)
         disagreements = PeerDisagreements(identity: identity, logger: logger)
         self.members = members
         self.client = client
@@ -233,7 +239,7 @@ package final class PeerTransport: Sendable {
         for group in groups {
             let peer = state.withLock { $0.peers[group.to] ?? $0.remotes[group.to] }
             if let peer {
-                peer.send(group.messages, at: now)
+                if !peer.context.hasOtherHistory { peer.send(group.messages, at: now) }
             } else {
                 logger.debug(
                     "ignored message send request; unknown remote peer target",

@@ -120,7 +120,9 @@ extension PeerHTTPHandler {
         guard let revision = HashKVText.revision(in: body) else {
             return reply.bareError(400, "error unmarshalling request")
         }
-        let reply = reply.crossThread
+        var named = reply
+        named.headers.add(name: PeerHeader.program, value: reply.identity.program)
+        let reply = named.crossThread
         services.hashKV(revision: revision) { result in
             reply.write { reply in
                 switch result {
@@ -169,6 +171,7 @@ enum HashKVText {
             text += ",\"compact_revision\":\(response.compactRevision)"
         }
         if response.hashRevision != 0 { text += ",\"hash_revision\":\(response.hashRevision)" }
+        if response.isOfCopy { text += ",\"copy\":1" }
         return Array((text + "}").utf8)
     }
 
@@ -179,9 +182,11 @@ enum HashKVText {
             let compacted = number(value["compact_revision"]),
             let hashed = number(value["hash_revision"])
         else { return nil }
-        return HashKVResponse(
+        var response = HashKVResponse(
             header: ResponseHeader(revision: revision), hash: hash, compactRevision: compacted,
             hashRevision: hashed)
+        response.isOfCopy = number(value["copy"]) == 1
+        return response
     }
 
     /// Returns zero for a missing value and `nil` for one that is not a number.

@@ -18,10 +18,17 @@ import RuntimeCore
 package final class PeerServiceClient: Sendable {
     private let client: HTTPClient
     private let clusterIDText: String
+    private let history: @Sendable () -> HistoryID
     private let limiters: [ObjectIdentifier: NIOLoopBoundBox<RequestLimiter>]
 
-    /// - Parameter loops: the loops that requests will use. Each limits its concurrent requests.
-    package init(client: HTTPClient, clusterID: UInt64, loops: [any EventLoop]) {
+    /// - Parameters:
+    ///   - history: that of this member. Hashes of other histories are rejected.
+    ///   - loops: the loops that requests will use. Each limits its concurrent requests.
+    package init(
+        client: HTTPClient, clusterID: UInt64,
+        history: @escaping @Sendable () -> HistoryID = { .unknown }, loops: [any EventLoop]
+    ) {
+        self.history = history
         self.client = client
         clusterIDText = String(clusterID, radix: 16)
         limiters = Dictionary(
@@ -91,10 +98,13 @@ package final class PeerServiceClient: Sendable {
         ]
         query.body = ByteBuffer(bytes: HashKVText.request(revision: revision))
         return send(query, at: urls, on: loop, timeout: timeout) {
-            [clusterIDText] response throws(PeerServiceError) in
+            [clusterIDText, history] response throws(PeerServiceError) in
             // Older releases of etcd ignore the id in the request.
             let cluster = response.headers.first(name: PeerHeader.clusterID)
             if let cluster, cluster != clusterIDText { throw .clusterMismatch }
+            if PeerProgram(response.headers).history?.differs(from: history()) == true {
+                throw .clusterMismatch
+            }
             return try PeerServiceResponse.hashKV(response)
         }
     }

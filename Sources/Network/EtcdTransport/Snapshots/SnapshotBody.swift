@@ -24,13 +24,16 @@ final class SnapshotBody: HTTPClientBodySource {
     private let background: NIOThreadPool
     private let loop: any EventLoop
 
+    /// - Parameter message: `nil` for the database alone.
     init(
-        _ message: Message, image: any DatabaseImage, background: NIOThreadPool,
+        _ message: Message?, image: any DatabaseImage, background: NIOThreadPool,
         loop: any EventLoop
     ) {
         var bytes: [UInt8] = []
-        MessageCodec.encode(message, into: &bytes)
-        start = ByteBuffer(bytes: bytes)
+        if let message {
+            MessageCodec.encode(message, into: &bytes)
+            start = ByteBuffer(bytes: bytes)
+        }
         self.image = image
         imageBytes = image.imageBytes
         length = bytes.count + imageBytes

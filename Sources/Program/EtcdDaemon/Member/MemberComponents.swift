@@ -14,6 +14,7 @@ import EtcdLogging
 import EtcdMembership
 import EtcdNet
 import EtcdPeerServices
+import EtcdProto
 import EtcdServer
 import EtcdService
 import EtcdStartup
@@ -44,6 +45,9 @@ struct MemberComponents: Sendable {
     let backups: MemberBackups?
     /// `nil` without distributed tracing.
     let traces: TraceExporter?
+    private let timeline: Timeline
+    /// Where the log ended at the start.
+    private let logEnd: LogEnd
     private let clock: SystemClock
     private let tls: MemberTLS
     private let audit: MemberAudit?
@@ -53,11 +57,13 @@ struct MemberComponents: Sendable {
     private let memoryMonitor: ClientMemoryMonitor
 
     init(
-        replica: Replica, transport: PeerTransport, loops: EventLoops, client: HTTPClient,
+        replica: Replica, logEnd: LogEnd, transport: PeerTransport, loops: EventLoops,
+        client: HTTPClient,
         clock: SystemClock, mailboxes: RoleMailboxes, threads: MemberThreads, audit: MemberAudit?,
         tls: MemberTLS, config: ServerConfig, repair: MemberRepair, log: LogSink, logger: Logger
     ) throws {
         self.replica = replica
+        self.logEnd = logEnd
         self.transport = transport
         self.loops = loops
         queries = ClusterQueries(client: client, loop: loops.next())
@@ -115,7 +121,7 @@ struct MemberComponents: Sendable {
         } else {
             traces = nil
         }
-        let timeline = Timeline(path: DataDirectory(config).times, in: PosixFileSystem())
+        timeline = Timeline(path: DataDirectory(config).times, in: PosixFileSystem())
         recorder = TimelineRecorder(
             timeline, handler: handler, loop: loops.next(), background: threads.background,
             logger: logger)
@@ -137,7 +143,7 @@ struct MemberComponents: Sendable {
             handler: handler, dispatchers: dispatchers, ownStatistics: statistics,
             leaderStatistics: statistics,
             metrics: MemberComponents.metricsPage(
-                replica, transport, httpMetrics, methods, backups?.metrics, memoryMonitor,
+                replica, handler, transport, httpMetrics, methods, backups?.metrics, memoryMonitor,
                 audit: audit?.log, tls: tls, repair: repair, enabled: config.featureGates),
             httpMetrics: httpMetrics,
             grpcHandler: GRPCServer(
@@ -169,6 +175,10 @@ struct MemberComponents: Sendable {
             servesV2: config.enableV2, isV2Open: config.isV2Open)
     }
 
+    var holdings: Holdings {
+        Holdings(replica, start: logEnd, changedAt: timeline.lastChange?.time ?? 0)
+    }
+
     /// Returns what the listeners serve.
     func listenerHandlers() -> MemberListeners.Handlers {
         let router = HTTPRouter(settings: routerSettings, surface: .clients, services: services)
@@ -180,14 +190,15 @@ struct MemberComponents: Sendable {
                 handler: handler, dispatcher: services.dispatchers.dispatcher(of: loops.next()),
                 relay: relay))
         return MemberListeners.Handlers(
-            peers: RepairPeerHandler(next: peers, repair: repair, replica: replica),
+            peers: RepairPeerHandler(next: peers, repair: repair, parts: self),
             clients: clients,
             metrics: HTTPRouter(settings: routerSettings, surface: .metrics, services: services),
             dispatchers: services.dispatchers, memoryMonitor: memoryMonitor)
     }
 
     private static func metricsPage(
-        _ replica: Replica, _ transport: PeerTransport, _ http: HTTPMetrics,
+        _ replica: Replica, _ handler: RequestHandler, _ transport: PeerTransport,
+        _ http: HTTPMetrics,
         _ methods: MethodRegistry, _ backups: BackupMetrics?, _ memory: ClientMemoryMonitor,
         audit: AuditLog?, tls: MemberTLS, repair: MemberRepair, enabled: Set<FeatureGate>
     ) -> MetricsPage {
@@ -231,6 +242,7 @@ struct MemberComponents: Sendable {
             { text in audit?.write(into: &text) },
             { text in tls.write(into: &text) },
             { text in repair.write(into: &text) },
+            { text in repair.writeLogin(of: handler, into: &text) },
             { text in backups?.write(into: &text) },
             { text in ProcessStatistics.write(into: &text) },
             { text in ProxyCounters().write(into: &text, cachedResponses: 0) },

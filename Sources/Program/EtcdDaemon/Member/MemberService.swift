@@ -30,6 +30,8 @@ enum StopReason: Sendable, Hashable {
     case failed(String)
     /// The damage is recorded, and the process restarts to act on it.
     case damaged(String)
+    /// Most members have another history. The process restarts to close its client ports.
+    case leftOut
 }
 
 final class MemberService: Sendable {
@@ -68,6 +70,12 @@ final class MemberService: Sendable {
         let member = try await start.restore(mode)
         parts = try start.assemble(member, log: log) { stop.yield($0) }
         listeners = try await start.listen(parts)
+        // A restored member may wait for its peers below.
+        let histories = Task { [parts] in
+            var watch = HistoryWatch(parts)
+            _ = await watch.run { false }
+        }
+        defer { histories.cancel() }
         unconfirmed = try await start.checkIdentity(of: member, transport: parts.transport)
         try await start.checkLog(of: member)
         wiring = start.connect(member, parts) { event.yield($0) }
@@ -96,7 +104,7 @@ final class MemberService: Sendable {
         case .signal: return 0
         case .failed: return 1
         case .removed: return BootstrapError.removed.exitCode
-        case .damaged:
+        case .damaged, .leftOut:
             if isStopRequested.load(ordering: .acquiring) { return 0 }
             return ProcessRestart.run(systemd: systemd, logger: logger)
         }
@@ -133,8 +141,12 @@ final class MemberService: Sendable {
         }
         group.addTask { [self] in await logEndOfStart() }
         group.addTask { [self] in
-            let damage = await parts.repair.watch(parts) { listeners.acceptsClients }
+            let damage = await parts.repair.watch(parts.replica) { listeners.acceptsClients }
             if let damage { stop.yield(.failed(damage.description)) }
+        }
+        group.addTask { [self] in
+            var watch = HistoryWatch(parts)
+            if await watch.run(isServing: { listeners.acceptsClients }) { stop.yield(.leftOut) }
         }
         group.addTask { [self] in await parts.recorder.run { self.listeners.acceptsClients } }
     }
@@ -260,7 +272,7 @@ final class MemberService: Sendable {
         let isRecorded = damage.map { parts.repair.withdraw($0, parts.replica.members) } ?? false
         if case .signal = reason { return reason }
         if let damage, isRecorded { return .damaged(damage.description) }
-        systemd.stopping()
+        if reason != .leftOut { systemd.stopping() }
         return reason
     }
 
@@ -276,6 +288,8 @@ final class MemberService: Sendable {
                 """, metadata: ["reason": "\(how)"])
         case .damaged(let what):
             logger.error("withdrawing the damaged member", metadata: ["reason": "\(what)"])
+        case .leftOut:
+            logger.error("no longer serving clients, because the others have another history")
         case .failed(let what):
             logger.critical("member failed; shutting down", metadata: ["reason": "\(what)"])
         }
@@ -285,7 +299,7 @@ final class MemberService: Sendable {
         await listeners.stopAcceptingClients()
         switch reason {
         case .signal, .damaged: await parts.transferLeadership(logger: logger)
-        case .removed, .failed: parts.replica.status.publishStopping()
+        case .removed, .failed, .leftOut: parts.replica.status.publishStopping()
         }
         // Keep the member healthy until its clients have connected to other members.
         await listeners.drainClients(graceMilliseconds: MemberService.drainMilliseconds)
@@ -298,7 +312,7 @@ final class MemberService: Sendable {
         await parts.shutdown()
         let part =
             parts.replica.v3.backend.damage == nil ? parts.replica.status.damage?.part : .database
-        if let part, !parts.repair.isDamageRecorded {
+        if let part, parts.repair.record.damage == nil {
             // Report it now, because the next start may read too few pages to notice the damage.
             let remedy = Remedy(
                 DataDirectory(config),

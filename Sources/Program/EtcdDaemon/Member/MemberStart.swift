@@ -81,17 +81,18 @@ struct MemberStart: Sendable {
     /// Repairs the files if damage is recorded. The client ports stay closed meanwhile, because a
     /// gRPC client keeps using every endpoint that accepts its connection.
     func continueRepair() async throws {
-        if let damage = repair.record.damage {
-            try await repairFiles(after: repair.failure(damage))
-        }
+        guard repair.record.damage != nil || repair.record.phase != .idle, hasLog else { return }
+        let start = RepairStart(repair, queries: queries, decision: decision)
+        if let failure = try await start.recordedFailure() { try await repairFiles(after: failure) }
     }
 
-    /// Throws `ProcessRestart` when the files are replaced, and otherwise why they are not.
+    /// Throws `ProcessRestart` when the files are usable, and otherwise why they are not.
     private func repairFiles(after failure: BootstrapError) async throws -> Never {
         guard let damage = failure.damage, hasLog else { throw failure }
         var listeners: [Listeners] = []
         defer { withExtendedLifetime(listeners) {} }
-        try await repair.run(damage, failure: failure, queries: queries) {
+        var start = RepairStart(repair, queries: queries, decision: decision)
+        try await start.run(damage, failure: failure) {
             let probes = RepairProbes(repair: repair)
             listeners = try await serve(peers: probes, metrics: probes)
         }
@@ -141,7 +142,9 @@ struct MemberStart: Sendable {
     /// Opens or creates the log and the database, and repairs them if they are damaged.
     func restore(_ mode: BootstrapMode) async throws -> RestoredMember {
         do throws(BootstrapError) {
-            return try await storage.restore(mode, decision: decision, tokens: tokens)
+            let member = try await storage.restore(mode, decision: decision, tokens: tokens)
+            ProcessRestart.dropForce()
+            return member
         } catch {
             try await repairFiles(after: error)
         }
@@ -175,7 +178,7 @@ struct MemberStart: Sendable {
                 serverVersion: member.release, programVersion: ProgramVersion.own,
                 v2Keys: {
                     V2KeysCopy(lastChange: v2State.lastChange, isCurrent: v2State.isCurrent)
-                }),
+                }, history: { [v3 = member.v3] in v3.historyID }),
             members: replica.members, client: client, loops: loops.all, clock: clock,
             delegate: check ?? inbox,
             snapshots: SnapshotTransfers(
@@ -184,7 +187,8 @@ struct MemberStart: Sendable {
                     check: { try SnapshotDatabaseCheck.check($0, index: LogIndex($1), in: files) }),
                 background: threads.background.pool), logger: logger)
         return try MemberComponents(
-            replica: replica, transport: transport, loops: loops, client: client, clock: clock,
+            replica: replica, logEnd: member.logEnd, transport: transport, loops: loops,
+            client: client, clock: clock,
             mailboxes: mailboxes, threads: threads, audit: audit, tls: tls, config: config,
             repair: repair, log: log, logger: logger)
     }

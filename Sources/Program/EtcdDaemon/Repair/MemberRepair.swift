@@ -1,10 +1,11 @@
-//  Executes the decisions of a repair: at a start, and beside a running member (Repair.md).
+//  The state of a member's repair, and what it does beside the running member (Repair.md).
 
 import EtcdConfig
 import EtcdMembership
 import EtcdServer
 import EtcdService
 import EtcdStartup
+import EtcdTLS
 import EtcdTransport
 import Logging
 import Raft
@@ -12,24 +13,28 @@ import RuntimeCore
 import RuntimePosix
 import Synchronization
 
+/// Callable from any thread. `RepairStart` has the steps for which no role may run.
 final class MemberRepair: Sendable {
-    private static let surveyPause = Duration.milliseconds(500)
     private static let pollPause = Duration.milliseconds(100)
-    /// Time for other damaged members to see this one before it exits, and to conclude the same.
-    private static let stopPause = Duration.seconds(3)
-    private static let fetchPauseMax = Duration.seconds(60)
-    /// When the pause has grown to this, the databases of the peers do not merely lag.
-    private static let lagPause = Duration.seconds(8)
 
-    /// The record when the process started. Every repair restarts the process.
-    let record: RepairRecord
-    private let files: RepairFiles
-    private let config: ServerConfig
+    /// What other tasks and the peers read.
+    struct Status: Sendable {
+        var record: RepairRecord
+        var state: RepairState
+        /// Those of the files, while no replica has them.
+        var holdings = Holdings()
+        /// The token with which a peer may deliver its database, once.
+        var token: String?
+        /// The peers that wait beside this member with data that it does not continue.
+        var otherHistories: [RepairPeer] = []
+    }
+
+    let status: Mutex<Status>
+    let config: ServerConfig
+    let logger: Logger
     private let systemd: ServiceManager
-    private let logger: Logger
-    private let stateValue: Mutex<RepairState>
-    /// The last reason to wait that was logged.
-    private let obstacle = Mutex("")
+    /// The lock keeps the changes of the record apart.
+    private let files: Mutex<RepairFiles>
 
     /// Completes a step that a crash has interrupted.
     init(_ config: ServerConfig, systemd: ServiceManager, logger: Logger) throws(FileError) {
@@ -37,108 +42,36 @@ final class MemberRepair: Sendable {
         try files.resume()
         try files.examineBusError()
         CrashReport.markBusError(at: files.busErrorMark)
-        // An operator has chosen these files for a new cluster. The usual checks still apply.
-        if files.record.damage != nil, config.forceNewCluster || files.origin().members.count == 1 {
-            try files.note(nil)
-        }
-        (self.files, self.config, self.systemd, self.logger) = (files, config, systemd, logger)
-        record = files.record
-        stateValue = Mutex(record.phase == .idle ? .sound : .returning)
+        (self.config, self.systemd, self.logger) = (config, systemd, logger)
+        self.files = Mutex(files)
+        let record = files.record
+        status = Mutex(Status(record: record, state: record.phase == .idle ? .sound : .returning))
     }
 
-    private(set) var state: RepairState {
-        get { stateValue.withLock { $0 } }
-        set { stateValue.withLock { $0 = newValue } }
+    var state: RepairState {
+        get { status.withLock { $0.state } }
+        set { status.withLock { $0.state = newValue } }
     }
 
-    var isDamageRecorded: Bool { files.record.damage != nil }
+    /// As of the start, or of the last `change`.
+    var record: RepairRecord { status.withLock { $0.record } }
+    var now: Int { CivilDate(SystemClock().now().wall).unixSeconds }
+    var ownURLs: [String] { config.initialAdvertisePeerURLs.map(\.text) }
 
-    private var now: Int { CivilDate(SystemClock().now().wall).unixSeconds }
-    private var ownURLs: [String] { config.initialAdvertisePeerURLs.map(\.text) }
-
-    func write(into text: inout MetricsText) {
-        text.gauge(
-            "etcd_swift_repair_pending",
-            "1 from a finding of damage in this member's files until its repair is complete.",
-            state == .sound ? 0 : 1)
-        text.counter(
-            "etcd_swift_repairs_total", "The repairs that have begun in this data directory.",
-            UInt64(record.count))
-        text.gauge(
-            "etcd_swift_repair_last_timestamp_seconds",
-            "When the last repair began; 0 if there was none.", Double(record.times.last ?? 0))
-    }
-
-    // MARK: At a start
-
-    /// Replaces the damaged files, for which it may wait without limit. The process must restart
-    /// afterwards. Throws `failure`, with the reason, if the member cannot be repaired.
-    ///
-    /// - Parameter listen: opens the ports for peers and probes.
-    func run(
-        _ damage: StorageDamage, failure: BootstrapError, queries: ClusterQueries,
-        listen: () async throws -> Void
-    ) async throws {
-        let origin = files.origin()
-        let configured = config.initialCluster.count > 1 ? config.initialCluster : []
-        let known = origin.members.flatMap(\.peerURLs) + configured.map(\.url.text)
-        var urls = Set(known).subtracting(ownURLs)
-        if origin.members.count == 1 || urls.isEmpty || config.forceNewCluster { throw failure }
-        if let reason = prohibition { throw failure.unrepaired(because: reason) }
-        log(damage)
-        state = damage.part == .log ? .needsNewID : .needsDatabase
-        try await listen()
-        let plan = RepairPlan(origin: origin, name: config.name, peerURLs: ownURLs)
-        let client = RepairClient(
-            queries: queries, localID: origin.localID ?? .none, clusterID: origin.clusterID ?? 0)
-        var pause = Self.surveyPause
-        while true {
-            let peers = await client.survey(Array(urls))
-            let listed = peers.flatMap { $0.cluster?.members ?? [] }.flatMap(\.peerURLs)
-            urls = urls.union(listed).subtracting(ownURLs)
-            switch plan.step(state == .needsNewID ? .log : .database, peers: peers) {
-            case .wait(let reason):
-                logWaiting(reason, alternative: failure.description)
-            case .stop(let reason):
-                try await Task.sleep(for: Self.stopPause)
-                throw failure.unrepaired(because: reason)
-            case .recover(let sound):
-                try await Task.sleep(for: Self.stopPause)
-                throw BootstrapError.lostQuorum(damage, sound: sound)
-            case .fetchDatabase(let sources):
-                try await checkStopped(client.localID, of: client.clusterID, queries, failure)
-                if let errors = await fetchDatabase(from: sources, client) {
-                    pause = min(pause * 2, Self.fetchPauseMax)
-                    if pause >= Self.lagPause, plan.isMajorityDamaged(peers) {
-                        throw failure.unrepaired(
-                            because: "the sound members are no majority, and give no database")
-                    }
-                    // Without v3 writes, the database of etcd 3.4 may never reach the snapshot.
-                    if pause >= Self.lagPause, errors.allSatisfy({ $0 is StorageMismatch }),
-                        case .rejoin = plan.step(.log, peers: peers)
-                    {
-                        (state, pause) = (.needsNewID, Self.surveyPause)
-                    }
-                } else if try files.installDatabase(for: damage, at: now) {
-                    return logger.warning(
-                        "replaced the damaged database by that of a peer",
-                        metadata: ["damaged-files": "\(files.aside)"])
-                } else {
-                    state = .needsNewID
-                }
-            case .rejoin(let rejoin):
-                try await checkStopped(rejoin.formerID, of: rejoin.clusterID, queries, failure)
-                try files.setAllAside(for: damage, as: rejoin, at: now)
-                return logger.warning(
-                    "moved the damaged files aside; returning under a new member id",
-                    metadata: ["damaged-files": "\(files.aside)"])
+    /// Runs operations on the data directory, and reads the record again.
+    @discardableResult
+    func change<Value: Sendable>(_ body: (RepairFiles) throws -> Value) rethrows -> Value {
+        try files.withLock { files in
+            defer {
+                let record = files.record
+                status.withLock { $0.record = record }
             }
-            try await Task.sleep(for: pause)
+            return try body(files)
         }
     }
 
-    /// Why no repair may begin, whatever the peers say.
-    private var prohibition: String? {
+    /// Why no files may be replaced, whatever the peers say.
+    var prohibition: String? {
         if !config.repairsItself { return "--auto-repair is false" }
         if !record.allowsRepair(limit: config.repairLimit, at: now) {
             return "it has reached --auto-repair-limit, \(config.repairLimit) in 24 hours; "
@@ -152,56 +85,63 @@ final class MemberRepair: Sendable {
         return nil
     }
 
-    /// Throws if another process runs as the member. It may be using these very files.
-    private func checkStopped(
-        _ id: MemberID, of clusterID: UInt64, _ queries: ClusterQueries, _ failure: BootstrapError
-    ) async throws(BootstrapError) {
-        for url in ownURLs + files.origin().members.filter({ $0.id == id }).flatMap(\.peerURLs) {
-            let process = await queries.process(
-                at: url, member: id, clusterID: clusterID, timeout: RepairClient.timeout)
-            if process != nil { throw failure.unrepaired(because: "it is running at \(url)") }
-        }
+    /// The field of a log message that names the folder of the last repair, if it has one.
+    var asideField: Logger.Metadata {
+        change { $0.lastAside }.map { ["damaged-files": "\($0)"] } ?? [:]
     }
 
-    /// Returns `nil` if an intact database has been received, otherwise the error of each source.
-    private func fetchDatabase(from sources: [Member], _ client: RepairClient) async -> [any Error]?
-    {
-        let (disk, path) = (PosixFileSystem(), files.receivedDatabase)
-        var errors: [any Error] = []
-        for source in sources {
-            do {
-                try disk.createDirectory(parentPath(of: path), permissions: 0o700)
-                try await client.fetchDatabase(of: source, to: path, config: config)
-                try files.checkReceived(member: client.localID)
-                return nil
-            } catch {
-                try? disk.remove(path)
-                errors.append(error)
-            }
-        }
-        let reasons = zip(sources, errors).map { "\($0.title): \($1)" }.joined(separator: "; ")
-        logWaiting(
-            "cannot fetch a database; start all other members, and set --join-user if there are "
-                + "users: \(reasons)")
-        return errors
+    // MARK: Metrics
+
+    func write(into text: inout MetricsText) {
+        let status = status.withLock { $0 }
+        text.gauge(
+            "etcd_swift_repair_pending",
+            "1 from a finding of damage in this member's files until its repair is complete.",
+            status.state == .sound ? 0 : 1)
+        text.counter(
+            "etcd_swift_repairs_total", "The repairs that have begun in this data directory.",
+            UInt64(status.record.count))
+        text.gauge(
+            "etcd_swift_repair_last_timestamp_seconds",
+            "When the last repair began; 0 if there was none.",
+            Double(status.record.times.last ?? 0))
+        if status.otherHistories.isEmpty { return }
+        text.family(
+            "etcd_swift_other_history",
+            "1 for each peer that waits with data which this member does not continue.",
+            type: "gauge",
+            status.otherHistories.map { peer in
+                let name = peer.title.filter { !$0.isNewline && $0 != "\"" && $0 != "\\" }
+                return ("member=\"\(name)\",holds=\"\(peer.report.holdings)\"", 1)
+            })
     }
 
-    /// Returns the error of a start with recorded damage.
-    func failure(_ damage: StorageDamage) -> BootstrapError {
-        let remedy = Remedy(DataDirectory(config), in: PosixFileSystem())
-        let recorded = StorageDamage(
-            damage.part, "\(damage) (if this finding is wrong, delete \(files.recordPath))")
-        return BootstrapError(description: "\(recorded). \(remedy)", damage: recorded)
+    /// Writes whether the others would refuse this member as a client, if they have its settings.
+    func writeLogin(of handler: RequestHandler, into text: inout MetricsText) {
+        let tls = config.clientTLS
+        let path = tls.clientCertFile.isEmpty ? tls.certFile : tls.clientCertFile
+        let certificate = path.isEmpty ? nil : (try? CertificateSummary.read(path))?.first
+        let caller = CallContext(commonName: tls.clientCertAuth ? certificate?.name : nil)
+        let isRefused =
+            !tls.trustedCAFile.isEmpty && certificate?.permitsClients == false
+            || config.joining.user.isEmpty && handler.access.adminPermissionError(caller) != nil
+        text.gauge(
+            "etcd_swift_repair_login_missing",
+            "1 if this member has no login with which it could return under a new id.",
+            isRefused && config.repairsItself && handler.members.list.count > 1 ? 1 : 0)
     }
+
+    // MARK: At a start
 
     /// Throws if a peer proves that the log has lost its end. Call it before any role runs.
     func checkLog(of member: RestoredMember, queries: ClusterQueries) async throws {
         let client = RepairClient(
             queries: queries, localID: member.localID, clusterID: member.clusterID)
         let others = member.committed.members.filter { $0.id != member.localID }
-        for known in await client.acknowledgements(others.flatMap(\.peerURLs)) {
-            guard let damage = known.damage(in: member.logEnd) else { continue }
-            try files.note(damage)
+        for report in await client.reports(others.flatMap(\.peerURLs))
+        where !report.holdings.history.differs(from: member.v3.historyID) {
+            guard let damage = report.acknowledgement?.damage(in: member.logEnd) else { continue }
+            try change { try $0.note(damage) }
             throw ProcessRestart()
         }
     }
@@ -218,37 +158,33 @@ final class MemberRepair: Sendable {
 
     // MARK: Beside a running member
 
-    /// Completes the repair that this start belongs to, and then waits for damage.
+    /// Completes the repair that this start belongs to, and those of the log, until there is damage
+    /// that the member cannot heal while it runs.
     ///
     /// - Returns: the damage for which the member must stop now; `nil` if the task is cancelled.
-    func watch(_ parts: MemberComponents, isServing: () -> Bool) async -> StorageDamage? {
-        let (status, members) = (parts.replica.status, parts.replica.members)
-        while status.damage == nil {
-            if state == .returning, isServing() { finish(members) }
+    func watch(_ replica: Replica, isServing: () -> Bool) async -> StorageDamage? {
+        while replica.status.damage == nil {
+            if state == .returning, isServing() {
+                finish(replica) { try $0.finish() }
+                state = .sound
+            }
+            if let healed = replica.status.takeHealedLog() {
+                finish(replica) { try $0.setAside(healed, at: now) }
+            }
             guard (try? await Task.sleep(for: Self.pollPause)) != nil else { return nil }
         }
-        guard let damage = status.damage, damage.part == .log else { return status.damage }
-        state = .waiting
-        log(damage)
-        _ = note(damage, members)
-        await parts.transferLeadership(logger: logger)
-        var turn = RepairTurn()
-        while let local = members.local {
-            let step: RepairTurn.Step
-            if members.list.count > 1, let reason = prohibition {
-                // Its vote is still right, and would be lost for good.
-                step = .wait(reason)
-            } else {
-                let peers = await survey(parts)
-                step = turn.step(local: local, members: members.list, peers: peers)
-            }
-            state = turn.state
-            if step == .leave { break }
-            guard case .wait(let reason) = step else { continue }
-            logWaiting(reason)
-            guard (try? await Task.sleep(for: Self.surveyPause)) != nil else { return nil }
+        return replica.status.damage
+    }
+
+    private func finish(_ replica: Replica, _ cleanUp: (RepairFiles) throws -> Void) {
+        do {
+            try change(cleanUp)
+        } catch {
+            logger.warning("cannot clean up after the repair", metadata: ["error": "\(error)"])
         }
-        return damage
+        var metadata = asideField
+        metadata["local-member-id"] = "\(replica.members.localID)"
+        logger.warning("repaired the member; check its disk", metadata: metadata)
     }
 
     /// Records the damage of a member that stops.
@@ -256,7 +192,18 @@ final class MemberRepair: Sendable {
     /// - Returns: whether the next start will act on it.
     func withdraw(_ damage: StorageDamage, _ members: MemberDirectory) -> Bool {
         state = .leaving
-        return note(damage, members)
+        if members.list.map(\.id) == [members.localID],
+            prohibition != nil || !change({ $0.rebuilds(after: damage) })
+        {
+            return false
+        }
+        do {
+            try change { try $0.note(damage) }
+            return true
+        } catch {
+            logger.error("cannot record the damage", metadata: ["error": "\(error)"])
+            return false
+        }
     }
 
     /// Returns the proof if this member was removed because its directory is from before a change
@@ -264,36 +211,28 @@ final class MemberRepair: Sendable {
     func rollback(ofRemoved parts: MemberComponents) async -> StorageDamage? {
         guard config.repairsItself else { return nil }
         let members = parts.replica.members
-        let successor = await survey(parts).flatMap { $0.cluster?.members ?? [] }.first {
-            $0.name == config.name && $0.peerURLs.contains(where: ownURLs.contains)
-                && $0.id != members.localID && !members.isRemoved($0.id)
-        }
-        return successor.map {
-            StorageDamage(
+        for peer in await survey(parts) {
+            let successor = peer.cluster?.members.first {
+                $0.name == config.name && $0.peerURLs.contains(where: ownURLs.contains)
+                    && $0.id != members.localID && !members.isRemoved($0.id)
+            }
+            guard let successor else { continue }
+            let end = peer.report.holdings.end
+            return StorageDamage(
                 .log,
                 "the data directory is an older copy: it has the member id \(members.localID), "
-                    + "which \($0.title) has replaced")
+                    + "which \(successor.title) has replaced",
+                evidence: .peers(term: end?.term.rawValue ?? 0, index: end?.index.rawValue ?? 0))
         }
+        return nil
     }
 
-    private func survey(_ parts: MemberComponents) async -> [RepairPeer] {
+    /// Asks the peers of a running member.
+    func survey(_ parts: MemberComponents) async -> [RepairPeer] {
         let members = parts.replica.members
-        let client = RepairClient(
-            queries: parts.queries, localID: members.localID, clusterID: members.clusterID)
         let urls = members.list.filter { $0.id != members.localID }.flatMap(\.peerURLs)
-        return await client.survey(urls).filter {
+        return await RepairClient(parts).survey(urls).filter {
             $0.cluster == nil || $0.cluster?.clusterID == members.clusterID
-        }
-    }
-
-    private func note(_ damage: StorageDamage, _ members: MemberDirectory) -> Bool {
-        if members.list.map(\.id) == [members.localID] { return false }
-        do {
-            try files.note(damage)
-            return true
-        } catch {
-            logger.error("cannot record the damage", metadata: ["error": "\(error)"])
-            return false
         }
     }
 
@@ -305,47 +244,5 @@ final class MemberRepair: Sendable {
         while members.isLocalLearner, !rejoin.isLearner {
             try await Task.sleep(for: Self.pollPause)
         }
-    }
-
-    private func finish(_ members: MemberDirectory) {
-        do {
-            try files.finish()
-        } catch {
-            logger.warning("cannot clean up after the repair", metadata: ["error": "\(error)"])
-        }
-        logger.warning(
-            "repaired the member; check its disk",
-            metadata: ["local-member-id": "\(members.localID)", "damaged-files": "\(files.aside)"])
-        state = .sound
-    }
-
-    private func log(_ damage: StorageDamage) {
-        logger.error(
-            "the files of this member are damaged",
-            metadata: ["part": "\(damage.part.rawValue)", "error": "\(damage)"])
-    }
-
-    private func logWaiting(_ reason: String, alternative: String? = nil) {
-        guard obstacle.withLock({ exchange(&$0, with: reason) }) != reason else { return }
-        var metadata: Logger.Metadata = ["reason": "\(reason)"]
-        if let alternative { metadata["without-repair"] = "\(alternative)" }
-        logger.warning("cannot repair the member yet", metadata: metadata)
-    }
-}
-
-extension BootstrapError {
-    fileprivate static func lostQuorum(_ damage: StorageDamage, sound: [Member]) -> BootstrapError {
-        let choice = sound.count == 1 ? "" : ", whichever has the highest Raft index"
-        return BootstrapError(
-            description: "\(damage). Stop all members, and recover "
-                + "\(sound.map(\.title).joined(separator: " or "))\(choice), which loses only the "
-                + "writes that it lacks. With its data directory, run: etcd-swift recover "
-                + "--data-dir DIRECTORY"
-        ).unrepaired(because: "the members with a sound log are no majority")
-    }
-
-    /// Puts the reason first, because the commands of a remedy end the text.
-    fileprivate func unrepaired(because reason: String) -> BootstrapError {
-        BootstrapError(description: "the member is not repaired, because \(reason): \(self)")
     }
 }

@@ -5,9 +5,21 @@ import EtcdService
 import Glibc
 import Logging
 import RuntimePosix
+import Synchronization
 
 /// Thrown by a start that must begin again, because its files have changed.
 struct ProcessRestart: Error {
+    /// In the environment of a process that must ignore `--force-new-cluster`.
+    private static let forcedEntry = "_ETCD_SWIFT_FORCED=1"
+    private static let hasForced = Atomic(false)
+
+    /// Whether this is a restart of a process that has dropped `--force-new-cluster`.
+    static var ignoresForce: Bool { ProcessEnvironment.entries.contains(forcedEntry) }
+
+    /// Makes all restarts ignore `--force-new-cluster`, from whichever source. The operator has
+    /// meant one start; another one would remove the members that have joined since.
+    static func dropForce() { hasForced.store(true, ordering: .relaxed) }
+
     /// Replaces the program, with the same arguments, environment and activated sockets.
     ///
     /// - Returns: the exit code, if that fails.
@@ -19,7 +31,8 @@ struct ProcessRestart: Error {
             guard let descriptor = Int32(name), descriptor > STDERR_FILENO else { continue }
             _ = fcntl(descriptor, F_SETFD, FD_CLOEXEC)
         }
-        let variables = ProcessEnvironment.entries + systemd.passSocketsOn()
+        var variables = ProcessEnvironment.entries + systemd.passSocketsOn()
+        if hasForced.load(ordering: .relaxed), !ignoresForce { variables.append(forcedEntry) }
         let environment = variables.map { strdup($0) } + [nil]
         let arguments = CommandLine.arguments.map { strdup($0) } + [nil]
         // The program inherits ignored signals, and the mask of this thread, which blocks all.

@@ -188,6 +188,9 @@ package struct ApplyRole: Role {
         shrinking.check(now.monotonic, &outputs)
         indexSaving.check(now.monotonic, &outputs)
         scrubbing.check(now.monotonic, &outputs)
+        if scrubbing.heal(applied: appliedIndex, now.monotonic, &snapshots, &outputs) {
+            v3Proposals.propose(HistoryChange().request, now.monotonic, &outputs)
+        }
         disarmNoSpace(now.monotonic, &outputs)
         do throws(BackendError) {
             try migration.run(now.monotonic, &commits)

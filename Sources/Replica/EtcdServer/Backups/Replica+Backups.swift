@@ -1,6 +1,5 @@
 //  What the scheduled backups read from a replica.
 
-import EtcdBackend
 package import EtcdBackupPolicy
 import EtcdMVCC
 import EtcdMembership
@@ -25,8 +24,6 @@ extension Replica {
         BackupHistory(
             cluster: members.clusterID, member: members.localID.rawValue,
             index: status.applied.rawValue, revision: v3.reader.currentRevision,
-            epoch: BackupEpoch(
-                record: v3.backend.view().get(DatabaseRecords.meta, key: BackupEpoch.key))?.value
-                ?? 0)
+            branch: v3.history.branch.value)
     }
 }

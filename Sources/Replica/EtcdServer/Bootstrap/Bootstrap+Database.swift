@@ -2,7 +2,6 @@
 //  membership records (Protocol/peer-and-disk.md 4.3).
 
 import EtcdBackend
-import EtcdBackupPolicy
 import EtcdMVCC
 package import EtcdMembership
 package import Raft
@@ -17,6 +16,7 @@ extension Bootstrap {
     ///
     /// - Parameters:
     ///   - snapshot: the newest usable snapshot, or one of index 0.
+    ///   - committed: the committed entries after it, which may show the identity of the history.
     ///   - cluster: the membership of that snapshot, for a database of an older release that has
     ///     none.
     ///   - savesIndex: whether the key index is saved for the next start, and used.
@@ -24,7 +24,8 @@ extension Bootstrap {
     ///     applied index of the latter.
     package static func openV3State(
         _ directory: DataDirectory, in fileSystem: any FileSystem & Sendable,
-        snapshot: SnapshotMetadata, cluster: Cluster, settings: V3State.Settings,
+        snapshot: SnapshotMetadata, committed: ArraySlice<Entry> = [], cluster: Cluster,
+        settings: V3State.Settings,
         random: RandomSource, savesIndex: Bool = true,
         willReplace: (LogIndex) -> Void = { _ in }
     ) throws(BootstrapError) -> V3State {
@@ -47,6 +48,7 @@ extension Bootstrap {
                     try fileSystem.rename(received, to: directory.database)
                     try fileSystem.syncDirectory(directory.snapshots)
                     backend = try open(directory, fileSystem, settings)
+                    HistoryRecord.markCopy(backend)
                 } else {
                     try fileSystem.remove(received)
                 }
@@ -59,17 +61,14 @@ extension Bootstrap {
                         + "the newest snapshot is at \(snapshot.index). `etcd-swift check` names "
                         + "the step that loses least")
             }
-            // A restore by any tool ends the line of backups. It leaves a snapshot of term 1.
-            if snapshot.term == 1, applied == snapshot.index,
-                backend.get(DatabaseRecords.meta, key: BackupEpoch.key) != nil
-            {
-                backend.delete(DatabaseRecords.meta, key: BackupEpoch.key)
-            }
             let v3State = try V3State(
                 backend: backend, confState: snapshot.confState, settings: settings,
                 random: random,
                 savedIndex: savesIndex
                     ? IndexFiles(directory: directory.savedIndex, in: fileSystem) : nil)
+            var history = v3State.history
+            try history.complete(from: committed, after: snapshot, v3State)
+            v3State.history = history
             // Databases of releases before 3.5 may have no members, or after a restore only those
             // of the original cluster.
             let stored = DatabaseRecords.membership(in: backend, otherwise: Cluster()).members

@@ -96,7 +96,7 @@ extension Bootstrap {
         var lineEnd: [UInt8] = []
         InternalRaftRequest(
             header: RequestHeader(id: 0, username: "", authRevision: 0),
-            kind: BackupEpoch(0, index: kept.rawValue).request
+            kind: HistoryChange(branch: HistoryBranch(0, index: kept.rawValue)).request
         ).encode(into: &lineEnd)
         appended.append(
             Entry(term: opened.hardState.term, index: result.last, data: Bytes(lineEnd)))

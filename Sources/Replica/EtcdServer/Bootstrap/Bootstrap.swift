@@ -57,6 +57,8 @@ package struct OpenedLog {
     package var snapshotMetadata: SnapshotMetadata {
         snapshot?.metadata ?? SnapshotMetadata(index: 0, term: 0)
     }
+
+    package var committed: ArraySlice<Entry> { entries.prefix { $0.index <= hardState.commit } }
 }
 
 package enum Bootstrap {
@@ -137,8 +139,12 @@ package enum Bootstrap {
 
     /// Opens the log of a member that has run before. Changes no file unless log, snapshots and
     /// database fit together.
+    ///
+    /// - Parameter removesInvalidEnd: whether invalid bytes after the last record are treated like
+    ///   a torn write. Otherwise they are damage, so that a repair can ask the peers first.
     package static func open(
         _ directory: DataDirectory, in fileSystem: any FileSystem & Sendable,
+        removesInvalidEnd: Bool = false,
         segmentBytes: Int = Limits.walSegmentBytes
     ) throws(BootstrapError) -> OpenedLog {
         let snapshotter = Snapshotter(fileSystem: fileSystem, directory: directory.snapshots)
@@ -160,6 +166,11 @@ package enum Bootstrap {
                 damage: StorageDamage(found: error))
         }
         guard let examined else { preconditionFailure("a plan without a log") }
+        if let error = plan.contents.invalidEnd, !removesInvalidEnd {
+            throw BootstrapError(
+                description: "\(error)",
+                damage: StorageDamage(.log, "\(error)", evidence: .invalidEnd))
+        }
         do {
             let metadata = try LogMetadata(decoding: plan.contents.metadata)
             guard metadata.nodeID != MemberID.none.rawValue else {

@@ -35,8 +35,8 @@ package struct ReadableLog {
             let recorded = try WAL.validSnapshots(fileSystem: fileSystem, directory: directory.log)
             beginsWithRestore = recorded.contains { $0.index > 0 && $0.term == 1 }
             start = recorded.last { $0.index <= applied } ?? start
-            entries = try WAL.read(fileSystem: fileSystem, directory: directory.log, at: start)
-                .entries
+            let log = try WAL.read(fileSystem: fileSystem, directory: directory.log, at: start)
+            (entries, damage) = (log.entries, log.invalidEnd?.description)
         } catch {
             damage = "\(error)"
             start = files.first.map { WALSnapshot($0.metadata) } ?? WALSnapshot(index: 0, term: 0)

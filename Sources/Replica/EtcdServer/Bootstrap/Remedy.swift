@@ -50,6 +50,15 @@ package struct Remedy: Sendable, CustomStringConvertible {
                 + "database, and loses no write\(isIntact ? " if this is the right log" : ""). "
                 + "Before you start it again, run: mv \(quoted(aside)) "
                 + quoted(Self.unused(aside, in: fileSystem))
+        } else if isIntact, database?.cluster.members.count != 1,
+            StartPlan.hasShortLog(directory, in: fileSystem)
+        {
+            description =
+                "A start with --auto-repair repairs this by itself when the other members run. If "
+                + "they have a quorum, you can also move the files away and start with --join and "
+                + "--replace, which loses nothing. Without a quorum, the member can continue from "
+                + "its database, in the same cluster: that keeps the writes in the database, and "
+                + "loses later ones. On each such member, run: \(Self.continuation(of: directory))"
         } else {
             let log =
                 isIntact ? database.map { ReadableLog(directory, for: $0, in: fileSystem) } : nil
@@ -61,7 +70,8 @@ package struct Remedy: Sendable, CustomStringConvertible {
     ///
     /// - Parameter log: `nil` if the database cannot be used.
     private func restore(
-        _ database: StoredDatabase?, with log: ReadableLog?, in fileSystem: any FileSystem
+        _ database: StoredDatabase?, with log: ReadableLog?,
+        in fileSystem: any FileSystem & Sendable
     ) -> String {
         let (local, isAlone) = membership(database, in: fileSystem)
         let root = String(directory.root.reversed().drop { $0 == "/" }.reversed())
@@ -99,15 +109,30 @@ package struct Remedy: Sendable, CustomStringConvertible {
         words += ["--initial-advertise-peer-urls", urls.joined(separator: ",")]
         words += ["--initial-cluster", urls.map { "\(name)=\($0)" }.joined(separator: ",")]
         commands.append(words.map(quoted).joined(separator: " "))
+        let sameCluster =
+            StartPlan.hasShortLog(directory, in: fileSystem)
+            ? " `\(Self.continuation(of: directory))` keeps the cluster's id and the writes in the "
+                + "database, but may use revisions again." : ""
         let others =
             isAlone
-            ? "This is the only member, so "
+            ? "This is the only member.\(sameCluster) To make a new cluster of it, "
             : "If the other members have a quorum, replace this one, which loses nothing. A start "
                 + "with --auto-repair does that by itself if it finds a log; otherwise move its "
                 + "data directory and any --wal-dir away, and start it with --join and --replace. "
                 + "Without a quorum, use `etcd-swift recover` on a member with sound files. If "
                 + "there is none, "
         return "\(others)\(step). For that, run: \(commands.joined(separator: " && "))"
+    }
+
+    private static func continuation(of directory: DataDirectory) -> String {
+        "etcd-swift recover --from database \(flags(of: directory))"
+    }
+
+    /// Returns the flags by which a command names these directories, for a shell.
+    static func flags(of directory: DataDirectory) -> String {
+        let isUsual = directory == DataDirectory(root: directory.root, walDirectory: "")
+        return "--data-dir \(quoted(directory.root))"
+            + (isUsual ? "" : " --wal-dir \(quoted(directory.log))")
     }
 
     /// Returns the local member if it is known, and whether it is certainly the only one.
@@ -145,12 +170,12 @@ package struct Remedy: Sendable, CustomStringConvertible {
         }
         return candidate
     }
+}
 
-    private func quoted(_ text: String) -> String {
-        if text.allSatisfy({ $0.isLetter || $0.isNumber || "/._-:=,@".contains($0) }) {
-            return text
-        }
-        let parts = text.split(separator: "'", omittingEmptySubsequences: false)
-        return "'" + parts.joined(separator: "'\\''") + "'"
+private func quoted(_ text: String) -> String {
+    if text.allSatisfy({ $0.isLetter || $0.isNumber || "/._-:=,@".contains($0) }) {
+        return text
     }
+    let parts = text.split(separator: "'", omittingEmptySubsequences: false)
+    return "'" + parts.joined(separator: "'\\''") + "'"
 }

@@ -14,6 +14,7 @@ package struct StorageMismatch: Error, Sendable, CustomStringConvertible {
     package let description: String
     /// What a repair must replace. In doubt that is the log, whose repair replaces all files.
     var part = StorageDamage.Part.log
+    var evidence = StorageDamage.Evidence.mismatch
 }
 
 /// The state that a start finds in a data directory.
@@ -90,7 +91,9 @@ package struct StartPlan {
         if let damage = database.v2KeysDamage, newest.index > 0,
             StartPlan.wholeLog(of: directory, in: fileSystem) != nil
         {
-            throw StorageMismatch(path: database.path, description: "\(database.path): \(damage)")
+            throw StorageMismatch(
+                path: database.path, description: "\(database.path): \(damage)", part: .database,
+                evidence: .unreadable)
         }
         guard isSnapshotRebuilt else { return }
         let keys = try? V2KeysRecords.load(unlocked: database.path, in: fileSystem)
@@ -98,6 +101,18 @@ package struct StartPlan {
             return
         }
         rebuildSnapshot(at: start, from: database)
+    }
+
+    /// Returns whether the only fault of the files is a log that ends before the database.
+    static func hasShortLog(_ directory: DataDirectory, in fileSystem: any FileSystem & Sendable)
+        -> Bool
+    {
+        do {
+            _ = try StartPlan(directory, in: fileSystem)
+            return false
+        } catch {
+            return (error as? StorageMismatch)?.evidence == .shortLog
+        }
     }
 
     /// Returns the entries if they are intact, and rebuild the database from nothing; otherwise
@@ -187,7 +202,7 @@ struct StoredDatabase {
     /// Whether the file was received from a leader, and has not replaced the previous one yet.
     private(set) var isReceived = false
     private(set) var applied = LogIndex(0)
-    private var appliedTerm = Term(0)
+    private(set) var appliedTerm = Term(0)
     private(set) var cluster = Cluster()
     /// Why the v2 keys of a single member cannot be read. Other members get them from their peers.
     private(set) var v2KeysDamage: V2KeysDamage?
@@ -213,7 +228,7 @@ struct StoredDatabase {
         guard exists else {
             throw StorageMismatch(
                 path: path, description: "database file (\(path)) of the backend is missing",
-                part: .database)
+                part: .database, evidence: .unreadable)
         }
         throw mismatch(
             "the newest snapshot is at \(snapshot.index), so the start has failed to find database "
@@ -248,8 +263,10 @@ struct StoredDatabase {
     func check(against log: WALContents, from start: WALSnapshot) throws {
         if isReceived { return }
         let end = log.entries.last?.index ?? start.index
-        guard applied <= end else { throw mismatch("the log ends at \(end)") }
-        try checkOrigin(log.entries, from: start)
+        guard applied > end else { return try checkOrigin(log.entries, from: start) }
+        var error = mismatch("the log ends at \(end)")
+        if (try? checkOrigin(log.entries, from: start)) != nil { error.evidence = .shortLog }
+        throw error
     }
 
     /// Whether the database proves that a log, which begins with entry 1, has lost its end.

@@ -1,5 +1,6 @@
 //  Drives the raft core: passes inputs to it, takes one `Ready` for the whole batch and dispatches
-//  that. The batching point of the write path (Consensus.md).
+//  that. The batching point of the write path (Consensus.md). So many lines because all inputs
+//  change the same private state.
 
 import DequeModule
 import EtcdProto
@@ -42,6 +43,8 @@ package struct ConsensusRole: Role, ~Copyable {
     /// acknowledged the writes up to it to clients, so a single voter must apply them before it
     /// reads without ReadIndex.
     private var lastSharedCommit = LogIndex(0)
+    /// The commit index at the start, which no confirmed read can be below.
+    private let startCommit: LogIndex
     private var lateness: LatenessLog
     /// The disk of the log is full.
     private var isStorageFull = false
@@ -60,6 +63,7 @@ package struct ConsensusRole: Role, ~Copyable {
         self.logger = named
         eventLog = RaftEventLog(id: settings.localID, logger: named)
         learners = Set(confState.learners)
+        startCommit = node.commit
         self.node = node
         nextTick = now.advanced(byMilliseconds: settings.tickMilliseconds)
         tickMonitor = LeaderTickMonitor(
@@ -416,7 +420,14 @@ package struct ConsensusRole: Role, ~Copyable {
         persist(ready, now, &outputs)
         for read in ready.readStates {
             guard let ids = reads.confirmed(context: read.context) else { continue }
-            outputs.append(.readConfirmed(index: read.index, ids: ids))
+            // The leader's history is another one, with the same terms. Only a learner can know
+            // more than its leader, if that is the only voter and has restarted.
+            if read.index < startCommit, !node.isLeader, !learners.contains(settings.localID) {
+                node.reportConflict()
+                outputs.append(.failed(ids, .noLeader))
+            } else {
+                outputs.append(.readConfirmed(index: read.index, ids: ids))
+            }
         }
         for peer in ready.snapshotsWanted { outputs.append(.snapshotWanted(peer)) }
         if let last = ready.committed.last {
@@ -428,13 +439,14 @@ package struct ConsensusRole: Role, ~Copyable {
 
     private func note(_ event: RaftEvent) {
         eventLog.write(event)
-        if let reason = event.failure {
-            status.report(StorageDamage(.log, reason))
-            status.publish(consensusFailure: reason)
-        }
         switch event {
         case .startedElection, .leaderLost: status.publishLeaderLost(at: nextTick)
         case .startedEarlyElection(let term): status.publish(earlyElection: term)
+        case .conflictingLeader(_, let term): status.publish(conflictingTerm: term)
+        case .lostEntries(let committed, let last):
+            let damage = StorageDamage(lost: committed, in: node.term, logEnd: last)
+            status.report(damage)
+            status.publish(consensusFailure: damage.description)
         default: break
         }
     }

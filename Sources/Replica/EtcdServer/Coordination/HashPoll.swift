@@ -85,14 +85,25 @@ struct HashPoll: Sendable {
             metadata: ["member-ids": "\(wrong)", "revision": "\(own.revision)"])
     }
 
+    /// The members whose database is the unconfirmed copy of another one.
+    var copies: Set<MemberID> {
+        Set(responses.filter(\.hash.isOfCopy).map(\.peer.id) + (own.isOfCopy ? [localID] : []))
+    }
+
     /// Compares the hash of this member with those of `others`.
-    func comparison(with others: [(peer: Member, hash: HashKVResponse)]) -> HashComparison<MemberID>
-    {
+    ///
+    /// - Parameter abstaining: members that are compared like learners, without a vote.
+    func comparison(
+        with others: [(peer: Member, hash: HashKVResponse)], abstaining: Set<MemberID> = []
+    ) -> HashComparison<MemberID> {
         var comparison = HashComparison<MemberID>(voters: known.count { !$0.isLearner })
         let isLearner = known.contains { $0.id == localID && $0.isLearner }
-        comparison.add(localID, isLearner: isLearner, .hash(own.hash))
+        comparison.add(
+            localID, isLearner: isLearner || abstaining.contains(localID), .hash(own.hash))
         for (peer, response) in others {
-            comparison.add(peer.id, isLearner: peer.isLearner, .hash(response.hash))
+            comparison.add(
+                peer.id, isLearner: peer.isLearner || abstaining.contains(peer.id),
+                .hash(response.hash))
         }
         return comparison
     }

@@ -14,6 +14,9 @@ package import RuntimeCore
 /// a barrier, the member's hash, the hashes of the peers at that revision, and a second barrier.
 /// A peer that has no such hash is asked for its status, which shows whether the same log has led
 /// to other revisions there.
+///
+/// A database that has come from a peer would only repeat that peer's vote. It has none until a
+/// majority without such copies, or all voters, have agreed with it.
 package struct MajorityCheck: CoordinatedProcedure {
     package typealias Outcome = Never
 
@@ -126,10 +129,12 @@ package struct MajorityCheck: CoordinatedProcedure {
     /// Logs the result of a round, and reports damage if it confirms the previous one.
     private func judge() -> Verdict {
         guard let poll, !hasNewDatabase else { return .unknown }
-        let (comparison, revision) = (compare(poll), poll.own.revision)
+        let (comparison, revision) = (compare(poll, abstaining: poll.copies), poll.own.revision)
         switch comparison.result {
         case .equal:
-            guard comparison.hasMajority else { return .unknown }
+            let all = compare(poll, abstaining: [])
+            guard all.hasMajority else { return .unknown }
+            if comparison.hasMajority || all.isUnanimous { handler.v3.confirmCopy() }
         case .undecided:
             logger.error(
                 "found data inconsistency; no majority shows which member is right",
@@ -140,9 +145,15 @@ package struct MajorityCheck: CoordinatedProcedure {
                 "found data inconsistency; this member differs from the majority",
                 metadata: ["revision": "\(revision)", "confirmed": "\(wasOutvoted)"])
             let text = "the keys at revision \(revision) differ from those of the majority"
-            if wasOutvoted { handler.status.report(StorageDamage(.database, text)) }
+            let evidence = StorageDamage.Evidence.peers(
+                term: handler.status.term.rawValue, index: hashedIndex.rawValue)
+            if wasOutvoted {
+                handler.status.report(StorageDamage(.database, text, evidence: evidence))
+            }
             return .outvoted
-        case .differ(let wrong): poll.logOutvotedPeers(wrong, logger: logger)
+        case .differ(let wrong):
+            poll.logOutvotedPeers(wrong, logger: logger)
+            handler.v3.confirmCopy()
         }
         logger.info(
             "the keys agree with those of the majority", metadata: ["revision": "\(revision)"])
@@ -151,16 +162,18 @@ package struct MajorityCheck: CoordinatedProcedure {
 
     /// Call after the second barrier, when no healthy peer can have reported a later revision than
     /// the current one of this member.
-    private func compare(_ poll: HashPoll) -> HashComparison<MemberID> {
+    private func compare(_ poll: HashPoll, abstaining: Set<MemberID>) -> HashComparison<MemberID> {
         let own = poll.own
         var comparison = poll.comparison(
-            with: poll.comparable.filter { $0.hash.hash == own.hash || isUnambiguous(own) })
+            with: poll.comparable.filter { $0.hash.hash == own.hash || isUnambiguous(own) },
+            abstaining: abstaining)
         for (peer, status) in statuses {
             let revision = status.header?.revision ?? 0
+            let hasNoVote = peer.isLearner || abstaining.contains(peer.id)
             if revision > reader.currentRevision {
-                comparison.add(peer.id, isLearner: peer.isLearner, .ahead)
+                comparison.add(peer.id, isLearner: hasNoVote, .ahead)
             } else if revision < own.revision, status.raftAppliedIndex >= hashedIndex.rawValue {
-                comparison.add(peer.id, isLearner: peer.isLearner, .behind)
+                comparison.add(peer.id, isLearner: hasNoVote, .behind)
             }
         }
         return comparison

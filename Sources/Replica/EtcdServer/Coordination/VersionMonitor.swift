@@ -29,8 +29,8 @@ package struct VersionMonitor: CoordinatedProcedure {
     private static let timeoutMilliseconds: UInt64 = 1_000
 
     package var periodMilliseconds = Limits.versionNegotiationMilliseconds
-    /// False for a simulated member of etcd.
-    package var checksV2Keys = true
+    /// True for a simulated member of etcd, which knows neither v2 keys nor histories.
+    package var isEtcd = false
     package private(set) var wakeAt: Instant?
     private let handler: RequestHandler
     private let holdsVersion: Bool
@@ -87,12 +87,15 @@ package struct VersionMonitor: CoordinatedProcedure {
             wakeAt = now.advanced(byMilliseconds: Self.attemptMilliseconds)
             return .wait
         }
-        if handler.status.raftState == .leader { decide(round.servers) }
+        if handler.status.raftState == .leader {
+            decide(round.servers)
+            if !isEtcd, !round.servers.contains(nil) { handler.maintenance.shareHistory() }
+        }
         return endCheck(now)
     }
 
     private mutating func endCheck(_ now: Instant) -> CoordinatorStep<Never> {
-        if checksV2Keys { handler.v2.checkCopies() }
+        if !isEtcd { handler.v2.checkCopies() }
         wakeAt = mustRepeat ? now : now.advanced(byMilliseconds: periodMilliseconds)
         round = nil
         mustRepeat = false

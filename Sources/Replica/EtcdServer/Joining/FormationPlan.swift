@@ -212,7 +212,8 @@ package struct FormationPlan: Sendable {
                     + "data again. Check that its volume is mounted. It tries again when the hour "
                     + "has passed, or after etcdctl member remove \(former.id)")
         }
-        var replaces = former == nil && rejoin == nil ? "" : name
+        let hasPlace = former != nil || rejoin.map { $0.formerID != .none } == true
+        var replaces = hasPlace ? name : ""
         if let former, !former.isLearner, former.name != name { replaces = "\(former.id)" }
         return .join(endpoints: endpoints, replaces: replaces, clusterID: cluster.clusterID)
     }

@@ -9,6 +9,7 @@ package import RuntimeCore
 /// A start without a log that finds it replaces the former member, whatever its cluster settings
 /// are. It never forms a cluster, and does not tell its peers that it has none.
 package struct Rejoin: Sendable, Hashable {
+    /// `.none` if the member takes the place of any one with its name, or else joins in addition.
     package let formerID: MemberID
     package let clusterID: UInt64
     /// The peer URLs of the other members.

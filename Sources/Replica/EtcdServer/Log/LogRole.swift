@@ -144,6 +144,10 @@ package struct LogRole: Role {
                     metadata: ["snapshot-index": "\(snapshot.metadata.index)"])
                 outputs.append(.snapshotSaved(snapshot.metadata))
                 waiting.removeFirst()
+            case .leaveSegment(let sequence):
+                try wal.cut(after: sequence)
+                mustPrepare = wal.canPrepareNextSegment
+                waiting.removeFirst()
             case .close:
                 close()
             }
@@ -323,7 +327,7 @@ package struct LogRole: Role {
             switch input {
             case .saveSnapshot: true
             case .append(let request): request.snapshot != nil
-            case .close: false
+            case .leaveSegment, .close: false
             }
         }
     }

@@ -5,6 +5,7 @@ import Bolt
 import EtcdBackend
 import EtcdWAL
 import Logging
+import Raft
 import RuntimeCore
 
 /// One pass over a member's files, between two steps.
@@ -57,6 +58,10 @@ struct Scrubbing {
     private var pass: ScrubPass?
     /// `nil` during a step, after a finding, and if the scrub is off.
     private var nextStep: Instant?
+    /// Set from a finding in the log until no start needs its segment.
+    private var healing: LogHealing?
+    /// Whether a new snapshot file waits for an entry that has not been proposed yet.
+    private var needsEntry = false
 
     init(of v3State: V3State, status: ReplicaStatus, clock: any Clock, logger: Logger, now: Instant)
     {
@@ -64,8 +69,11 @@ struct Scrubbing {
         self.status = status
         self.clock = clock
         self.logger = logger
-        let delay = min(v3State.settings.scrubMilliseconds, Self.firstPassMilliseconds)
-        if delay > 0 { nextStep = now.advanced(byMilliseconds: delay) }
+        if firstDelay > 0 { nextStep = now.advanced(byMilliseconds: firstDelay) }
+    }
+
+    private var firstDelay: UInt64 {
+        min(v3State.settings.scrubMilliseconds, Self.firstPassMilliseconds)
     }
 
     /// Begins the next step if one is due. The apply role calls this ten times a second, which
@@ -85,6 +93,32 @@ struct Scrubbing {
             })
     }
 
+    /// Takes the next step to replace a damaged segment or snapshot file. The apply role calls this
+    /// ten times a second.
+    ///
+    /// - Returns: whether the caller must propose an entry.
+    mutating func heal(
+        applied: LogIndex, _ now: Instant, _ snapshots: inout SnapshotSchedule,
+        _ outputs: inout [ApplyOutput]
+    ) -> Bool {
+        if let log = status.durableLog, let finding = healing?.finding {
+            switch healing?.step(log, applied: applied, now: now) {
+            case .wait, nil: break
+            case .leaveSegment(let sequence): outputs.append(.log(.leaveSegment(sequence)))
+            case .addEntry: needsEntry = true
+            case .saveSnapshot:
+                snapshots.force()
+                needsEntry = true
+            case .finish:
+                status.publish(healedLog: finding)
+                healing = nil
+                // The rest of the files has not been read yet.
+                nextStep = now.advanced(byMilliseconds: firstDelay)
+            }
+        }
+        return status.leader != .none && exchange(&needsEntry, with: false)
+    }
+
     /// Takes the result of a step that has lasted `nanoseconds`.
     mutating func take(
         _ result: ScrubPass, nanoseconds: UInt64, _ now: Instant,
@@ -93,14 +127,19 @@ struct Scrubbing {
         if let damage = result.snapshotDamage {
             // The state in memory is intact, so the member needs no repair.
             logger.warning(
-                "snapshot file is damaged; saving a new one after the next entry",
+                "snapshot file is damaged; saving a new one",
                 metadata: ["reason": "\(damage)"])
             snapshots.force()
+            needsEntry = true
         }
         if let damage = result.damage {
             logger.error(
                 "scrub found damage", metadata: ["part": "\(damage.part)", "reason": "\(damage)"])
-            return status.report(damage)
+            guard damage.part == .log, let segment = result.log?.segment else {
+                return status.report(damage)
+            }
+            healing = LogHealing(LogHealing.Finding(segment: segment, damage: damage))
+            return
         }
         var pause = min(nanoseconds / 1_000 * Self.pausesPerStep / 1_000, Self.pauseMillisecondsMax)
         if let failure = result.failure {

@@ -148,6 +148,11 @@ package final class Timeline: Sendable {
     /// The last observation.
     package var latest: RevisionTime? { state.withLock { $0.marks.last } }
 
+    /// The first observation of the last revision.
+    package var lastChange: RevisionTime? {
+        latest.flatMap { last in neighbors { $0.revision >= last.revision }.after }
+    }
+
     /// Returns the time at which a revision was first seen; `nil` if it was written during a gap.
     package func time(of revision: Int64) -> Int64? {
         let (before, after) = neighbors { $0.revision >= revision }

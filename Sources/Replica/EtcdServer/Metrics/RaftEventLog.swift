@@ -40,24 +40,12 @@ struct RaftEventLog {
             logger.warning("\(id) ignored a membership change: \(reason)")
         case .droppedInvalidMessage(let sender, let kind):
             logger.warning("\(id) dropped an invalid \(kind) message from \(sender)")
+        case .conflictingLeader(let leader, let term):
+            logger.error("\(id) has committed entries that leader \(leader) of term \(term) lacks")
         case .lostEntries(let committed, let last):
             logger.critical(
                 "\(id) has lost entries that it acknowledged",
                 metadata: ["committed": "\(committed)", "last-index": "\(last)"])
         }
-    }
-}
-
-extension RaftEvent {
-    /// Why the member must stop after this event, and the remedy; `nil` if it can continue.
-    var failure: String? {
-        guard case .lostEntries(let committed, let last) = self else { return nil }
-        return """
-            this member no longer has log entries that it acknowledged: the leader knows that it \
-            had entry \(committed), which is committed, but its log ends at entry \(last). Its \
-            disk has lost what was written, or its data directory was replaced by an older copy \
-            or emptied. It cannot continue, because its votes could lose committed entries of the \
-            whole cluster, and must return under a new id
-            """
     }
 }

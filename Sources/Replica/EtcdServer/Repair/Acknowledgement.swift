@@ -30,14 +30,30 @@ package struct Acknowledgement: Sendable, Hashable {
             "this member no longer has log entries that it acknowledged: a peer knows that it "
                 + "had term \(term)\(index > 0 ? " and entry \(index)" : ""), but its log ends "
                 + "in term \(log.term) at entry \(log.index). Its disk has lost what was "
-                + "written, or its data directory was replaced by an older copy")
+                + "written, or its data directory was replaced by an older copy",
+            evidence: .peers(term: term.rawValue, index: index.rawValue))
+    }
+}
+
+extension StorageDamage {
+    /// The finding of a member to which the leader of `term` reports a commit index beyond its log.
+    init(lost committed: LogIndex, in term: Term, logEnd last: LogIndex) {
+        self.init(
+            .log,
+            """
+            this member no longer has log entries that it acknowledged: the leader knows that it \
+            had entry \(committed), which is committed, but its log ends at entry \(last). Its \
+            disk has lost what was written, or its data directory was replaced by an older copy \
+            or emptied. It cannot continue, because its votes could lose committed entries of the \
+            whole cluster, and must return under a new id
+            """, evidence: .peers(term: term.rawValue, index: committed.rawValue))
     }
 }
 
 /// The highest term and the last index of a log.
-package struct LogEnd: Sendable {
-    let term: Term
-    let index: LogIndex
+package struct LogEnd: Sendable, Hashable {
+    package let term: Term
+    package let index: LogIndex
 }
 
 extension LogEnd {

@@ -7,14 +7,14 @@ import EtcdWAL
 package import Raft
 package import RuntimeCore
 
-/// Each method is durable on return, and a crash may interrupt it anywhere. Only `record`, `note`
-/// and `finish` may be used while the member runs, from one task.
+/// Each method is durable on return, and a crash may interrupt it anywhere. Only `record`, `note`,
+/// `rebuilds`, `setAside` and `finish` may be used while the member runs, one call at a time.
 package struct RepairFiles: Sendable {
-    /// The number of repairs whose damaged files are kept.
+    /// The number of repairs whose damaged databases are kept.
     private static let keptCount: UInt32 = 2
     private static let readBytes = 1 << 20
 
-    private let directory: DataDirectory
+    package let directory: DataDirectory
     private let files: any FileSystem & Sendable
 
     package init(_ directory: DataDirectory, in files: any FileSystem & Sendable) {
@@ -27,8 +27,13 @@ package struct RepairFiles: Sendable {
     package var busErrorMark: String { "\(directory.member)/bus-error" }
     /// Where the database of a peer is received. A start removes such a file.
     package var receivedDatabase: String { "\(directory.snapshots)/db.tmp.repair" }
-    /// The folder with the damaged files of the last repair.
-    package var aside: String { aside(record.count) }
+    /// The folder with the files of the last repair; `nil` if it has moved none.
+    package var lastAside: String? {
+        let folders =
+            [aside] + [directory.log, directory.snapshots].map { "\($0)/damaged/\(record.count)" }
+        return folders.first { (try? files.info($0)) != nil }
+    }
+    private var aside: String { aside(record.count) }
 
     /// An empty record if there is none, or if it cannot be read.
     package var record: RepairRecord {
@@ -51,6 +56,11 @@ package struct RepairFiles: Sendable {
         try update { $0.damage = damage }
     }
 
+    /// Records why the member waits beside its peers; `nil` when it no longer does.
+    package func note(conflict: String?, wasAhead: Bool = false) throws(FileError) {
+        try update { ($0.conflict, $0.wasAhead) = (conflict, wasAhead) }
+    }
+
     /// Completes an interrupted step. Call it at every start, before any other file is read.
     package func resume() throws(FileError) {
         if record.phase == .emptying {
@@ -58,6 +68,7 @@ package struct RepairFiles: Sendable {
             try move(from: directory.snapshots, as: "snap") { _ in true }
             try move(from: directory.savedIndex, as: "index") { _ in true }
             try update { ($0.phase, $0.damage, $0.fetchedIndex) = (.returning, nil, nil) }
+            try note(conflict: nil)
         } else if let stored = try? files.contents(of: recordPath),
             stored != Array(record.text.utf8)
         {
@@ -87,6 +98,67 @@ package struct RepairFiles: Sendable {
         try files.remove(busErrorMark)
     }
 
+    // MARK: Without peers
+
+    /// Returns whether the member can rebuild its database from its own log, and nothing suggests
+    /// that an operator has put that database there.
+    package func rebuilds(after damage: StorageDamage) -> Bool {
+        let isInterrupted = record.phase == .rebuilding && damage.evidence == .mismatch
+        guard damage.part == .database, damage.evidence == .unreadable || isInterrupted,
+            let log = StartPlan.wholeLog(of: directory, in: files)
+        else { return false }
+        guard
+            let backend = try? Backend.openReadOnly(
+                path: directory.database, in: files, buckets: V3State.buckets)
+        else { return true }
+        defer { backend.close() }
+        return !StoredDatabase(backend).isAhead(of: log.entries)
+    }
+
+    /// Moves the database and the snapshot files aside, so that the next start applies the whole
+    /// log.
+    package func rebuildDatabase(for damage: StorageDamage, at unixSeconds: Int) throws(FileError) {
+        try begin(.rebuilding, damage, at: unixSeconds)
+        try move(from: directory.savedIndex, as: "index") { _ in true }
+        // The database is last, because the finding ends with it.
+        try move(from: directory.snapshots, as: "snap") { $0 != directory.database }
+        try move(from: directory.snapshots, as: "snap") { _ in true }
+        try update { ($0.damage, $0.fetchedIndex) = (nil, nil) }
+    }
+
+    /// Moves a damaged segment that the running member no longer needs aside, with all before it. A
+    /// start of etcd reads all segments, and accepts no gap between them.
+    package func setAside(_ healed: LogHealing.Finding, at unixSeconds: Int) throws(FileError) {
+        let old = try WAL.segments(through: healed.segment, in: directory.log, fileSystem: files)
+        try update { count(&$0, at: unixSeconds) }
+        try move(from: directory.log, as: "wal", where: old.contains)
+    }
+
+    /// Lets the next start use the files in spite of a finding for which `RepairPlan` permits that.
+    ///
+    /// - Returns: what has been done, for the log.
+    package func accept(_ damage: StorageDamage, segmentBytes: Int = Limits.walSegmentBytes) throws
+        -> String
+    {
+        switch damage.evidence {
+        case .invalidEnd:
+            let log = try Bootstrap.open(
+                directory, in: files, removesInvalidEnd: true, segmentBytes: segmentBytes)
+            log.wal.close()
+            return "the invalid bytes are removed; a copy is in \(log.tear?.path ?? "").broken"
+        case .shortLog:
+            let index = try Bootstrap.continueLog(
+                of: directory, in: files, segmentBytes: segmentBytes)
+            return "the log continues from the database, after entry \(index)"
+        case .peers:
+            try note(nil)
+            return "no voter has the entries any more that contradicted this member"
+        case .unreadable, .mismatch: throw damage
+        }
+    }
+
+    // MARK: From peers
+
     /// Throws unless `receivedDatabase` is intact, and of the cluster that has `member`. Throws
     /// `StorageMismatch` if it is older than the newest snapshot in the log.
     package func checkReceived(member: MemberID) throws {
@@ -108,9 +180,7 @@ package struct RepairFiles: Sendable {
     ///
     /// - Returns: false if the member cannot start from the result, and needs a new id.
     package func installDatabase(for damage: StorageDamage, at unixSeconds: Int) throws -> Bool {
-        let backend = try openReceived()
-        let applied = StoredDatabase(backend).applied
-        backend.close()
+        let applied = try markReceived()
         try keepV2Keys()
         try begin(.installing, damage, at: unixSeconds)
         let snapshots = try? Snapshotter(fileSystem: files, directory: directory.snapshots).survey()
@@ -136,23 +206,50 @@ package struct RepairFiles: Sendable {
     package func setAllAside(for damage: StorageDamage, as rejoin: Rejoin, at unixSeconds: Int)
         throws(FileError)
     {
-        try note(StorageDamage(.log, damage.description))
+        var damage = damage
+        damage.part = .log
+        try note(damage)
         try rejoin.write(to: directory, in: files)
         try begin(.emptying, damage, at: unixSeconds)
         try resume()
     }
 
-    /// Ends the repair, and removes the files of older ones. The member must have caught up.
+    /// Ends the repair. The member must have caught up.
+    ///
+    /// Removes the databases of older repairs that fail their checksums, because a failing disk
+    /// would fill up with them. All other files stay: an intact one may be the only copy of its
+    /// writes.
     package func finish() throws(FileError) {
         try update { ($0.phase, $0.fetchedIndex) = (.idle, nil) }
         let count = record.count
-        for parent in [directory.member, directory.log, directory.snapshots] {
-            for name in (try? files.list("\(parent)/damaged")) ?? [] {
-                guard let number = UInt32(name), number < count, count - number >= Self.keptCount
-                else { continue }
-                try removeTree("\(parent)/damaged/\(name)")
-            }
+        for name in (try? files.list("\(directory.member)/damaged")) ?? [] {
+            guard let number = UInt32(name), number < count, count - number >= Self.keptCount
+            else { continue }
+            let path = "\(aside(number))/snap/db"
+            if failsChecksums(path) { try files.remove(path) }
         }
+    }
+
+    private func failsChecksums(_ database: String) -> Bool {
+        do throws(BackendError) {
+            let backend = try Backend.openReadOnly(path: database, in: files, buckets: [])
+            defer { backend.close() }
+            return !backend.check().isEmpty
+        } catch {
+            if case .corrupt = error { return true }
+            return false
+        }
+    }
+
+    /// Marks `receivedDatabase` as a copy, and returns its applied index.
+    private func markReceived() throws(BackendError) -> LogIndex {
+        let backend = try Backend.open(
+            path: receivedDatabase, in: files, buckets: V3State.buckets,
+            settings: Backend.Settings())
+        defer { backend.close() }
+        HistoryRecord.markCopy(backend)
+        try backend.commit()
+        return DatabaseRecords.appliedIndex(in: backend)
     }
 
     private func aside(_ number: UInt32) -> String { "\(directory.member)/damaged/\(number)" }
@@ -176,12 +273,15 @@ package struct RepairFiles: Sendable {
         throws(FileError)
     {
         try update { record in
-            if record.phase != .installing {
-                repeat { record.count &+= 1 } while (try? files.info(aside(record.count))) != nil
-                record.times = record.recentTimes(at: now) + [now]
-            }
+            if record.phase != .installing { count(&record, at: now) }
             (record.phase, record.damage) = (phase, damage)
         }
+    }
+
+    /// Gives a new repair its number.
+    private func count(_ record: inout RepairRecord, at now: Int) {
+        repeat { record.count &+= 1 } while (try? files.info(aside(record.count))) != nil
+        record.times = record.recentTimes(at: now) + [now]
     }
 
     private func update(_ change: (inout RepairRecord) -> Void) throws(FileError) {
@@ -198,7 +298,7 @@ package struct RepairFiles: Sendable {
         throws(FileError)
     {
         guard try files.info(source) != nil else { return }
-        for name in try files.list(source) where isChosen("\(source)/\(name)") {
+        for name in try files.list(source).sorted() where isChosen("\(source)/\(name)") {
             if try files.info("\(source)/\(name)")?.isDirectory != false { continue }
             do throws(FileError) {
                 try move(name, from: source, to: "\(aside)/\(folder)")
@@ -222,12 +322,5 @@ package struct RepairFiles: Sendable {
         let suffix = try files.info("\(target)/\(name)") == nil ? "" : ".fetched"
         try files.rename("\(source)/\(name)", to: "\(target)/\(name)\(suffix)")
         try files.syncDirectory(target)
-    }
-
-    private func removeTree(_ path: String) throws(FileError) {
-        if try files.info(path)?.isDirectory == true {
-            for name in try files.list(path) { try removeTree("\(path)/\(name)") }
-        }
-        try files.remove(path)
     }
 }

@@ -1,67 +1,35 @@
-//  The decisions of a repair (Repair.md). They have no clock and no I/O.
+//  The decisions of a repair that needs other members (Repair.md). They have no clock and no I/O.
 
 package import EtcdMembership
 import Raft
 package import RuntimeCore
 
-/// What a member tells its peers about its files. A member that runs etcd counts as sound.
-package enum RepairState: String, Sendable {
-    case sound
-    /// Its log is damaged, but it votes from memory until it is its turn.
-    case waiting
-    /// It is about to stop for a repair.
-    case leaving
-    /// It has stopped, and needs the database of a peer.
-    case needsDatabase
-    /// It has stopped, and will never vote under its id again.
-    case needsNewID
-    /// It has sound files, and is joining or catching up.
-    case returning
-}
-
-/// The response from one peer URL.
-package struct RepairPeer: Sendable {
-    package let url: String
-    package let state: RepairState
-    /// `nil` unless a member runs there.
-    package let cluster: RunningCluster?
-    /// False for a member that runs etcd.
-    package let hasChecksums: Bool
-
-    package init(
-        url: String, state: RepairState, cluster: RunningCluster?, hasChecksums: Bool = true
-    ) {
-        (self.url, self.state, self.cluster) = (url, state, cluster)
-        self.hasChecksums = hasChecksums
-    }
-
-    fileprivate var isRunning: Bool {
-        cluster != nil && [.sound, .waiting, .returning].contains(state)
-    }
-}
-
-extension [RepairPeer] {
-    fileprivate subscript(member: Member) -> RepairPeer? {
-        first { member.peerURLs.contains($0.url) }
-    }
-}
-
-/// Decides how a member that has stopped with damage gets sound files.
+/// Decides what a member does that has stopped with a finding.
+///
+/// It gives up files only for those of a running cluster that has the same history, as far as that
+/// is known, and at least as much of it.
 package struct RepairPlan: Sendable {
     package enum Step: Sendable {
         /// Ask the peers again; the text says why.
         case wait(String)
+        /// Ask again, and tell the operator what these peers hold. They have another history, or
+        /// with `isAhead` less data than this member.
+        case keepFiles(against: [RepairPeer], isAhead: Bool)
         /// An operator must decide; the text says why.
         case stop(String)
         /// Stop: the quorum is lost for good, and one of these members must be recovered.
         case recover([Member])
+        /// No peer has better files: start with these (`RepairFiles.accept`).
+        case acceptFiles
         /// Keep id and log, and take the database of one of these members.
         case fetchDatabase(from: [Member])
         /// Move all files aside, and return under a new id.
         case rejoin(Rejoin)
     }
 
-    private let origin: RepairOrigin
+    package var origin: RepairOrigin
+    /// See `RepairRecord.wasAhead`.
+    package var wasAhead = false
     private let name: String
     private let peerURLs: [String]
 
@@ -70,10 +38,40 @@ package struct RepairPlan: Sendable {
         (self.origin, self.name, self.peerURLs) = (origin, name, peerURLs)
     }
 
-    /// - Parameter responses: those of the other members that have responded.
-    package func step(_ part: StorageDamage.Part, peers responses: [RepairPeer]) -> Step {
+    /// - Parameters:
+    ///   - responses: those of the other members that have responded.
+    ///   - joinProblem: why the cluster would not let this member return under a new id, if that is
+    ///     known.
+    package func step(
+        _ damage: StorageDamage, peers responses: [RepairPeer], joinProblem: String? = nil
+    ) -> Step {
+        let all = responses.filter { $0.cluster.map(isOwn) ?? true }
+        let history = origin.holdings.history
+        let foreign = all.filter { $0.report.holdings.history.differs(from: history) }
+        let peers = all.filter { !$0.report.holdings.history.differs(from: history) }
+        var step = replacement(for: damage, peers)
+        switch step {
+        case .fetchDatabase, .rejoin:
+            guard let objection = objection(to: damage, peers) ?? joinProblem.map(Step.wait) else {
+                return step
+            }
+            step = objection
+        default: if !foreign.isEmpty { step = .keepFiles(against: foreign, isAhead: false) }
+        }
+        let isAccepted =
+            switch damage.evidence {
+            case .invalidEnd: true
+            case .shortLog: continuesLog(peers, canJoin: joinProblem == nil)
+            case .peers(let term, let index): isRefuted(Term(term), LogIndex(index), by: all)
+            case .unreadable, .mismatch: false
+            }
+        return isAccepted ? .acceptFiles : step
+    }
+
+    // MARK: Files of peers
+
+    private func replacement(for damage: StorageDamage, _ peers: [RepairPeer]) -> Step {
         if origin.members.count == 1 { return .stop("it is the only member") }
-        let peers = responses.filter { $0.cluster.map(isOwn) ?? true }
         let lists = peers.compactMap(\.cluster)
         guard Set(lists.map { local(in: $0.members)?.id }).count <= 1 else {
             return .wait("the other members do not agree on the id of this one")
@@ -84,7 +82,7 @@ package struct RepairPlan: Sendable {
                 ? .wait("no other member responds") : .stop("the cluster does not list it")
         }
         let others = members.filter { $0.id != local.id }
-        if part == .database, local.id == origin.localID {
+        if damage.part == .database, local.id == origin.localID {
             return fetch(for: local, from: others, peers)
         }
         guard local.peerURLs.contains(where: peerURLs.contains) else {
@@ -93,13 +91,24 @@ package struct RepairPlan: Sendable {
                     + "--initial-advertise-peer-urls")
         }
         let voters = others.filter { !$0.isLearner }
-        let sound = voters.filter { peers[$0]?.state != .needsNewID }
+        let sound = voters.filter { peers[$0]?.report.state != .needsNewID }
         guard sound.count >= quorum(members) else {
+            // The operator may be putting back one member after the other.
+            if damage.isFromPeers {
+                return .wait(
+                    "the members with a current log are no majority. Put the newer directories "
+                        + "back, or the older copies on all members, or recover one that has the "
+                        + "newer data")
+            }
             return sound.isEmpty ? .stop("no voter has a sound log") : .recover(sound)
         }
-        guard let cluster = lists.first,
-            voters.count(where: { peers[$0]?.isRunning == true }) >= quorum(members)
-        else { return .wait("the other members that run are no majority") }
+        let running = voters.compactMap { peers[$0] }.filter(\.isRunning)
+        guard let cluster = lists.first, running.count >= quorum(members) else {
+            return .wait("the other members that run are no majority")
+        }
+        guard running.count(where: \.report.canWrite) >= quorum(members) else {
+            return .wait("the other members have no leader, or too few of their disks take writes")
+        }
         return .rejoin(
             Rejoin(
                 formerID: local.id, clusterID: cluster.clusterID,
@@ -109,17 +118,34 @@ package struct RepairPlan: Sendable {
 
     /// Needs no quorum: every database contains only committed entries, and the log stays.
     private func fetch(for local: Member, from others: [Member], _ peers: [RepairPeer]) -> Step {
-        let states = others.map { peers[$0]?.state }
+        let states = others.map { peers[$0]?.report.state }
         if states.allSatisfy({ $0 == .needsDatabase || $0 == .needsNewID }) {
             return .stop("all members are damaged")
         }
-        let first = others.first { $0.id < local.id && peers[$0]?.state == .needsDatabase }
+        let first = others.first { $0.id < local.id && peers[$0]?.report.state == .needsDatabase }
         if let first { return .wait("member \(first.title) is repaired first") }
         let sources = others.filter { peers[$0]?.isRunning == true }
         if sources.isEmpty { return .wait("no sound member responds") }
-        // A wrong database and its copy would outvote the right one.
-        let verified = sources.filter { !$0.isLearner && peers[$0]?.hasChecksums == true }
+        // Only this program has checksums in its database.
+        let verified = sources.filter { !$0.isLearner && peers[$0]?.isEtcd == false }
         return .fetchDatabase(from: verified.isEmpty ? sources : verified)
+    }
+
+    /// Returns why an intact database must stay although peers could replace it; `nil` if it need
+    /// not.
+    private func objection(to damage: StorageDamage, _ peers: [RepairPeer]) -> Step? {
+        let own = origin.holdings.revision
+        if own == 0 { return nil }
+        let running = peers.filter(\.isRunning)
+        let theirs = running.map(\.report.holdings)
+        let lacksRevision = theirs.allSatisfy { $0.revision < own }
+        if lacksRevision, theirs.contains(where: { $0.revision == 0 }) {
+            return .wait("the revision of a member of etcd cannot be read from its peer port")
+        }
+        // Changes of v2 keys, leases and users have no revisions.
+        let lacksEntries = theirs.allSatisfy { $0.end?.index ?? origin.applied < origin.applied }
+        guard lacksRevision || lacksEntries || wasAhead else { return nil }
+        return .keepFiles(against: running, isAhead: true)
     }
 
     /// Returns whether the voters that have not stopped with damage are no majority. They then
@@ -127,8 +153,47 @@ package struct RepairPlan: Sendable {
     package func isMajorityDamaged(_ peers: [RepairPeer]) -> Bool {
         let members = peers.compactMap(\.cluster).first(where: isOwn)?.members ?? origin.members
         let others = members.filter { !$0.isLearner && $0.id != origin.localID }
-        let states = others.map { peers[$0]?.state }
+        let states = others.map { peers[$0]?.report.state }
         return states.count(where: { $0 != .needsDatabase && $0 != .needsNewID }) < quorum(members)
+    }
+
+    // MARK: Own files
+
+    /// Returns the response of each other voter; `nil` if one is silent, and so may have anything.
+    private func allVoters(in peers: [RepairPeer]) -> [(id: MemberID, peer: RepairPeer)]? {
+        let voters = origin.members.filter { !$0.isLearner && $0.id != origin.localID }
+        let found = voters.compactMap { member in peers[member].map { (member.id, $0) } }
+        return found.count == voters.count && !found.isEmpty ? found : nil
+    }
+
+    /// Returns whether no voter has reached the point at which peers have contradicted this member.
+    /// They have all been put back then, or were those of another history.
+    private func isRefuted(_ term: Term, _ index: LogIndex, by peers: [RepairPeer]) -> Bool {
+        allVoters(in: peers)?.allSatisfy { _, peer in
+            let (theirs, own) = (peer.report.holdings, origin.holdings)
+            if theirs.history.differs(from: own.history) { return true }
+            guard let end = theirs.end else {
+                return peer.isEtcd && theirs.revision == own.revision && own.revision > 0
+            }
+            return end.term < term || end.index < index
+        } ?? false
+    }
+
+    /// Returns whether this member is to continue its short log from its database.
+    ///
+    /// Only as many do so as a majority lacks, and those with the longest databases. Each of them
+    /// is then needed for an election, which the longest log wins. The others return under new ids.
+    private func continuesLog(_ peers: [RepairPeer], canJoin: Bool) -> Bool {
+        guard let voters = allVoters(in: peers), let localID = origin.localID else { return false }
+        if !canJoin { return voters.allSatisfy(\.peer.isRunning) }
+        let short = voters.filter { $0.peer.report.state == .hasShortLog }
+        let sound = voters.count { $0.peer.report.state != .needsNewID } - short.count
+        let lacking = quorum(origin.members) - sound
+        let better = short.count {
+            ($0.peer.report.holdings.end?.index ?? 0, $0.id) > (origin.applied, localID)
+        }
+        return better < lacking && lacking <= short.count + 1
+            && origin.members.contains { $0.id == localID && !$0.isLearner }
     }
 
     /// Either of the ids suffices, because the other one may be what is damaged.
@@ -143,45 +208,6 @@ package struct RepairPlan: Sendable {
         members.first { $0.id == origin.localID }
             ?? members.first { $0.name == name && $0.peerURLs.contains(where: peerURLs.contains) }
     }
+
+    private func quorum(_ members: [Member]) -> Int { members.count { !$0.isLearner } / 2 + 1 }
 }
-
-/// Decides when a running member with a damaged log stops. It cannot start again under its id, so
-/// it stays for as long as the quorum needs it.
-///
-/// A member announces that it leaves, and then asks again. Of two that do so at once, at least one
-/// sees the other, and the higher id gives way.
-package struct RepairTurn: Sendable {
-    package enum Step: Sendable, Equatable {
-        case wait(String)
-        /// Ask the peers again at once.
-        case confirm
-        case leave
-    }
-
-    /// Peers must see this value before they are asked for the next step.
-    package private(set) var state = RepairState.waiting
-
-    package init() {}
-
-    package mutating func step(local: Member, members: [Member], peers: [RepairPeer]) -> Step {
-        let others = members.filter { $0.id != local.id }
-        if others.isEmpty || local.isLearner { return .leave }
-        let wasLeaving = state == .leaving
-        state = .waiting
-        let busy = others.filter { ![nil, .sound, .waiting].contains(peers[$0]?.state) }
-        if let first = busy.first {
-            if wasLeaving, busy.allSatisfy({ peers[$0]?.state == .leaving && $0.id > local.id }) {
-                state = .leaving
-            }
-            return .wait("member \(first.title) is repaired first")
-        }
-        let running = others.count { !$0.isLearner && peers[$0]?.isRunning == true }
-        guard running >= quorum(members) else {
-            return .wait("the other members that run are no majority; start or add one")
-        }
-        state = .leaving
-        return wasLeaving ? .leave : .confirm
-    }
-}
-
-private func quorum(_ members: [Member]) -> Int { members.count { !$0.isLearner } / 2 + 1 }

@@ -11,7 +11,8 @@ extension StorageDamage {
     /// Returns `nil` unless the error proves damage.
     init?(found error: any Error) {
         guard let part = Self.part(of: error) else { return nil }
-        self.init(part, "\(error)")
+        let evidence = (error as? StorageDamage)?.evidence ?? (error as? StorageMismatch)?.evidence
+        self.init(part, "\(error)", evidence: evidence ?? .unreadable)
     }
 
     private static func part(of error: any Error) -> Part? {

@@ -15,14 +15,16 @@ package final class MaintenanceRequests: Sendable {
     private let proposer: Proposer
     private let apply: any Port<ApplyInput>
     private let scans: BoundedExecutor
+    private let peers: any PeerConnectivity
 
     init(
         _ replica: Replica, proposer: Proposer, apply: any Port<ApplyInput>,
-        pool: any BackgroundPool
+        pool: any BackgroundPool, peers: any PeerConnectivity
     ) {
         self.replica = replica
         self.proposer = proposer
         self.apply = apply
+        self.peers = peers
         scans = BoundedExecutor(on: pool, limit: Limits.scansMax)
     }
 
@@ -66,9 +68,30 @@ package final class MaintenanceRequests: Sendable {
         proposer.propose(.alarm(request), context, address)
     }
 
-    /// Proposes a new epoch of the backups. There is no reply: the next attempt to make a backup
+    /// Proposes a new branch of the backups. There is no reply: the next attempt to make a backup
     /// proposes it again if it is lost.
-    package func propose(_ epoch: BackupEpoch) { proposer.proposeInternal(epoch.request) }
+    package func propose(_ branch: HistoryBranch) {
+        proposer.proposeInternal(HistoryChange(branch: branch).request)
+    }
+
+    /// Proposes the id of the history if a member lacks it, as after it has run etcd. Assigns one
+    /// if all lack it. Call it on the leader, when the peers have just reported theirs.
+    ///
+    /// Waits until all members run this program, because an absent one may have an id.
+    func shareHistory() {
+        var ids = [v3.historyID]
+        for member in replica.members.list where member.id != replica.members.localID {
+            guard peers.activeSince(member.id) != nil, let id = peers.history(of: member.id)
+            else { return }
+            ids.append(id)
+        }
+        let known = Set(ids.map(\.value)).subtracting([0])
+        guard ids.contains(.unknown), known.count <= 1,
+            !known.isEmpty || ids.allSatisfy({ $0 == .unknown })
+        else { return }
+        let id = known.first ?? History.assignedID(from: Bytes("\(proposer.makeID().rawValue)"))
+        proposer.proposeInternal(HistoryChange(id: id).request)
+    }
 
     /// Starts a leadership transfer; the caller observes `status.leader` until it is `target`.
     package func moveLeader(to target: UInt64) -> ServerError? {
@@ -94,6 +117,7 @@ package final class MaintenanceRequests: Sendable {
                     nanoseconds: replica.clock.monotonic().nanoseconds(since: start))
                 response.header = replica.header(revision: response.header?.revision ?? 0)
                 if settings.serverVersion < .etcd36 { response.hashRevision = 0 }
+                response.isOfCopy = v3.isCopy
                 result = .success(.hashKV(response))
             } catch {
                 result = .failure(ServerError(error))

@@ -1,5 +1,6 @@
 //  What the replica knows of its connections to other members.
 
+package import EtcdMembership
 package import Raft
 package import RuntimeCore
 
@@ -11,9 +12,12 @@ package protocol PeerConnectivity: Sendable {
     func v2Keys(of id: MemberID) -> PeerV2Keys
     /// The release that the peer has last reported, if any.
     func release(of id: MemberID) -> SemanticVersion?
+    /// The history that the peer has last reported; `nil` if it has reported none, as with etcd.
+    func history(of id: MemberID) -> HistoryID?
 }
 
 extension PeerConnectivity {
     package func v2Keys(of id: MemberID) -> PeerV2Keys { .unknown }
     package func release(of id: MemberID) -> SemanticVersion? { nil }
+    package func history(of id: MemberID) -> HistoryID? { nil }
 }

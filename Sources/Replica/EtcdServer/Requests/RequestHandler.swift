@@ -46,7 +46,7 @@ package final class RequestHandler: Sendable {
         auth = AuthRequests(replica, proposer: proposer, passwords: passwords, versions: versions)
         cluster = ClusterRequests(replica, proposer: proposer, versions: versions, peers: peers)
         maintenance = MaintenanceRequests(
-            replica, proposer: proposer, apply: apply, pool: pools.scans)
+            replica, proposer: proposer, apply: apply, pool: pools.scans, peers: peers)
         v2 = V2Requests(replica, proposer: proposer, quota: quota, apply: apply, peers: peers)
     }
 

@@ -1,7 +1,6 @@
 //  Applies committed log entries and replies to the clients that wait for them.
 
 import EtcdAuth
-import EtcdBackupPolicy
 import EtcdMVCC
 import EtcdMembership
 import EtcdProto
@@ -49,6 +48,7 @@ struct Applier {
     var startsFromBackup = false
 
     func apply(_ entry: Entry, _ replies: inout ReplyBatches) -> Outcome {
+        v3.noteBeginning(entry)
         switch entry.kind {
         case .normal:
             do {
@@ -102,10 +102,10 @@ struct Applier {
                 try setAttributes(of: member, json: Bytes(member.attributesJSON), at: entry.index)
                 return announced(member.id, by: request.id)
             case .range(let range):
-                guard let epoch = BackupEpoch(range) else {
+                guard let change = HistoryChange(range) else {
                     return applyV3(request, at: entry.index, &replies)
                 }
-                epoch.apply(at: entry.index, applied: v3.appliedIndex, in: v3.backend)
+                v3.history.apply(change, at: entry.index, applied: v3.appliedIndex)
                 return .none
             case .other(LogVersion.testField, _) where v3.settings.serverVersion >= .etcd36:
                 return .none
@@ -193,7 +193,7 @@ struct Applier {
         let reason =
             "this member was restored from a backup, but has received the log from before that "
             + "restore. Restore the same file on all members, or replace this member"
-        status.report(StorageDamage(.log, reason))
+        status.report(StorageDamage(.log, reason, evidence: .mismatch))
         return .failed(reason)
     }
 

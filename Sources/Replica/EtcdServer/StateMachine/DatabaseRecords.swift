@@ -2,7 +2,6 @@
 //  from 3.6 on read there (Protocol/peer-and-disk.md 6).
 
 package import EtcdBackend
-import EtcdBackupPolicy
 import EtcdMVCC
 package import EtcdMembership
 import JSON
@@ -124,7 +123,7 @@ package enum DatabaseRecords {
         guard bucket == meta.name else { return false }
         let key = Bytes(Array(key))
         return key == consistentIndexKey || key == termKey || key == storageVersionKey
-            || key == BackupEpoch.key
+            || key == History.key
     }
 
     // MARK: membership

@@ -5,6 +5,7 @@ package import EtcdAuth
 package import EtcdBackend
 package import EtcdLease
 package import EtcdMVCC
+package import EtcdMembership
 package import Raft
 package import RuntimeCore
 import Synchronization
@@ -21,6 +22,7 @@ package final class V3ReadState: Sendable {
     package let metrics = V3Metrics()
     private let downgradeState = Mutex(DowngradeState())
     private let schema = Mutex<SemanticVersion?>(nil)
+    fileprivate let historyRecord = Mutex(HistoryRecord())
     /// Closed watch streams whose `.close` found the queue of the apply role full.
     private let lostCloses = Mutex<[UInt64]>([])
 
@@ -37,6 +39,14 @@ package final class V3ReadState: Sendable {
     }
 
     package var downgrade: DowngradeState { downgradeState.withLock { $0 } }
+
+    var history: History { historyRecord.withLock { $0.history } }
+    package var historyID: HistoryID { history.id }
+
+    /// Whether the database has come from a peer, and no comparison has confirmed it since.
+    var isCopy: Bool { historyRecord.withLock { $0.isCopy } }
+    /// Durable with the next commit.
+    func confirmCopy() { historyRecord.withLock { $0.isCopy = false } }
 
     /// The release whose schema the database has; `nil` until it is known.
     package var schemaVersion: SemanticVersion? { schema.withLock { $0 } }
@@ -129,6 +139,10 @@ package final class V3State {
     /// record a wrong one.
     var holdsCommits = false
     private let mark: AppliedMark
+    /// Other threads read it from `views`.
+    var history = History() {
+        didSet { views.historyRecord.withLock { $0.history = history } }
+    }
 
     package static var buckets: [Bucket] {
         Lessor.buckets + AuthStore.buckets + [
@@ -183,6 +197,9 @@ package final class V3State {
             for each in store.leaseAttachments() { lessor.attach(each.key, to: each.lease) }
         }
         alarms.recover(from: backend)
+        let record = HistoryRecord(in: backend)
+        views.historyRecord.withLock { $0 = record }
+        history = record.history
         views.set(DatabaseRecords.downgrade(in: backend))
         views.set(schemaVersion: DatabaseRecords.schemaVersion(in: backend))
         // Their readers would take a damaged page for missing records.
@@ -206,9 +223,10 @@ package final class V3State {
         // with its effects*).
         let mark = mark
         let backend = backend
-        backend.beforeCommit = { [unowned backend] in
+        backend.beforeCommit = { [unowned backend, views] in
             guard mark.index.rawValue > 0 else { return }
             DatabaseRecords.setApplied(mark.index, mark.term, mark.confState, in: backend)
+            views.historyRecord.withLock { $0 }.write(at: mark.index, in: backend)
         }
     }
 
@@ -218,6 +236,12 @@ package final class V3State {
         if index > appliedIndex { (appliedIndex, appliedTerm) = (index, term) }
         mark.index = appliedIndex
         mark.term = appliedTerm
+    }
+
+    /// Lets the history begin, if the entry is the first one of a log or the first with a request.
+    func noteBeginning(_ entry: Entry) {
+        if entry.index == 1, appliedIndex == 0 { history.id.origin = History.emptyOrigin }
+        if history.awaitsFirstRequest, entry.hasRequest { history.begin(with: entry) }
     }
 
     func set(_ confState: ConfState) {
@@ -263,6 +287,7 @@ package final class V3State {
         holdsCommits = false
         appliedIndex = DatabaseRecords.appliedIndex(in: backend)
         appliedTerm = DatabaseRecords.appliedTerm(in: backend)
+        HistoryRecord.markCopy(backend)
         try recoverSideState()
     }
 }

@@ -21,11 +21,12 @@ package struct HashComparison<ID: Comparable> {
         case undecided
     }
 
-    private let quorum: Int
+    private let voters: Int
+    private var quorum: Int { voters / 2 + 1 }
     private var groups: [State: (members: [ID], votes: Int)] = [:]
 
     /// - Parameter voters: the number of voters in the cluster, also those that do not respond.
-    package init(voters: Int) { quorum = voters / 2 + 1 }
+    package init(voters: Int) { self.voters = voters }
 
     package mutating func add(_ member: ID, isLearner: Bool, _ state: State) {
         groups[state, default: ([], 0)].members.append(member)
@@ -37,6 +38,9 @@ package struct HashComparison<ID: Comparable> {
 
     /// Whether a majority of the voters has the same state.
     package var hasMajority: Bool { groups.values.contains { $0.votes >= quorum } }
+
+    /// Whether all voters have the same state.
+    package var isUnanimous: Bool { groups.values.contains { $0.votes == voters } }
 
     package var result: Result {
         guard groups.count > 1 else { return .equal }

@@ -73,6 +73,55 @@ extension Diagnosis {
         }
     }
 
+    static let repairLogins: Rule = { measured in
+        let name = "etcd_swift_repair_login_missing"
+        let members = measured.members.filter { $0.metrics?.latest[name] == 1 }
+        guard let first = members.first else { return [] }
+        return [
+            Finding(
+                .note, "repair-login-missing",
+                "\(members.map(\.title).joined(separator: ", ")) could not return after damage to "
+                    + "the log, nor take a database from etcd",
+                evidence: "\(name) is 1: there are users and --join-user is not set, or the "
+                    + "certificate does not permit client authentication",
+                next: .host("etcd-swift config print | grep -i 'join\\|cert'", member: first.title))
+        ]
+    }
+
+    /// Reports members that wait beside the cluster. They serve no client, so their peers tell.
+    static let otherHistories: Rule = { measured in
+        if let conflict = measured.conflict {
+            return [
+                Finding(
+                    .problem, "other-history", "the files conflict with those of the other members",
+                    evidence: conflict,
+                    next: .program(
+                        "check --data-dir \(measured.directory)"
+                            + (measured.logDirectory.map { " --wal-dir \($0)" } ?? "")))
+            ]
+        }
+        var reported: Set<String> = []
+        return measured.members.flatMap { member -> [Finding] in
+            guard let metrics = member.metrics?.latest else { return [] }
+            let keys = Int(metrics["etcd_debugging_mvcc_keys_total"] ?? 0)
+            let revision = member.status?.header?.revision ?? 0
+            return metrics.otherHistories.filter { reported.insert($0.member).inserted }.map {
+                Finding(
+                    .problem, "other-history",
+                    "\($0.member) waits with data that this cluster does not continue",
+                    evidence:
+                        "\($0.member) has \($0.holdings); \(member.title) serves \(keys) keys "
+                        + "at revision \(revision) now. If the cluster runs on wrong or empty "
+                        + "directories, put the right ones back. The first command keeps the "
+                        + "cluster's data; the second keeps that of \($0.member), and needs the "
+                        + "first on all others. Stop the members before",
+                    next: .host(
+                        "etcd-swift recover --from peers --data-dir DIRECTORY", member: $0.member),
+                    .host("etcd-swift recover --data-dir DIRECTORY", member: $0.member))
+            }
+        }
+    }
+
     /// Reports members that use more than 90 % of their file descriptors, like the packaged alert.
     static let descriptors: Rule = { measured in
         measured.members.compactMap { member in

@@ -11,7 +11,7 @@ enum Diagnosis {
         certificates, versions, downgrade, polling, watches, leases, failedProposals, slowRequests,
         brokenLinks, slowLinks, otherClusters, stalled, failingBackups, oldBackup, backupStore,
         failures, descriptors, slowWatchers, readOnlyV2Keys, auditLog, uncompared, heldVersion,
-        tlsFiles, repairs, gaps,
+        tlsFiles, repairs, repairLogins, otherHistories, gaps,
     ]
 
     /// Returns all findings, the most severe first.

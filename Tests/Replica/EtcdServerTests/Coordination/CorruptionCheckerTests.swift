@@ -1,5 +1,6 @@
 //  Comparisons of hashes with peers that agree, differ, are slow or do not respond.
 
+import EtcdBackend
 import EtcdMembership
 import EtcdProto
 import Raft
@@ -223,6 +224,34 @@ struct CorruptionCheckerTests {
         ] {
             #expect(!isOutvoted([harmless, harmless]))
         }
+    }
+
+    // With etcd, the wrong value stays on one member and the right one on the other.
+    @Test("a copy of a database is no second witness until a comparison has confirmed it")
+    func copy() throws {
+        var copied = Self.hash(8, at: 1)
+        copied.isOfCopy = true
+        let round = ScriptedHashes(
+            own: [Self.hash(7, at: 1)], others: [2: Self.hash(8, at: 1), 3: copied])
+        #expect(!isOutvoted([round, round]))
+
+        func isConfirmed(by others: [MemberID: HashKVResponse]) throws -> Bool {
+            let disk = SimulatedDisk()
+            let received = emptyV3State(on: disk).backend
+            HistoryRecord.markCopy(received)
+            try received.commit()
+            received.close()
+            let fixture = ReplicaFixture(members: cluster, disk: disk)
+            fixture.follow(2)
+            var check = MajorityCheck(
+                periodMilliseconds: 1_000, handler: fixture.handler, logger: log.logger)
+            _ = check.run(.wake, now: ManualClock.start.monotonic)
+            var round = ScriptedHashes(own: [copied], others: others)
+            round.run(&check)
+            return !fixture.handler.v3.isCopy
+        }
+        #expect(try !isConfirmed(by: [2: Self.hash(8, at: 1)]))
+        #expect(try isConfirmed(by: [2: Self.hash(8, at: 1), 3: copied]))
     }
 
     @Test("other revisions outvote a member, unless the peers lag or belong to another cluster")

@@ -179,7 +179,7 @@ final class SimulatedBackups {
             let free = max(0, store.capacity - store.usedBytes)
             respond(.free(bytes: random.oneIn(2) ? free : nil), to: job)
         case .remove(let file): request(job) { [self] in try remove(file.name, job) }
-        case .propose(let epoch): job.member.process?.handler.maintenance.propose(epoch)
+        case .propose(let branch): job.member.process?.handler.maintenance.propose(branch)
         }
     }
 
@@ -189,7 +189,7 @@ final class SimulatedBackups {
                 guard case .success = result,
                     var history = job.member.process?.replica.backupHistory
                 else { return try run(job, Self.unavailable) }
-                if mutation == .continuesOtherLine { history.epoch = SimulatedStore.otherEpoch }
+                if mutation == .continuesOtherLine { history.branch = SimulatedStore.otherBranch }
                 job.state.look.line = history.line
                 try run(job, .history(history))
             }

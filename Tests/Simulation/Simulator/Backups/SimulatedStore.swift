@@ -8,7 +8,7 @@ import RuntimeCore
 struct SimulatedStore {
     struct File {
         var backup: StoredBackup
-        /// 0 for the files of other clusters and epochs.
+        /// 0 for the files of other clusters and branches.
         let savedAt: UInt64
         var damagedAt = UInt64.max
         var removedAt = UInt64.max
@@ -30,16 +30,16 @@ struct SimulatedStore {
     }
 
     static let fileBytes = 1_000
-    /// An earlier epoch of the cluster.
-    static let otherEpoch: UInt32 = 0xC0B1
+    /// An earlier branch of the cluster.
+    static let otherBranch: UInt32 = 0xC0B1
 
     private(set) var files: [File] = []
     var capacity = Int.max
 
-    /// Begins with backups of another cluster, and of another epoch of this one.
+    /// Begins with backups of another cluster, and of another branch of this one.
     init(clusterID: UInt64) {
         let line = BackupHistory(
-            cluster: clusterID, member: 0, index: 0, revision: 0, epoch: Self.otherEpoch
+            cluster: clusterID, member: 0, index: 0, revision: 0, branch: Self.otherBranch
         ).line
         for number in 1...4 {
             for origin in ["c1-1e", "\(String(clusterID, radix: 16))-\(line)"] {

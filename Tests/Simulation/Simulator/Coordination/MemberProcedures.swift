@@ -35,7 +35,7 @@ extension SimulatedCluster {
         if plan.releases.kind != .undecided {
             var monitor = VersionMonitor(handler: handler, holdsVersion: false, logger: logger)
             monitor.periodMilliseconds = SimulatedCluster.versionCheckMilliseconds
-            monitor.checksV2Keys = member.release.program == .etcdSwift
+            monitor.isEtcd = member.release.program == .etcd
             process.procedures.versionMonitor = try SimulatedDriver(monitor, on: member, in: self)
         }
         if plan.damage != nil {

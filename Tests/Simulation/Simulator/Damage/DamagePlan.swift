@@ -7,16 +7,19 @@ struct DamagePlan: Sendable {
     let isOnlyFault: Bool
     /// The pause between two passes of the scrub. With a long one, reads meet the damage first.
     let scrubMilliseconds: UInt64
+    /// The size of a cluster that is too small to replace a member.
+    private let smallCount: Int
 
     init(_ random: inout RandomSource, mutation: Mutation?) {
         isOnlyFault = random.oneIn(2)
         scrubMilliseconds = mutation == .scrubsNothing ? 0 : random.oneIn(2) ? 300 : 5_000
+        smallCount = 1 + random.below(2)
     }
 
     /// Leaves errors of disks and changes of the membership to the damage and its repairs.
     func shape(_ plan: inout SimulationPlan) {
         plan.damage = self
-        plan.memberCount = max(plan.memberCount, 3)
+        if plan.memberCount == 1 { plan.memberCount = smallCount }
         plan.releases = ReleasePlan(kind: .uniform)
         (plan.changesMembership, plan.diskFills) = (false, false)
         plan.interruptions.diskErrors = false

@@ -1,7 +1,6 @@
-//  Damages the synced files of a minority of the members, and checks that it does not stay.
+//  Damages the synced files of one member, or of a minority, and checks that it does not stay.
 
 import EtcdBackend
-import EtcdBackupPolicy
 import EtcdServer
 import Raft
 import RuntimeCore
@@ -39,14 +38,11 @@ final class SimulatedDamage {
         cluster.after(UInt64(100 + random.below(1_500)) * 1_000_000) { [self] in
             let serving = cluster.members.filter(isServing)
             affected.removeAll { url in serving.contains { $0.peerURL == url && $0.hasSoundFiles } }
-            if cluster.isHealed, !affected.isEmpty {
-                // The clients have stopped, and a new snapshot file needs a new entry.
-                serving.first?.process?.handler.maintenance.propose(BackupEpoch(1, index: 0))
-            }
             let unsound = cluster.members.filter { !$0.isRetired && $0.repair.state != .sound }
             let busy = Set(affected + unsound.map(\.peerURL))
             let choices = serving.filter { !busy.contains($0.peerURL) }
-            if !cluster.isHealed, !choices.isEmpty, busy.count < cluster.plan.memberCount / 2 {
+            let limit = max(1, cluster.plan.memberCount / 2)
+            if !cluster.isHealed, !choices.isEmpty, busy.count < limit {
                 try strike(choices[random.below(choices.count)])
             }
             for member in choices where !affected.contains(member.peerURL) && random.oneIn(2) {
@@ -70,10 +66,14 @@ final class SimulatedDamage {
         if member.process?.replica.status.raftState == .leader {
             cluster.occurrences[.damagedLeader] += 1
         }
-        let older = random.oneIn(6) ? copies[member.number] : nil
+        let isSmall = cluster.plan.memberCount < 3
+        let older = !isSmall && random.oneIn(6) ? copies[member.number] : nil
         if older != nil || random.oneIn(3) {
             try cluster.crash(member, restartAfter: UInt64(1 + random.below(1_000)) * 1_000_000)
         }
+        // Only a running member can heal its log without a majority of others.
+        member.repair.mayNeedOperator =
+            isSmall && (!member.isRunning || cluster.plan.damage?.isOnlyFault == false)
         affected.append(member.peerURL)
         member.repair.wasDamaged = true
         member.process?.mayBeDamaged = true
@@ -105,6 +105,12 @@ final class SimulatedDamage {
         let target = any(of: all.filter { !$0.paths.isEmpty })
         let path = any(of: target.paths, prefersLast: true)
         let sector = any(of: disk.syncedSectors(of: path), prefersLast: target.kind == .damagedLog)
+        // The log of a single member replaces its database only until a segment is purged.
+        if cluster.plan.memberCount == 1, target.kind == .damagedDatabase,
+            !RepairFiles(Self.directory, in: disk).rebuilds(after: StorageDamage(.database, ""))
+        {
+            member.repair.mayNeedOperator = true
+        }
         var bytes = Array(disk[path]![sector])
         let kind = any(of: [Occurrence.flippedBit, .zeroedSector, .misdirected, .unreadableSector])
         switch kind {

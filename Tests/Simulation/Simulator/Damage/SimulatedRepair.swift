@@ -12,13 +12,19 @@ struct RepairProgress {
     /// Without this, every finding is a false alarm.
     var wasDamaged = false
     var state = RepairState.sound
-    var turn = RepairTurn()
+    /// Whether the cluster is too small to repair what has happened.
+    var mayNeedOperator = false
     /// Set while a process without roles repairs the files.
     var finding: StorageDamage?
+    /// Those of the files during that time.
+    var holdings = Holdings()
     /// Where the log ended at the last start, and whether it lacked something that was promised.
     var logEnd: LogEnd?
     var hasForgotten = false
 }
+
+/// Ends a run in which a cluster of one or two members needs an operator, as it would with etcd.
+struct OperatorNeeded: Error {}
 
 extension SimulatedMember {
     fileprivate var files: RepairFiles { RepairFiles(Self.directory, in: disk) }
@@ -41,9 +47,7 @@ extension SimulatedCluster {
             try beginRepair(of: member, damage)
             return false
         }
-        (member.repair.state, member.repair.turn) = (
-            record.phase == .idle ? .sound : .returning, RepairTurn()
-        )
+        member.repair.state = record.phase == .idle ? .sound : .returning
         let directory = SimulatedMember.directory
         guard try !Bootstrap.hasLog(directory, in: member.disk),
             try Rejoin.read(from: directory, in: member.disk)?.formerID == member.id
@@ -66,6 +70,7 @@ extension SimulatedCluster {
             return false
         }
         if member.repair.hasForgotten {
+            if member.repair.mayNeedOperator { throw OperatorNeeded() }
             // No member can know what it has forgotten while those that know are down or cut off.
             guard plan.damage?.isOnlyFault == true || othersAgree(without: member) else {
                 member.kill()
@@ -94,17 +99,13 @@ extension SimulatedCluster {
         host(member).after(Self.pollNanoseconds) { [unowned self] in
             guard let process = member.process else { return }
             let known = process.replica.members
-            if let damage = process.replica.status.damage {
-                guard damage.part == .log, let local = known.local else {
-                    return try withdraw(member, damage)
-                }
-                if member.files.record.damage == nil { try member.files.note(damage) }
-                let peers = survey(by: member)
-                let step = member.repair.turn.step(local: local, members: known.list, peers: peers)
-                member.repair.state = member.repair.turn.state
-                if step == .leave { return try withdraw(member, damage) }
-            } else if member.repair.state == .returning, process.isPublished, !known.isLocalLearner
-            {
+            if let damage = process.replica.status.damage { return try withdraw(member, damage) }
+            if let healed = process.replica.status.takeHealedLog() {
+                try member.files.setAside(healed, at: member.unixSeconds)
+                trace.add(time.now, member.number, "has healed its log: \(healed.damage)")
+                occurrences[.healedLog] += 1
+            }
+            if member.repair.state == .returning, process.isPublished, !known.isLocalLearner {
                 try member.files.finish()
                 Rejoin.remove(from: SimulatedMember.directory, in: member.disk)
                 member.repair.state = .sound
@@ -112,6 +113,15 @@ extension SimulatedCluster {
             }
             watch(member)
             try dispatch(from: member, process)
+        }
+    }
+
+    /// Lets some members crash at one of the next operations of the healing of their log.
+    func interruptHealing(of member: SimulatedMember, _ outputs: [ApplyOutput]) {
+        for case .log(.leaveSegment) in outputs where !isHealed && random.oneIn(3) {
+            member.diskFaults.plan(.crash, at: .any, after: random.below(40))
+            member.repair.mayNeedOperator = plan.memberCount < 3
+            occurrences[.crashInHealing] += 1
         }
     }
 
@@ -135,35 +145,32 @@ extension SimulatedCluster {
         member.kill()
         member.diskFaults.cancel()
         member.repair.finding = damage
-        member.repair.state = damage.part == .log ? .needsNewID : .needsDatabase
-        let decision = RepairPlan(
-            origin: member.files.origin(), name: member.name, peerURLs: [member.peerURL])
+        member.repair.state = RepairState(damage)
+        var origin = member.files.origin()
+        if damage.part == .log || damage.evidence != .unreadable {
+            origin.countKeys(in: SimulatedMember.directory, member.disk)
+        }
+        member.repair.holdings = origin.holdings
+        let decision = RepairPlan(origin: origin, name: member.name, peerURLs: [member.peerURL])
         continueRepair(of: member, damage, decision)
     }
 
     private func continueRepair(
-        of member: SimulatedMember, _ damage: StorageDamage, _ decision: RepairPlan
+        of member: SimulatedMember, _ finding: StorageDamage, _ decision: RepairPlan
     ) {
         var received: [UInt8]?
-        let part: StorageDamage.Part = member.repair.state == .needsNewID ? .log : .database
-        let step = decision.step(part, peers: survey(by: member))
+        var damage = finding
+        if member.repair.state == .needsNewID { damage.part = .log }
+        let rebuilds = member.files.rebuilds(after: damage)
+        let step = rebuilds ? nil : decision.step(damage, peers: survey(by: member))
         if case .fetchDatabase(let sources) = step,
             let source = self.member(sources[random.below(sources.count)].id)
         {
             requestDatabase(of: source) { received = $0 }
         }
         after(Self.surveyNanoseconds) { [unowned self] in
-            var isDone = false
             planDiskFault(of: member, inStart: true)
-            switch step {
-            case .wait(let reason): trace.add(time.now, member.number, "waits: \(reason)")
-            case .stop, .recover:
-                throw Violation(description: "m\(member.number) needs an operator: \(step)")
-            case .fetchDatabase: if let received { isDone = try install(received, member, damage) }
-            case .rejoin(let rejoin):
-                try member.files.setAllAside(for: damage, as: rejoin, at: member.unixSeconds)
-                isDone = true
-            }
+            let isDone = try execute(step, for: damage, received: received, at: member)
             member.diskFaults.cancel()
             let hasCrashed = member.diskFaults.crashImage != nil
             guard isDone || hasCrashed else { return continueRepair(of: member, damage, decision) }
@@ -175,6 +182,37 @@ extension SimulatedCluster {
             member.kill()
             try start(member)
         }
+    }
+
+    /// Returns whether the member can start again.
+    ///
+    /// - Parameter step: `nil` to rebuild the database from the log.
+    private func execute(
+        _ step: RepairPlan.Step?, for damage: StorageDamage, received: [UInt8]?,
+        at member: SimulatedMember
+    ) throws -> Bool {
+        switch step {
+        case nil:
+            try member.files.rebuildDatabase(for: damage, at: member.unixSeconds)
+            trace.add(time.now, member.number, "rebuilds its database")
+            occurrences[.rebuiltDatabase] += 1
+        case .wait(let reason):
+            trace.add(time.now, member.number, "waits: \(reason)")
+            return false
+        case .keepFiles:
+            trace.add(time.now, member.number, "keeps its files")
+            return false
+        case .stop, .recover:
+            if member.repair.mayNeedOperator { throw OperatorNeeded() }
+            throw Violation(description: "m\(member.number) needs an operator: \(step!)")
+        case .acceptFiles:
+            let result = try member.files.accept(damage, segmentBytes: plan.segmentBytes)
+            trace.add(time.now, member.number, "accepts its files: \(result)")
+        case .fetchDatabase: return try received.map { try install($0, member, damage) } ?? false
+        case .rejoin(let rejoin):
+            try member.files.setAllAside(for: damage, as: rejoin, at: member.unixSeconds)
+        }
+        return true
     }
 
     private func requestDatabase(of source: SimulatedMember, _ take: @escaping ([UInt8]?) -> Void) {
@@ -214,8 +252,14 @@ extension SimulatedCluster {
     private func survey(by member: SimulatedMember) -> [RepairPeer] {
         peers(of: member).filter { $0.isResponsive || $0.repair.finding != nil }.map { peer in
             let list = peer.process?.replica.members.list ?? []
+            var report = RepairReport()
+            (report.state, report.holdings) = (peer.repair.state, peer.repair.holdings)
+            if let process = peer.process, let start = peer.repair.logEnd {
+                report.holdings = Holdings(process.replica, start: start, changedAt: 0)
+            }
+            report.canWrite = peer.process.map { $0.replica.status.leader != .none } ?? false
             return RepairPeer(
-                url: peer.peerURL, state: peer.repair.state,
+                url: peer.peerURL, report: report,
                 cluster: list.isEmpty ? nil : RunningCluster(members: list, clusterID: clusterID))
         }
     }

@@ -1,4 +1,4 @@
-//  The decisions of a repair, and its changes to the files under crashes.
+//  The changes of a repair to the files, under crashes.
 
 import EtcdBackend
 import EtcdMembership
@@ -15,94 +15,6 @@ struct RepairTests {
     private let directory = DataDirectory(root: "/data", walDirectory: "")
     private let members = (1...3).map {
         Member(id: MemberID(UInt64($0)), peerURLs: ["http://m\($0):1"], name: "m\($0)")
-    }
-
-    /// The responses of the members with these numbers.
-    private func peers(_ states: [Int: RepairState]) -> [RepairPeer] {
-        states.map { number, state in
-            let isStopped = state == .needsDatabase || state == .needsNewID
-            return RepairPeer(
-                url: "http://m\(number):1", state: state,
-                cluster: isStopped ? nil : RunningCluster(members: members, clusterID: 7))
-        }
-    }
-
-    /// The next step of member 2.
-    private func step(
-        _ part: StorageDamage.Part, _ states: [Int: RepairState], id: MemberID = 2,
-        url: String = "http://m2:1"
-    ) -> String {
-        let origin = RepairOrigin(localID: id, clusterID: 7, members: members)
-        let plan = RepairPlan(origin: origin, name: "m2", peerURLs: [url])
-        return switch plan.step(part, peers: peers(states)) {
-        case .wait: "wait"
-        case .stop: "stop"
-        case .recover(let sound): "recover \(sound.map(\.id.rawValue))"
-        case .fetchDatabase(let sources): "fetch \(sources.map(\.id.rawValue))"
-        case .rejoin(let rejoin): "replace \(rejoin.formerID)"
-        }
-    }
-
-    @Test("a database needs one sound member, and a new id a majority")
-    func plan() {
-        #expect(step(.database, [:]) == "wait")
-        #expect(step(.database, [1: .sound, 3: .needsDatabase]) == "fetch [1]")
-        #expect(step(.database, [1: .needsDatabase, 3: .sound]) == "wait")
-        #expect(step(.database, [1: .needsDatabase, 3: .needsNewID]) == "stop")
-        #expect(step(.log, [1: .sound]) == "wait")
-        #expect(step(.log, [1: .sound, 3: .needsDatabase]) == "wait")
-        #expect(step(.log, [1: .sound, 3: .needsNewID]) == "recover [1]")
-        #expect(step(.log, [1: .sound, 3: .waiting]) == "replace 2")
-    }
-
-    @Test("a database comes from etcd only if no voter with checksums runs")
-    func source() {
-        let origin = RepairOrigin(localID: 2, clusterID: 7, members: members)
-        let plan = RepairPlan(origin: origin, name: "m2", peerURLs: ["http://m2:1"])
-        let etcd = RepairPeer(
-            url: "http://m1:1", state: .sound,
-            cluster: RunningCluster(members: members, clusterID: 7), hasChecksums: false)
-        func sources(_ peers: [RepairPeer]) -> [String] {
-            guard case .fetchDatabase(let chosen) = plan.step(.database, peers: peers) else {
-                return []
-            }
-            return chosen.map(\.name)
-        }
-        #expect(sources([etcd] + peers([3: .sound])) == ["m3"])
-        #expect(sources([etcd]) == ["m1"])
-        #expect(!plan.isMajorityDamaged([etcd]))
-        #expect(plan.isMajorityDamaged([etcd] + peers([3: .needsDatabase])))
-    }
-
-    @Test("only the member at the own address is replaced")
-    func identity() {
-        let sound: [Int: RepairState] = [1: .sound, 3: .sound]
-        #expect(step(.database, sound, id: 9) == "replace 2")
-        #expect(step(.log, sound, id: 3) == "stop")
-        #expect(step(.log, sound, url: "http://copy:1") == "stop")
-        #expect(step(.log, sound, id: 9, url: "http://removed:1") == "stop")
-    }
-
-    @Test("of two damaged members exactly one leaves, in any order of surveys and decisions")
-    func turns() {
-        for order in 0..<1 << 10 {
-            var turns = [RepairTurn(), RepairTurn()]
-            var seen: [RepairState?] = [nil, nil]
-            var left: Set<Int> = []
-            for time in 0..<30 {
-                let own = time < 10 ? (order >> time) & 1 : time % 2
-                if left.contains(own) { continue }
-                guard let other = seen[own].take() else {
-                    seen[own] = turns[1 - own].state
-                    continue
-                }
-                let step = turns[own].step(
-                    local: members[own], members: members,
-                    peers: peers([2 - own: other, 3: .sound]))
-                if step == .leave { left.insert(own) }
-            }
-            #expect(left.count == 1, "order \(order)")
-        }
     }
 
     @Test("an acknowledgement proves a rollback, unless a later term may have shortened the log")

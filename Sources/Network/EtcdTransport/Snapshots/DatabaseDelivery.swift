@@ -1,0 +1,105 @@
+//  Sends a database to a damaged member, outside of Raft (Repair.md, "The database").
+
+import EtcdHTTPClient
+package import EtcdHTTPServer
+import EtcdMembership
+package import NIOCore
+import NIOHTTP1
+import NIOPosix
+package import Raft
+
+/// A member asks a peer for its database, and the peer posts it to that member's peer URL, as it
+/// does with a snapshot. So a stranger who asks receives nothing.
+package enum DatabaseDelivery {
+    /// Followed by the id of the member that asks. The response follows the delivery.
+    package static let requestPath = "/members/database/"
+    package static let deliveryPath = "/members/database"
+    /// A random number in both requests, so that a stranger cannot deliver a database either.
+    package static let tokenHeader = "X-Etcd-Swift-Token"
+
+    package struct Failure: Error, CustomStringConvertible {
+        package let description: String
+    }
+}
+
+extension PeerTransport {
+    /// Posts a database to the peer URLs that the cluster has for a member, until one takes it.
+    ///
+    /// - Parameter image: returns the database; called only if the transfer can begin.
+    package func deliverDatabase(
+        to id: MemberID, token: String, image: () async -> (any DatabaseImage)?
+    ) async throws(DatabaseDelivery.Failure) {
+        guard let loop = peer(id)?.context.loop, let urls = members.member(id)?.peerURLs else {
+            throw DatabaseDelivery.Failure(description: "\(id) is no peer of this member")
+        }
+        guard snapshots.beginSending() else {
+            throw DatabaseDelivery.Failure(description: "too many transfers are in progress")
+        }
+        defer { snapshots.endSending() }
+        guard let image = await image() else {
+            throw DatabaseDelivery.Failure(description: "it does not open its database now")
+        }
+        var problems: [String] = []
+        for url in urls {
+            let request = HTTPClientRequest(
+                method: "POST", origin: url, target: DatabaseDelivery.deliveryPath,
+                headers: [DatabaseDelivery.tokenHeader: token])
+            let posted = loop.flatSubmit { [client, snapshots] in
+                let body = SnapshotBody(
+                    nil, image: image, background: snapshots.background, loop: loop)
+                return client.upload(
+                    request, length: body.length, body: body, on: loop,
+                    stallTimeout: snapshots.stallTimeout,
+                    responseTimeout: snapshots.responseTimeout, maximumBody: 4_096
+                ).response
+            }
+            do {
+                let response = try await posted.get()
+                if response.status == 204 { return }
+                problems.append("\(url): \(String(buffer: response.body))")
+            } catch {
+                problems.append("\(url): \(error)")
+            }
+        }
+        throw DatabaseDelivery.Failure(description: problems.joined(separator: "; "))
+    }
+}
+
+/// Stores a delivered database as that of the index 0, and responds when it is durable. Confined to
+/// the event loop of its request.
+package final class DatabaseReceiver: HTTPBodySink {
+    private let responder: any HTTPResponder
+    /// `nil` when the request has ended.
+    private var writer: SnapshotWriter?
+
+    package init(files: any SnapshotFiles, responder: any HTTPResponder) {
+        self.responder = responder
+        writer = SnapshotWriter(files: files, background: .singleton, loop: responder.eventLoop)
+    }
+
+    package func receive(_ chunk: ByteBuffer) -> EventLoopFuture<Void> {
+        guard let writer else { return responder.eventLoop.makeSucceededVoidFuture() }
+        let accepted = writer.write(chunk)
+        accepted.assumeIsolated().whenFailure { self.reject($0) }
+        return accepted
+    }
+
+    package func complete() {
+        guard let writer = writer.take() else { return }
+        writer.commit(index: 0).assumeIsolated().whenComplete { result in
+            guard case .failure(let error) = result else {
+                return self.responder.respond(status: 204, headers: [:], body: ByteBuffer())
+            }
+            self.writer = writer
+            self.reject(error)
+        }
+    }
+
+    package func fail(_ error: any Error) { writer.take()?.discard() }
+
+    private func reject(_ error: any Error) {
+        guard let writer = writer.take() else { return }
+        writer.discard()
+        responder.respond(status: 500, headers: [:], body: ByteBuffer(string: "\(error)"))
+    }
+}

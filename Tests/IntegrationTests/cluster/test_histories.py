@@ -1,0 +1,225 @@
+"""Members with the same ids and different histories, after mistakes of operators. No file is replaced
+without a person, and the cluster recovers when the mistake is taken back (Documentation/History.md)."""
+
+import json
+import os
+import re
+
+import pytest
+
+import harness
+import rawhttp
+import releases
+from damage import (KEEPS_FILES, SECONDS, WAITS, expect_keys, fill, has_moved_files, put, restore, roll_back, save,
+                    wait_for_log)
+
+pytestmark = pytest.mark.skipif(harness.TESTING_REFERENCE, reason="etcd knows no histories")
+
+
+def unmount(member):
+    member.kill()
+    os.rename(member.data_dir, member.data_dir + ".old")
+
+
+def conflict(member):
+    """Waits until the member keeps its files, and returns what it tells the operator."""
+    wait_for_log(member, KEEPS_FILES)
+    with pytest.raises(OSError):
+        rawhttp.request(member.address, "GET", "/version", timeout=0.3)
+    assert not has_moved_files(member)
+    return json.loads([line for line in member.log().splitlines() if KEEPS_FILES in line][-1])["reason"]
+
+
+def diagnosis(*flags):
+    def find():
+        report = json.loads(harness.run([harness.OURS, "diagnose", "-w", "json", *flags]).stdout)
+        return [each["evidence"] for each in report["findings"] if each["name"] == "other-history"]
+    return harness.eventually(find, SECONDS, "the finding")[0]
+
+
+def program_header(member):
+    return rawhttp.request(harness.address_of(member.peer), "GET", "/version").header("X-Etcd-Swift")
+
+
+def follow(command):
+    harness.run([harness.OURS, *command.split()[1:]], check=True)
+
+
+@pytest.fixture
+def backup(start, tmp_path):
+    """A file with 100 keys, and these keys."""
+    source = start()
+    keys = fill(source, 100)
+    releases.save(source, tmp_path / "backup")
+    source.kill()
+    return tmp_path / "backup", keys
+
+
+@pytest.mark.parametrize("first_program", ["ours", "etcd"])
+@pytest.mark.long_except("ours")
+def test_boot_without_volumes(closing, reference, first_program):
+    """etcd: ends with all keys."""
+    program = harness.OURS if first_program == "ours" else reference
+    cluster = closing(harness.Cluster(binaries=[program] * 3, flags=["--snapshot-count=20"])).start()
+    first, second, third = cluster.members
+    keys = fill(first, 60)
+    if program != harness.OURS:
+        for member in cluster.members:
+            member.terminate()
+            member.binary = harness.OURS
+        cluster.start()
+        harness.eventually(lambda: all("history=0" not in program_header(member) for member in cluster.members),
+                           SECONDS, "an assigned identity")
+    for member in cluster.members:
+        unmount(member)
+    cluster.start()
+    # The empty cluster gets a higher term.
+    for member in cluster.members:
+        member.kill()
+    cluster.start().write_anywhere("/any", "1")
+
+    roll_back(first)
+    told = conflict(first.start())
+    assert "this member has 60 keys at revision 61, last changed at 20" in told
+    assert "infra1 has 0 keys at revision 1" in told
+    assert "infra0 has 60 keys" in diagnosis("--endpoints", second.client)
+    assert "this member has 60 keys" in diagnosis("--data-dir", first.data_dir)
+    roll_back(second)
+    expect_keys([second.start(), first], keys)
+    harness.eventually(lambda: third.log().count("restarting the process"), SECONDS, "the end of its service")
+    wait_for_log(third, KEEPS_FILES, 2)
+    assert "this member has 0 keys" in conflict(third)
+    roll_back(third)
+    expect_keys([third.start()], keys)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("restarts", [False, True])
+def test_boot_without_volumes_beside_etcd(closing, reference, restarts):
+    """No identity shows the mistake, but the leader lacks committed entries. etcd: ends with all keys."""
+    cluster = closing(harness.Cluster(binaries=[harness.OURS, reference, reference])).start()
+    first, *others = cluster.members
+    keys = fill(first, 60)
+    for member in cluster.members:
+        unmount(member)
+    cluster.start()
+    if restarts:
+        for member in cluster.members:
+            member.kill()
+        cluster.start()
+    roll_back(first)
+    cluster.write_anywhere("/any", "1")
+    told = conflict(first.start())
+    assert "this member has 60 keys" in told and "infra1 has revision 1" in told
+    for member in others:
+        roll_back(member)
+    for member in others:
+        member.start()
+    expect_keys(cluster.members, keys)
+
+
+@pytest.mark.long
+def test_restore_on_one_member(closing, backup):
+    """The other two start empty. etcd: the restored one keeps its keys."""
+    cluster = closing(harness.Cluster(3))
+    restored, *empty = cluster.members
+    restore(restored, backup[0])
+    for member in cluster.members:
+        member.start()
+    told = conflict(restored)
+    assert "this member has 100 keys" in told
+
+    # The operator keeps its data.
+    for member in cluster.members:
+        member.kill()
+    here, there = re.findall("`(.*?)`", told)
+    follow(here)
+    expect_keys([restored.start()], backup[1])
+    for member in empty:
+        follow(there.replace("DIRECTORY", member.data_dir))
+        expect_keys([member.start()], backup[1])
+
+
+def test_different_restores(closing, backup):
+    """As with a URL on two members, and its file on the third. etcd: their revisions differ."""
+    cluster = closing(harness.Cluster(3))
+    *raised, other = cluster.members
+    for member in raised:
+        restore(member, backup[0], "--bump-revision=1000000000", "--mark-compacted")
+    restore(other, backup[0])
+    for member in cluster.members:
+        member.start()
+    expect_keys(raised, backup[1])
+    told = conflict(other)
+    assert "100 keys at revision 101" in told and "keys at revision 1000000101" in told
+
+    # The operator keeps the data of the others.
+    other.terminate()
+    follow(told.rpartition("run: ")[2])
+    expect_keys([other.start()], backup[1])
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("writes_between", [False, True])
+def test_each_from_its_own_snapshot(closing, tmp_path, writes_between):
+    """One of them by etcd's tool. etcd: with writes in between, the members differ."""
+    cluster = closing(harness.Cluster(3, flags=["--emulated-version=3.5"])).start()
+    keys = fill(cluster.members[0], 10)
+    for member in cluster.members:
+        if writes_between:
+            assert put(member, member.name, "1")
+        expect_keys([member], keys)
+        releases.save(member, tmp_path / member.name)
+    for member in cluster.members:
+        unmount(member)
+    for member, tool in zip(cluster.members, [releases.GO[1], releases.OURS[0], releases.OURS[0]]):
+        assert tool.restore(tmp_path / member.name, member)[0] == 0
+        member.start()
+    if writes_between:
+        for member in cluster.members:
+            conflict(member)
+    else:
+        expect_keys(cluster.members, keys)
+
+
+def rolled_back_majority(closing):
+    """Returns a cluster whose first member leads, with copies of its directories; the keys in these,
+    and the present ones."""
+    cluster = closing(harness.Cluster(3)).start()
+    cluster.members.sort(key=lambda member, leader=cluster.leader(): member is not leader)
+    older = fill(cluster.members[0], 5)
+    expect_keys(cluster.members, older)
+    for member in cluster.members:
+        save(member)
+    newer = fill(cluster.members[0], 30)
+    expect_keys(cluster.members, newer)
+    return cluster, older, newer
+
+
+def test_all_are_put_back(closing):
+    """Two boot before the third is put back. etcd: they may panic, and start afterwards."""
+    cluster, older, _ = rolled_back_majority(closing)
+    last, *early = cluster.members
+    for member in early:
+        roll_back(member)
+    for member in early:
+        member.start()
+    for member in early:
+        wait_for_log(member, WAITS)
+    roll_back(last)
+    last.start()
+    expect_keys(cluster.members, older)
+
+
+@pytest.mark.long
+def test_majority_is_put_back_while_the_third_is_down(closing):
+    """etcd: the third never catches up, until a snapshot replaces its data."""
+    cluster, older, newer = rolled_back_majority(closing)
+    last, *early = cluster.members
+    last.kill()
+    for member in early:
+        roll_back(member)
+    for member in early:
+        member.start()
+    expect_keys(early, older)
+    assert f"this member has {len(newer)} keys" in conflict(last.start())

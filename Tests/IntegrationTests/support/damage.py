@@ -1,0 +1,105 @@
+"""Damage to data directories, and what operators do to them by mistake."""
+
+import base64
+import os
+import pathlib
+import re
+import shutil
+import struct
+
+import harness
+
+SECONDS = 60
+REPAIRED = "repaired the member; check its disk"
+WAITS = "cannot repair the member yet"
+KEEPS_FILES = "keeping its files in place"
+
+
+def encoded(text):
+    return base64.b64encode(text.encode()).decode()
+
+
+def put(member, key, value):
+    return member.gateway("kv/put", key=encoded(key), value=encoded(value)).status == 200
+
+
+def read(member, prefix, **fields):
+    """The keys with this prefix; None if the member refuses."""
+    answer = member.gateway("kv/range", key=encoded(prefix), range_end=encoded(prefix + "~"), **fields)
+    if answer.status != 200:
+        return None
+    return {base64.b64decode(pair["key"]).decode("latin-1"): base64.b64decode(pair["value"]).decode("latin-1")
+            for pair in answer.json().get("kvs", [])}
+
+
+def paths(member, part):
+    root = pathlib.Path(member.data_dir, "member")
+    return [root / "snap/db"] if part == "database" else sorted(root.glob("wal/*.wal"))
+
+
+def flip(member, part, text):
+    """Changes a bit in each copy of the text, in place."""
+    for path in paths(member, part):
+        with open(path, "r+b") as file:
+            for match in re.finditer(text.encode(), file.read()):
+                os.pwrite(file.fileno(), bytes([match[0][0] ^ 1]), match.start())
+            os.fsync(file.fileno())
+
+
+def destroy_database(member):
+    with open(paths(member, "database")[0], "r+b") as file:
+        file.write(b"\xff" * 8192)
+
+
+def overwrite_log_end(member, data, records=0):
+    """Writes the data after the last record of the log, or over so many of its last records."""
+    with open(paths(member, "log")[-1], "r+b") as file:
+        content, offsets = file.read(1 << 20), [0]
+        while word := struct.unpack_from("<Q", content, offsets[-1])[0]:
+            offsets.append(offsets[-1] + 8 + (word & (1 << 56) - 1) + (word >> 56 & 7))
+        os.pwrite(file.fileno(), data, offsets[-1 - records])
+
+
+def save(member):
+    """Copies the data directory, as the snapshot of a volume does."""
+    member.pause()
+    shutil.copytree(member.data_dir, member.data_dir + ".old", ignore=shutil.ignore_patterns("*.tmp"))
+    member.resume()
+
+
+def roll_back(member):
+    member.kill()
+    shutil.rmtree(member.data_dir)
+    os.rename(member.data_dir + ".old", member.data_dir)
+
+
+def restore(member, backup, *flags):
+    member.kill()
+    shutil.rmtree(member.data_dir, ignore_errors=True)
+    harness.run([harness.OURS, "snapshot", "restore", str(backup), "--data-dir", member.data_dir,
+                 "--name", member.name, "--initial-cluster", member.initial_cluster,
+                 "--initial-advertise-peer-urls", member.peer, *flags], check=True)
+
+
+def wait_for_log(member, text, count=1):
+    harness.eventually(lambda: member.log().count(text) >= count or not member.alive(), SECONDS, text, 0.2)
+    assert member.log().count(text) >= count, member.log_tail()
+
+
+def fill(member, count, prefix="key"):
+    """Writes so many keys, and returns them."""
+    keys = {f"{prefix}{number}": f"value-{number}-" for number in range(count)}
+    for key, value in keys.items():
+        harness.eventually(lambda: put(member, key, value), SECONDS, "a write")
+    return keys
+
+
+def expect_keys(members, keys, prefix="key"):
+    for member in members:
+        member.wait_ready(SECONDS)
+        found = harness.eventually(lambda: (found := read(member, prefix)) is not None and [found], SECONDS, "a read")
+        assert found == [keys], member.name
+
+
+def has_moved_files(member):
+    return os.path.exists(f"{member.data_dir}/member/damaged")

@@ -1,0 +1,156 @@
+//  The identity of a history: who shares it, who does not, and when it is unknown.
+
+import EtcdBackend
+import EtcdBackupPolicy
+import EtcdMembership
+import EtcdProto
+import Raft
+import RuntimeCore
+import Simulator
+import TestSupport
+import Testing
+
+@testable import EtcdServer
+
+@Suite("Histories", .oneAtATime)
+struct HistoryTests {
+    private let directory = RunningMember.directory
+
+    /// Returns the identity that a start reports before any role runs.
+    private func history(on disk: SimulatedDisk) throws -> HistoryID {
+        defer { disk.endProcess() }
+        return try RunningMember(on: disk).replica.v3.historyID
+    }
+
+    private func restored(from source: SimulatedDisk, bump: UInt64 = 0) throws -> SimulatedDisk {
+        let disk = SimulatedDisk()
+        try disk.createDirectory(directory.snapshots, permissions: 0o700)
+        try disk.write(try source.contents(of: directory.database), to: directory.database)
+        try Bootstrap.restore(
+            directory, in: disk, localID: 1, initialMembers: [RunningMember.local],
+            revisionBump: bump)
+        return disk
+    }
+
+    @Test("a cluster that is formed again with the same ids has another history")
+    func formedAgain() throws {
+        let real = try history(on: .ofStoppedMember(keys: 30, snapshotCount: 10))
+        let empty = try history(on: .ofStoppedMember(keys: 1, at: 60))
+        #expect(real.differs(from: empty))
+        // A founder that starts late fits both.
+        let founder = try history(on: SimulatedDisk())
+        #expect(!founder.differs(from: real) && !founder.differs(from: empty))
+    }
+
+    @Test("a power failure and the loss of the database do not change it")
+    func survives() throws {
+        let disk = SimulatedDisk()
+        let member = try RunningMember(on: disk)
+        try member.put(0..<3)
+        let own = member.replica.v3.historyID
+        disk.losePower()
+        #expect(try own.value != 0 && history(on: disk) == own)
+        disk[directory.database] = nil
+        #expect(try history(on: disk) == own)
+    }
+
+    @Test("members share it only if they are restored from the same state")
+    func restores() throws {
+        let backup = try SimulatedDisk.ofStoppedMember(keys: 30)
+        let own = try history(on: restored(from: backup))
+        // Another member has the same keys in another file.
+        let equal = try SimulatedDisk.ofStoppedMember(keys: 30, at: 60, snapshotCount: 10)
+        #expect(try own.origin != 0 && history(on: restored(from: equal)) == own)
+        for other in [
+            backup, SimulatedDisk(), try restored(from: backup, bump: 1_000),
+            try restored(from: .ofStoppedMember(keys: 31)),
+        ] {
+            #expect(try history(on: other).differs(from: own))
+        }
+    }
+
+    @Test("each restore of one backup begins another history, and another line of backups")
+    func restoredTwice() throws {
+        let backup = try SimulatedDisk.ofStoppedMember(keys: 3)
+        let members = try [60, 120].map { try RunningMember(on: restored(from: backup), at: $0) }
+        let late = members[0].replica.v3.historyID
+        for member in members { try member.put(3..<4) }
+        let (first, second) = (members[0].replica, members[1].replica)
+        #expect(first.v3.historyID.differs(from: second.v3.historyID))
+        #expect(!late.differs(from: first.v3.historyID))
+        #expect(first.backupHistory.line != second.backupHistory.line)
+    }
+
+    @Test(
+        "it is unknown after etcd has applied entries, because etcd may have restored the database")
+    func afterEtcd() throws {
+        let backend = try Backend.open(
+            path: directory.database, in: SimulatedDisk.ofStoppedMember(keys: 3),
+            buckets: V3State.buckets, settings: Backend.Settings())
+        defer { backend.close() }
+        let before = HistoryRecord(in: backend).history
+        DatabaseRecords.setApplied(100, 2, ConfState(), in: backend)
+        #expect(before.id.value != 0)
+        #expect(HistoryRecord(in: backend).history == History(id: .unknown, branch: before.branch))
+    }
+
+    @Test("the leader shares or assigns an id only when it knows those of all members")
+    func sharing() {
+        func shared(_ peers: [HistoryID?]) -> [UInt64] {
+            let now = ManualClock.start.monotonic
+            let connectivity = SimulatedConnectivity(since: [2: now, 3: now])
+            for (id, history) in zip([2, 3] as [MemberID], peers) {
+                connectivity.set(history, of: id)
+            }
+            let fixture = ReplicaFixture(members: Member.voters(3), connectivity: connectivity)
+            fixture.handler.maintenance.shareHistory()
+            return fixture.takeProposals().compactMap {
+                if case .range(let range) = $0 { HistoryChange(range)?.id } else { nil }
+            }
+        }
+        let known = HistoryID(origin: 0, value: 6)
+        #expect(shared([known, .unknown]) == [6])
+        #expect(shared([.unknown, .unknown]).map { $0 % 2 } == [1])
+        #expect(shared([.unknown, nil]).isEmpty, "etcd")
+        #expect(shared([known, HistoryID(origin: 0, value: 10)]).isEmpty)
+        #expect(shared([.unknown, HistoryID(origin: 1, value: 0)]).isEmpty, "about to derive it")
+    }
+
+    @Test("the first assigned id wins, also against one that a replay of the whole log derives")
+    func assigned() {
+        var history = History(id: HistoryID(origin: 1, value: 6))
+        let values = ([0, 10, 7, 11, 6] as [UInt64]).map { id in
+            history.apply(HistoryChange(id: id), at: 9, applied: 8)
+            return history.id.value
+        }
+        #expect(values == [6, 6, 7, 7, 7])
+    }
+
+    @Test("a branch is set by the first of concurrent requests, and not by a replayed one")
+    func branch() {
+        var history = History()
+        func set(_ value: UInt32, known: UInt64, at entry: LogIndex, applied: LogIndex) -> UInt32 {
+            let change = HistoryChange(branch: HistoryBranch(value, index: known))
+            history.apply(change, at: entry, applied: applied)
+            return history.branch.value
+        }
+        #expect(set(1, known: 8, at: 10, applied: 50) == 1, "applied by another program")
+        #expect(set(2, known: 9, at: 11, applied: 10) == 1, "concurrent")
+        #expect(set(3, known: 10, at: 20, applied: 19) == 3)
+        #expect(set(1, known: 8, at: 10, applied: 20) == 3, "replayed")
+        #expect(set(0, known: 20, at: 21, applied: 20) == 0, "a forced new cluster")
+        #expect(set(4, known: 4, at: 5, applied: 4) == 4, "the log has begun again")
+    }
+
+    @Test("a change is no read that a client can send")
+    func request() {
+        let change = HistoryChange(id: 7, branch: HistoryBranch(.max, index: 7))
+        guard case .range(var range) = change.request else {
+            Issue.record("etcd ignores only reads")
+            return
+        }
+        #expect(HistoryChange(range) == change)
+        range.key = Bytes("a")
+        #expect(HistoryChange(range) == nil)
+    }
+}
