@@ -161,7 +161,8 @@ package struct MemberStorage: Sendable {
     func forceIfWanted(_ opened: inout OpenedLog, applied: LogIndex) throws(BootstrapError) {
         guard config.forceNewCluster else { return }
         _ = try Bootstrap.forceNewCluster(
-            &opened, applied: applied, peerURLs: config.initialAdvertisePeerURLs.map(\.text))
+            &opened, applied: applied, peerURLs: config.initialAdvertisePeerURLs.map(\.text),
+            requestID: SystemEntropy.seed())
         logger.warning(
             """
             forcing a new cluster of this member alone; start it without \

@@ -293,6 +293,10 @@ extension Core {
         if conflictingTerm == term { return true }
         let known: LogPosition
         if let metadata = message.snapshot?.metadata, message.kind == .snapshot {
+            if refusesSnapshots {
+                reportConflict()
+                return true
+            }
             known = LogPosition(index: metadata.index, term: metadata.term)
         } else if message.kind == .append {
             let last = message.entries.last { $0.index <= log.committed }
@@ -313,7 +317,7 @@ extension Core {
 
     mutating func reportConflict() {
         guard raftState == .follower, leader != .none, conflictingTerm != term else { return }
-        conflictingTerm = term
+        (conflictingTerm, refusesSnapshots) = (term, true)
         events.append(.conflictingLeader(leader, term: term))
     }
 
@@ -343,6 +347,7 @@ extension Core {
             events.append(.droppedInvalidMessage(from: append.from, append.kind))
             return
         }
+        refusesSnapshots = false
         let last = append.index + append.entries.count
         // This append proves the match only up to `last`. Later entries may be those of an earlier
         // leader, and must be neither committed nor acknowledged.

@@ -51,6 +51,9 @@ struct Core: ~Copyable {
     var hasLostEntries = false
     /// The last term whose leader has contradicted committed entries of this member.
     var conflictingTerm = Term(0)
+    /// Set from such a conflict until the log of a leader has matched this one. A snapshot shows no
+    /// earlier entries, and is refused meanwhile.
+    var refusesSnapshots = false
     /// Whether the disk of the log is full; see `canKeepVote`.
     var isStorageFull = false
     /// Follower only: set from a refused connection to the leader until its next message, its

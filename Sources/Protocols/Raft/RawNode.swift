@@ -104,6 +104,9 @@ package struct RawNode: ~Copyable {
     /// nothing from it for the rest of the term.
     package mutating func reportConflict() { core.reportConflict() }
 
+    /// Refuses snapshots until the log of a leader has matched this one, as after a conflict.
+    package mutating func refuseSnapshots() { core.refusesSnapshots = true }
+
     /// Reports the end of a snapshot transfer. `succeeded` is also false if the requested snapshot
     /// cannot be created now.
     package mutating func reportSnapshot(_ id: MemberID, succeeded: Bool) {

@@ -33,6 +33,8 @@ package struct ReplicaConfiguration: Sendable {
     package var servesV2 = true
     /// Whether this is the first start after a restore.
     package var startsFromBackup = false
+    /// Whether a leader has lacked entries of this member, which has not served since.
+    package var wasAhead = false
     /// A member with a higher value is preferred as leader.
     package var leaderPriority: Int8 = 0
 
@@ -130,9 +132,10 @@ package final class Replica: Sendable {
         var raft = RaftConfiguration(
             id: members.localID, electionTicks: electionTicks, heartbeatTicks: 1)
         raft.preVote = configuration.preVote
-        let node = RawNode(
+        var node = RawNode(
             configuration: raft, random: random, hardState: start.hardState,
             snapshot: start.snapshot, entries: start.entries, applied: start.snapshot.index)
+        if configuration.wasAhead { node.refuseSnapshots() }
         let now = clock.now()
         return ConsensusRole(
             settings: ConsensusRole.Settings(

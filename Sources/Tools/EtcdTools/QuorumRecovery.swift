@@ -35,11 +35,14 @@ struct QuorumRecovery {
             let before = max(opened.hardState.commit, applied)
             try checkKnown(opened, cluster, committed: before)
             let result = try Bootstrap.forceNewCluster(
-                &opened, applied: applied, peerURLs: peerURLs ?? [], movesTo: peerURLs)
+                &opened, applied: applied, peerURLs: peerURLs ?? [], movesTo: peerURLs,
+                requestID: SystemEntropy.seed())
             opened.wal.close()
             let repair = RepairFiles(directory, in: PosixFileSystem())
             if repair.record.damage != nil { try repair.note(nil) }
-            if repair.record.conflict != nil { try repair.note(conflict: nil) }
+            if repair.record.conflict != nil || repair.record.wasAhead {
+                try repair.note(conflict: nil)
+            }
             try Ownership.restore(directory)
             return report(result, local: opened.localID, before: before)
         } catch {

@@ -68,7 +68,7 @@ def test_boot_without_volumes(closing, reference, first_program):
             member.terminate()
             member.binary = harness.OURS
         cluster.start()
-        harness.eventually(lambda: all("history=0" not in program_header(member) for member in cluster.members),
+        harness.eventually(lambda: all("history=0.0" not in program_header(member) for member in cluster.members),
                            SECONDS, "an assigned identity")
     for member in cluster.members:
         unmount(member)
@@ -80,7 +80,7 @@ def test_boot_without_volumes(closing, reference, first_program):
 
     roll_back(first)
     told = conflict(first.start())
-    assert "this member has 60 keys at revision 61, last changed at 20" in told
+    assert "this member has 60 keys at revision 61" in told and "last changed at 20" in told
     assert "infra1 has 0 keys at revision 1" in told
     assert "infra0 has 60 keys" in diagnosis("--endpoints", second.client)
     assert "this member has 60 keys" in diagnosis("--data-dir", first.data_dir)
@@ -116,6 +116,37 @@ def test_boot_without_volumes_beside_etcd(closing, reference, restarts):
     for member in others:
         member.start()
     expect_keys(cluster.members, keys)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("was_replaced", [False, True])
+def test_empty_cluster_of_etcd_has_overtaken(closing, reference, was_replaced):
+    """The member is not ahead, and no identity shows the mistake. etcd: it keeps its keys, and all
+    members have them when the volumes are back."""
+    cluster = closing(harness.Cluster(binaries=[reference] * 3)).start()
+    first, *others = cluster.members
+    keys = fill(first, 20)
+    expect_keys(cluster.members, keys)
+    for member in cluster.members:
+        unmount(member)
+    # The leader knows what the member has acknowledged only if it has run there.
+    for member in cluster.members if was_replaced else others:
+        member.start()
+    fill(others[0].wait_ready(), 40, "other")
+    if first.alive() and cluster.leader() is first:
+        first.terminate()
+        cluster.write_anywhere("/any", "1")
+    first.kill()
+    os.makedirs(first.data_dir, exist_ok=True)
+    roll_back(first)
+    first.binary, first.flags = harness.OURS, ["--compare-interval=300ms"]
+    wait_for_log(first.start(), KEEPS_FILES)
+    assert not has_moved_files(first)
+    for member in others:
+        roll_back(member)
+    for member in others:
+        member.start()
+    expect_keys(others, keys)
 
 
 @pytest.mark.long
@@ -212,10 +243,15 @@ def test_all_are_put_back(closing):
 
 
 @pytest.mark.long
-def test_majority_is_put_back_while_the_third_is_down(closing):
+@pytest.mark.parametrize("has_equal_terms", [False, True])
+def test_majority_is_put_back_while_the_third_is_down(closing, has_equal_terms):
     """etcd: the third never catches up, until a snapshot replaces its data."""
     cluster, older, newer = rolled_back_majority(closing)
     last, *early = cluster.members
+    if has_equal_terms:
+        for member in cluster.members:
+            member.kill()
+        newer = fill(cluster.start().members[0], 50)
     last.kill()
     for member in early:
         roll_back(member)

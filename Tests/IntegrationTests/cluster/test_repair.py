@@ -346,13 +346,18 @@ def test_end_of_every_log(closing, data, records):
     keys = fill(cluster.members[0], 40)
     expect_keys(cluster.members, keys)
     for member in cluster.members:
-        member.terminate()
+        # It ends after a commit of all keys.
+        assert member.gateway("maintenance/defragment").status == 200
+    for member in cluster.members:
+        member.kill()
         overwrite_log_end(member, data, records)
     for member in cluster.members:
         member.start()
     cluster.members[0].wait_ready(SECONDS)
     expect_keys(cluster.members, keys | fill(cluster.members[0], 20, "keys"))
-    assert [member.value("/v2") for member in cluster.members] == ["kept"] * 3
+    cluster.write_anywhere("/later", "1")
+    for member in cluster.members:
+        harness.eventually(lambda: member.value("/v2") == "kept", SECONDS, "the v2 key")
 
 
 @pytest.mark.long

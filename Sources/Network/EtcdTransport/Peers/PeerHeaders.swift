@@ -31,10 +31,7 @@ struct PeerIdentity: Sendable {
     var history: @Sendable () -> HistoryID = { .unknown }
 
     /// The header by which other members recognise this program.
-    var program: String {
-        let history = history()
-        return "\(programVersion); \(v2Keys()); origin=\(history.origin); history=\(history.value)"
-    }
+    var program: String { "\(programVersion); \(v2Keys()); history=\(history().text)" }
 
     var clusterIDText: String { String(clusterID, radix: 16) }
 

@@ -35,14 +35,17 @@ package struct PeerProgram: Sendable, Hashable {
         self.release =
             headers.first(name: PeerHeader.version).flatMap { SemanticVersion($0) } ?? release
         var values: [Substring: UInt64] = [:]
+        var history: HistoryID?
         for part in (headers.first(name: PeerHeader.program) ?? "").split(separator: ";") {
             let pair = part.drop { $0 == " " }.split(separator: "=", maxSplits: 1)
-            if pair.count == 2 { values[pair[0]] = UInt64(pair[1]) }
+            guard pair.count == 2 else { continue }
+            values[pair[0]] = UInt64(pair[1])
+            if pair[0] == "history" { history = HistoryID(text: pair[1]) }
         }
         v2Keys = values["v2"].map {
             V2KeysCopy(lastChange: LogIndex($0), isCurrent: values["current"] == 1)
         }
-        history = values["history"].map { HistoryID(origin: values["origin"] ?? 0, value: $0) }
+        self.history = history
     }
 }
 

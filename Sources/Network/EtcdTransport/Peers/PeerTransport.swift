@@ -82,6 +82,8 @@ package final class PeerTransport: Sendable {
     let disagreements: PeerDisagreements
     let logger: Logger
     let client: HTTPClient
+    /// The damaged members to which a database is being delivered.
+    let deliveries = Mutex<Set<MemberID>>([])
     private let loops: [any EventLoop]
     private let state = Mutex(State())
     /// Counters of all peers since the start, so that totals survive the replacement of a peer.

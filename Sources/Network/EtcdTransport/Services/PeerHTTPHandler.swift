@@ -132,7 +132,9 @@ package struct PeerHTTPHandler: HTTPHandler {
                 PeerHeader.version: identity.serverVersion.description,
                 PeerHeader.program: identity.program,
             ])
-        if let rejection = identity.incompatibility(of: head.headers) {
+        if let rejection = identity.incompatibility(of: head.headers),
+            rejection != PeerRejection.historyMismatch || !wasRemoved(from, head)
+        {
             return reject(rejection, head, reply)
         }
         guard let kind else { return reply.error(404, "invalid path") }
@@ -154,6 +156,14 @@ package struct PeerHTTPHandler: HTTPHandler {
         peer.context.program.store(PeerProgram(head.headers))
         responder.start(status: 200, headers: reply.headers)
         peer.attach(kind, responder)
+    }
+
+    /// Returns whether this history has removed the sender. After `--force-new-cluster` the two may
+    /// use the same terms differently, but the sender must still learn of its removal.
+    private func wasRemoved(_ sender: Substring, _ head: EtcdHTTPServer.HTTPRequestHead) -> Bool {
+        MemberID(hexadecimal: sender).map(transport.members.isRemoved) == true
+            && PeerProgram(head.headers).history?.beginsDifferently(
+                from: transport.identity.history()) == false
     }
 
     private func reject(

@@ -7,6 +7,7 @@ package import NIOCore
 import NIOHTTP1
 import NIOPosix
 package import Raft
+import Synchronization
 
 /// A member asks a peer for its database, and the peer posts it to that member's peer URL, as it
 /// does with a snapshot. So a stranger who asks receives nothing.
@@ -32,10 +33,11 @@ extension PeerTransport {
         guard let loop = peer(id)?.context.loop, let urls = members.member(id)?.peerURLs else {
             throw DatabaseDelivery.Failure(description: "\(id) is no peer of this member")
         }
-        guard snapshots.beginSending() else {
-            throw DatabaseDelivery.Failure(description: "too many transfers are in progress")
+        // A stranger must not be able to keep this member busy with commits and transfers.
+        guard activeSince(id) == nil, deliveries.withLock({ $0.insert(id).inserted }) else {
+            throw DatabaseDelivery.Failure(description: "\(id) runs, or is receiving a database")
         }
-        defer { snapshots.endSending() }
+        defer { deliveries.withLock { _ = $0.remove(id) } }
         guard let image = await image() else {
             throw DatabaseDelivery.Failure(description: "it does not open its database now")
         }

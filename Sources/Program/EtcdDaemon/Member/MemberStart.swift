@@ -159,6 +159,7 @@ struct MemberStart: Sendable {
         let (mailboxes, threads, v2State) = (RoleMailboxes(), MemberThreads(), member.v2State)
         var configuration = ReplicaConfiguration(config, release: member.release)
         configuration.startsFromBackup = member.startsFromBackup
+        configuration.wasAhead = repair.record.wasAhead
         let replica = Replica(
             configuration: configuration,
             localID: member.localID, clusterID: member.clusterID,

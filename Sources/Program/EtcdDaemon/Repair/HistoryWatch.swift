@@ -68,25 +68,32 @@ struct HistoryWatch {
             await reportOwnWait(against: others, own)
             return isServing
         }
+        note(conflict: nil, wasAhead: parts.repair.record.wasAhead && !isServing)
         reportWaiting(peers.filter { isServing && (differs($0) || $0.report.hasConflict) }, own)
         return false
     }
 
     private mutating func reportOwnWait(against others: [RepairPeer], _ own: Holdings) async {
-        guard reminder.isDue("against \(others.map(\.title).sorted())") else { return }
+        let wasAhead = parts.repair.record.wasAhead || parts.replica.status.conflictsWithLeader
+        guard reminder.isDue("against \(others.map(\.title).sorted()) \(wasAhead)") else { return }
         let client = RepairClient(parts)
         let counted = await unlessCancelled { await client.addingRevisions(to: others) } ?? others
         let text = counted.conflict(with: own, in: DataDirectory(parts.repair.config))
         parts.repair.logger.error(Self.message, metadata: ["reason": "\(text)"])
-        // The log has it in any case; the record is only for `diagnose`.
-        try? parts.repair.change { try $0.note(conflict: text) }
+        note(conflict: text, wasAhead: wasAhead)
+    }
+
+    private func note(conflict: String?, wasAhead: Bool) {
+        let record = parts.repair.record
+        if (record.conflict, record.wasAhead) == (conflict, wasAhead) { return }
+        // The log has the conflict in any case.
+        try? parts.repair.change { try $0.note(conflict: conflict, wasAhead: wasAhead) }
     }
 
     /// - Parameter waiting: the peers that are left out while this member serves.
     private mutating func reportWaiting(_ waiting: [RepairPeer], _ own: Holdings) {
         let repair = parts.repair
         repair.status.withLock { $0.otherHistories = waiting }
-        if repair.record.conflict != nil { try? repair.change { try $0.note(conflict: nil) } }
         guard reminder.isDue("\(waiting.map(\.url).sorted())"), !waiting.isEmpty else { return }
         let theirs = waiting.map { "\($0.title) has \($0.report.holdings)" }
         repair.logger.warning(

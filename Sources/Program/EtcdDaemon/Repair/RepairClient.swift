@@ -126,6 +126,18 @@ struct RepairClient: Sendable {
         try file.sync()
     }
 
+    /// Returns whether one of the members has this hash at the revision; `nil` if none has a hash
+    /// that can be compared with it.
+    func haveEqual(
+        _ own: HashKVResponse?, at revision: Int64, _ running: [(member: Member, peer: RepairPeer)]
+    ) async -> Bool? {
+        guard let own else { return nil }
+        let theirs = await hashes(of: running, at: revision).map(\.hash)
+            .filter { $0.compactRevision == own.compactRevision }
+        return theirs.isEmpty ? nil : theirs.contains { $0.hash == own.hash }
+    }
+
+    /// Returns the hashes of those members that have one for the revision.
     private func hashes(of running: [(member: Member, peer: RepairPeer)], at revision: Int64) async
         -> [(member: Member, hash: HashKVResponse)]
     {

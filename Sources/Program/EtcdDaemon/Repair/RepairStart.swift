@@ -14,8 +14,9 @@ import Synchronization
 /// One attempt to get sound files. Use it from one task.
 struct RepairStart {
     private static let surveyPause = Duration.milliseconds(500)
-    /// The pause after a survey for which members have read all their keys.
-    private static let hashPause = Duration.seconds(3)
+    /// Members read all their keys for a comparison, so the pause after it is this much longer.
+    private static let pausePerWork = 10
+    private static let loginPause = Duration.seconds(2)
     /// Time for other damaged members to see this one before it exits, and to conclude the same.
     private static let stopPause = Duration.seconds(3)
     private static let fetchPauseMax = Duration.seconds(60)
@@ -34,6 +35,8 @@ struct RepairStart {
     private var reminder = Reminder()
     private var fetchPause = surveyPause
     private var aheadSince: ContinuousClock.Instant?
+    private let began = ContinuousClock.now
+    private var joinFailsSince: ContinuousClock.Instant?
     private var hasCountedKeys = false
 
     init(_ repair: MemberRepair, queries: ClusterQueries, decision: BootstrapDecision) {
@@ -99,7 +102,9 @@ struct RepairStart {
         }
         let rebuilds = files.rebuilds(after: damage)
         if isAlone, !rebuilds { throw failure }
-        if let reason = repair.prohibition { throw failure.unrepaired(because: reason) }
+        if let reason = repair.prohibition, !repair.record.isInterruptedRebuild(damage) {
+            throw failure.unrepaired(because: reason)
+        }
         logger.error(
             damage.isFromPeers
                 ? "other members contradict the files of this one"
@@ -130,17 +135,30 @@ struct RepairStart {
         async throws -> Duration?
     {
         let peers = await survey(damage)
-        let pause = peers.contains(where: \.isEtcd) ? Self.hashPause : Self.surveyPause
-        var step = plan.step(damage, peers: peers)
+        let comparisonStart = ContinuousClock.now
+        let isContinued = await compareKeys(with: peers, for: damage)
+        var pause = max(Self.surveyPause, comparisonStart.duration(to: .now) * Self.pausePerWork)
+        if plan.wasAhead, isContinued {
+            // The finding has come from the cluster that is gone.
+            plan.wasAhead = false
+            try repair.change { try $0.note(conflict: nil) }
+            if damage.isFromPeers {
+                try accept(damage)
+                return nil
+            }
+        }
+        var step = plan.step(damage, peers: peers, seconds: seconds(since: began))
         if case .rejoin = step,
             let problem = await decision.joinProblem(through: running(in: peers).map(\.member))
         {
-            step = plan.step(damage, peers: peers, joinProblem: problem)
-            if case .wait = step {
-                logWaiting(problem, failure)
-                // A failed login costs the cluster the check of a password.
-                return Self.hashPause
-            }
+            let since = joinFailsSince ?? .now
+            joinFailsSince = since
+            step = plan.step(
+                damage, peers: peers, joinProblem: problem, seconds: seconds(since: since))
+            // A failed login costs the cluster the check of a password.
+            pause = max(pause, Self.loginPause)
+        } else {
+            joinFailsSince = nil
         }
         if case .keepFiles = step {} else { aheadSince = nil }
         switch step {
@@ -183,6 +201,35 @@ struct RepairStart {
             repair.status.withLock { $0.holdings = plan.origin.holdings }
         }
         return await client.addingRevisions(to: peers)
+    }
+
+    private func seconds(since start: ContinuousClock.Instant) -> Int {
+        Int((ContinuousClock.now - start).components.seconds)
+    }
+
+    /// Tells the plan whether this member has keys that the running peers have never had.
+    ///
+    /// - Returns: whether one of them has had exactly its keys at its revision.
+    private mutating func compareKeys(with peers: [RepairPeer], for damage: StorageDamage) async
+        -> Bool
+    {
+        let (origin, running) = (plan.origin, running(in: peers))
+        let isEqual = await client.haveEqual(origin.hash, at: origin.holdings.revision, running)
+        // Without keys there is nothing to keep, and the hash of etcd depends on its release.
+        plan.hasOwnKeys = isEqual == false && origin.holdings.keys != 0
+        guard damage.part == .database, damage.isFromPeers else { return isEqual == true }
+        // That the keys differ is the finding itself. Another history differs from its first write
+        // on.
+        let value = origin.holdings.history.value
+        let isSameHistory =
+            value != 0 && running.contains { $0.peer.report.holdings.history.value == value }
+        plan.hasOwnKeys = false
+        if !isSameHistory {
+            plan.hasOwnKeys =
+                await client.haveEqual(origin.firstHash, at: RepairOrigin.firstWrite, running)
+                == false
+        }
+        return isEqual == true
     }
 
     /// Returns the members that run, with their responses.
@@ -262,7 +309,8 @@ struct RepairStart {
         // Without v3 writes, the database of etcd 3.4 may never reach the snapshot.
         var ofLog = damage
         ofLog.part = .log
-        if errors.allSatisfy({ $0 is StorageMismatch }),
+        if chosen.allSatisfy({ peers[$0]?.isEtcd == true }),
+            errors.allSatisfy({ $0 is StorageMismatch }),
             case .rejoin = plan.step(ofLog, peers: peers)
         {
             needNewID(&damage)

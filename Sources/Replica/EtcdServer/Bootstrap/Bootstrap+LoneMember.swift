@@ -36,9 +36,10 @@ extension Bootstrap {
     ///     the log does not contain that commit index yet.
     ///   - peerURLs: the peer URLs of this member, in case the log does not contain it.
     ///   - movesTo: new peer URLs of this member; `nil` keeps the present ones.
+    ///   - requestID: a random number. Right after a restore, it gives the history its identity.
     package static func forceNewCluster(
         _ opened: inout OpenedLog, applied: LogIndex, peerURLs: [String],
-        movesTo: [String]? = nil
+        movesTo: [String]? = nil, requestID: UInt64 = 0
     ) throws(BootstrapError) -> LoneMember {
         let end = max(opened.snapshotMetadata.index, opened.entries.last?.index ?? 0)
         guard applied <= end, !opened.isBehindDatabase else {
@@ -95,7 +96,7 @@ extension Bootstrap {
         result.last = (appended.last?.index ?? kept).next
         var lineEnd: [UInt8] = []
         InternalRaftRequest(
-            header: RequestHeader(id: 0, username: "", authRevision: 0),
+            header: RequestHeader(id: requestID, username: "", authRevision: 0),
             kind: HistoryChange(branch: HistoryBranch(0, index: kept.rawValue)).request
         ).encode(into: &lineEnd)
         appended.append(

@@ -32,8 +32,6 @@ extension Bootstrap {
             fileSystem: fileSystem, directory: directory.log,
             at: newest ?? WALSnapshot(index: 0, term: 0))
         defer { log.close() }
-        // The v2 keys since the last snapshot are only in the log.
-        _ = try replay(directory, into: directory.database, in: fileSystem)
         var state = log.contents.hardState
         let snapshot = try snapshot(of: directory, lastTerm: state.term, in: fileSystem)
         if snapshot.metadata.term > state.term {
@@ -48,25 +46,41 @@ extension Bootstrap {
         return state.commit
     }
 
+    /// Completes the v2 keys in the database, and returns the snapshot at its applied index.
+    ///
     /// - Parameter lastTerm: for databases from before 3.5, which do not record their term.
     private static func snapshot(
         of directory: DataDirectory, lastTerm: Term, in fileSystem: any FileSystem & Sendable
     ) throws -> Snapshot {
-        let backend = try Backend.openReadOnly(
-            path: directory.database, in: fileSystem, buckets: V3State.buckets)
+        // The v2 keys since the last snapshot are only in the log.
+        _ = try replay(directory, into: directory.database, in: fileSystem)
+        let backend = try Backend.open(
+            path: directory.database, in: fileSystem, buckets: V3State.buckets,
+            settings: Backend.Settings())
         defer { backend.close() }
         let database = StoredDatabase(backend)
+        let metadata = SnapshotMetadata(
+            confState: ConfState(database.cluster), index: database.applied,
+            term: database.recordsTerm ? database.appliedTerm : lastTerm)
         var data = ClusterRecords.saved(database.cluster)
-        let release = database.cluster.version.flatMap { SemanticVersion($0) }
-        // Before 3.6, etcd reads the v2 keys from the snapshot.
-        if !release.hasV2KeysEntries, let keys = try V2KeysRecords.load(from: backend) {
+        if let keys = try V2KeysRecords.load(from: backend) {
             let v2State = V2State()
-            try v2State.replace(by: keys.store, at: database.applied, membership: database.cluster)
-            data = Bytes(v2State.save())
+            // The replay has skipped the membership, whose records are among the keys.
+            try v2State.replace(by: keys.store, at: metadata.index, membership: database.cluster)
+            if database.cluster.version.flatMap({ SemanticVersion($0) }).hasV2KeysEntries {
+                // Members may have lost different requests. They then agree on the newest copy.
+                v2State.updateStatus {
+                    $0.outdate()
+                    $0.lastChange = keys.status.lastChange
+                }
+            } else {
+                // Before 3.6, etcd reads them from the snapshot.
+                data = Bytes(v2State.save())
+            }
+            var records = V2KeysRecords()
+            records.save(v2State, at: metadata.index, metadata.term, in: backend)
+            try backend.commit()
         }
-        return Snapshot(
-            metadata: SnapshotMetadata(
-                confState: ConfState(database.cluster), index: database.applied,
-                term: database.appliedTerm > 0 ? database.appliedTerm : lastTerm), data: data)
+        return Snapshot(metadata: metadata, data: data)
     }
 }

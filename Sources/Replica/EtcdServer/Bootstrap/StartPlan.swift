@@ -236,6 +236,11 @@ struct StoredDatabase {
             in: .database)
     }
 
+    /// Whether `appliedTerm` can be trusted. Releases before 3.5 do not update it.
+    var recordsTerm: Bool {
+        appliedTerm > 0 && cluster.version.flatMap { SemanticVersion($0) } ?? .etcd34 >= .etcd35
+    }
+
     static func isMissing(in directory: DataDirectory, _ fileSystem: any FileSystem) -> Bool {
         (try? fileSystem.info(directory.database))?.size ?? 0 == 0
     }
@@ -280,10 +285,7 @@ struct StoredDatabase {
         // Restores by etcd before 3.5 keep the term and the members of the original cluster.
         if applied == 0 || applied == start.index && start.term == 1 { return }
         let term = applied == start.index ? start.term : entries.last { $0.index == applied }?.term
-        // Releases before 3.5 do not update the term.
-        if let release = cluster.version.flatMap({ SemanticVersion($0) }), release >= .etcd35,
-            appliedTerm > 0, let term, term != appliedTerm
-        {
+        if recordsTerm, let term, term != appliedTerm {
             throw mismatch("that entry has term \(appliedTerm) there, and \(term) in the log")
         }
         // Releases before 3.5 do not record the members with a snapshot.

@@ -103,8 +103,8 @@ package struct RepairFiles: Sendable {
     /// Returns whether the member can rebuild its database from its own log, and nothing suggests
     /// that an operator has put that database there.
     package func rebuilds(after damage: StorageDamage) -> Bool {
-        let isInterrupted = record.phase == .rebuilding && damage.evidence == .mismatch
-        guard damage.part == .database, damage.evidence == .unreadable || isInterrupted,
+        guard damage.part == .database,
+            damage.evidence == .unreadable || record.isInterruptedRebuild(damage),
             let log = StartPlan.wholeLog(of: directory, in: files)
         else { return false }
         guard
@@ -159,8 +159,9 @@ package struct RepairFiles: Sendable {
 
     // MARK: From peers
 
-    /// Throws unless `receivedDatabase` is intact, and of the cluster that has `member`. Throws
-    /// `StorageMismatch` if it is older than the newest snapshot in the log.
+    /// Throws unless `receivedDatabase` is intact, and of the cluster that has `member`. It must
+    /// not be older than the newest snapshot in the log. The error for that is `StorageMismatch` if
+    /// it has the schema of a release before 3.5, whose applied index counts only v3 writes.
     package func checkReceived(member: MemberID) throws {
         let backend = try openReceived()
         defer { backend.close() }
@@ -169,10 +170,11 @@ package struct RepairFiles: Sendable {
             throw BootstrapError(description: "the received database has no member \(member)")
         }
         let snapshots = try? WAL.validSnapshots(fileSystem: files, directory: directory.log)
-        if let newest = snapshots?.map(\.index).max(), StoredDatabase(backend).applied < newest {
-            throw StorageMismatch(
-                path: receivedDatabase, description: "it has not applied entry \(newest) yet")
-        }
+        let database = StoredDatabase(backend)
+        guard let newest = snapshots?.map(\.index).max(), database.applied < newest else { return }
+        let reason = "it has not applied entry \(newest) yet"
+        if database.recordsTerm { throw BootstrapError(description: reason) }
+        throw StorageMismatch(path: receivedDatabase, description: reason)
     }
 
     /// Moves the database and unreadable snapshot files aside, and puts `receivedDatabase`, which
@@ -273,7 +275,9 @@ package struct RepairFiles: Sendable {
         throws(FileError)
     {
         try update { record in
-            if record.phase != .installing { count(&record, at: now) }
+            if record.phase != .installing, !record.isInterruptedRebuild(damage) {
+                count(&record, at: now)
+            }
             (record.phase, record.damage) = (phase, damage)
         }
     }

@@ -3,13 +3,16 @@
 import EtcdBackend
 import EtcdMVCC
 package import EtcdMembership
-import EtcdProto
+package import EtcdProto
 import EtcdWAL
 package import Raft
 package import RuntimeCore
 
 /// What is left of a member's identity. Each part may be missing or outdated.
 package struct RepairOrigin: Sendable {
+    /// The revision of the first write.
+    package static let firstWrite: Int64 = 2
+
     package var localID: MemberID?
     package var clusterID: UInt64?
     package var members: [Member] = []
@@ -17,6 +20,10 @@ package struct RepairOrigin: Sendable {
     var wasVoter = false
     /// Without the keys and the revision until `countKeys` has been called.
     package var holdings = Holdings()
+    /// Of the newest revision; `nil` until `countKeys` has found the database intact.
+    package var hash: HashKVResponse?
+    /// Of the first write; `nil` also if there is none, or if it is compacted.
+    package var firstHash: HashKVResponse?
     /// The applied index of the database; 0 if it cannot be read.
     var applied = LogIndex(0)
 }
@@ -61,5 +68,7 @@ extension RepairOrigin {
         guard let reader = try? MVCCStore.open(backend: backend).reader, backend.views.damage == nil
         else { return }
         (holdings.keys, holdings.revision) = (reader.keyCount, reader.currentRevision)
+        hash = try? reader.hashKV(at: 0)
+        firstHash = reader.compactRevision > 0 ? nil : try? reader.hashKV(at: Self.firstWrite)
     }
 }

@@ -27,9 +27,17 @@ package struct RepairPlan: Sendable {
         case rejoin(Rejoin)
     }
 
+    /// How long a member with invalid bytes after its log waits for peers that boot beside it.
+    private static let bootSeconds = 3
+    /// How long a majority that runs may fail to take a member back, before that is not merely an
+    /// election. The member then uses files with which etcd would have started.
+    private static let joinSeconds = 15
+
     package var origin: RepairOrigin
     /// See `RepairRecord.wasAhead`.
     package var wasAhead = false
+    /// Whether the hashes of the running peers show that they have never had this member's keys.
+    package var hasOwnKeys = false
     private let name: String
     private let peerURLs: [String]
 
@@ -42,8 +50,10 @@ package struct RepairPlan: Sendable {
     ///   - responses: those of the other members that have responded.
     ///   - joinProblem: why the cluster would not let this member return under a new id, if that is
     ///     known.
+    ///   - seconds: since the first step, or since there has been a `joinProblem` if there is one.
     package func step(
-        _ damage: StorageDamage, peers responses: [RepairPeer], joinProblem: String? = nil
+        _ damage: StorageDamage, peers responses: [RepairPeer], joinProblem: String? = nil,
+        seconds: Int = 0
     ) -> Step {
         let all = responses.filter { $0.cluster.map(isOwn) ?? true }
         let history = origin.holdings.history
@@ -58,14 +68,21 @@ package struct RepairPlan: Sendable {
             step = objection
         default: if !foreign.isEmpty { step = .keepFiles(against: foreign, isAhead: false) }
         }
-        let isAccepted =
-            switch damage.evidence {
-            case .invalidEnd: true
-            case .shortLog: continuesLog(peers, canJoin: joinProblem == nil)
-            case .peers(let term, let index): isRefuted(Term(term), LogIndex(index), by: all)
-            case .unreadable, .mismatch: false
-            }
-        return isAccepted ? .acceptFiles : step
+        switch damage.evidence {
+        case .invalidEnd:
+            let running = origin.members.count { !$0.isLearner && peers[$0]?.isRunning == true }
+            let limit = running < quorum(origin.members) ? Self.bootSeconds : Self.joinSeconds
+            if seconds >= limit { return .acceptFiles }
+            return .wait(joinProblem ?? "looking for a majority that can repair it")
+        case .shortLog where joinProblem != nil:
+            let areAllRunning = allVoters(in: peers)?.allSatisfy(\.peer.isRunning) == true
+            return areAllRunning && seconds >= Self.joinSeconds ? .acceptFiles : step
+        case .shortLog: return continuesLog(peers) ? .acceptFiles : step
+        // A cluster that only lacks a login would give the same proof again.
+        case .peers(let term, let index) where joinProblem == nil:
+            return isRefuted(Term(term), LogIndex(index), by: all) ? .acceptFiles : step
+        case .peers, .unreadable, .mismatch: return step
+        }
     }
 
     // MARK: Files of peers
@@ -144,7 +161,7 @@ package struct RepairPlan: Sendable {
         }
         // Changes of v2 keys, leases and users have no revisions.
         let lacksEntries = theirs.allSatisfy { $0.end?.index ?? origin.applied < origin.applied }
-        guard lacksRevision || lacksEntries || wasAhead else { return nil }
+        guard lacksRevision || lacksEntries || wasAhead || hasOwnKeys else { return nil }
         return .keepFiles(against: running, isAhead: true)
     }
 
@@ -183,9 +200,8 @@ package struct RepairPlan: Sendable {
     ///
     /// Only as many do so as a majority lacks, and those with the longest databases. Each of them
     /// is then needed for an election, which the longest log wins. The others return under new ids.
-    private func continuesLog(_ peers: [RepairPeer], canJoin: Bool) -> Bool {
+    private func continuesLog(_ peers: [RepairPeer]) -> Bool {
         guard let voters = allVoters(in: peers), let localID = origin.localID else { return false }
-        if !canJoin { return voters.allSatisfy(\.peer.isRunning) }
         let short = voters.filter { $0.peer.report.state == .hasShortLog }
         let sound = voters.count { $0.peer.report.state != .needsNewID } - short.count
         let lacking = quorum(origin.members) - sound

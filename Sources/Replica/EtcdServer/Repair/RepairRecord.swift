@@ -42,6 +42,11 @@ package struct RepairRecord: Sendable, Equatable {
         phase == .installing || recentTimes(at: now).count < limit
     }
 
+    /// Whether the finding only shows that a rebuilt database has not reached the last snapshot.
+    package func isInterruptedRebuild(_ damage: StorageDamage) -> Bool {
+        phase == .rebuilding && damage.part == .database && damage.evidence == .mismatch
+    }
+
     var text: String {
         var lines = ["phase \(phase.rawValue)", "count \(count)"] + times.map { "time \($0)" }
         if let fetchedIndex { lines.append("fetched \(fetchedIndex)") }

@@ -59,6 +59,7 @@ package struct Holdings: Sendable, Hashable, CustomStringConvertible {
         guard revision > 0 else { return "keys that cannot be counted" }
         let time = RevisionTime(revision: revision, time: changedAt).timeText
         return (keys.map { "\($0) key\($0 == 1 ? "" : "s") at " } ?? "") + "revision \(revision)"
+            + (end.map { " and log entry \($0.index)" } ?? "")
             + (time.map { ", last changed at \($0)" } ?? "")
     }
 }
@@ -80,7 +81,7 @@ package struct RepairReport: Sendable {
     package var text: String {
         var words = [
             "state=\(state.rawValue) writes=\(canWrite ? 1 : 0) conflict=\(hasConflict ? 1 : 0)",
-            "origin=\(holdings.history.origin) history=\(holdings.history.value)",
+            "history=\(holdings.history.text)",
             "revision=\(holdings.revision) changed=\(holdings.changedAt)",
         ]
         if let keys = holdings.keys { words.append("keys=\(keys)") }
@@ -103,7 +104,7 @@ package struct RepairReport: Sendable {
         (self.state, canWrite, hasConflict) = (
             state, number("writes") == 1, number("conflict") == 1
         )
-        holdings.history = HistoryID(origin: number("origin") ?? 0, value: number("history") ?? 0)
+        holdings.history = HistoryID(text: values["history"] ?? "")
         holdings.keys = number("keys").map { Int(clamping: $0) }
         holdings.revision = Int64(clamping: number("revision") ?? 0)
         holdings.changedAt = Int64(clamping: number("changed") ?? 0)
@@ -146,8 +147,9 @@ extension [RepairPeer] {
     package func conflict(with own: Holdings, in directory: DataDirectory) -> String {
         let theirs = sorted { $0.url < $1.url }.map { "\($0.title) has \($0.report.holdings)" }
         let place = Remedy.flags(of: directory)
-        return "this member has \(own); \(theirs.joined(separator: "; ")). Its files stay in "
-            + "place, and it serves no client. If the others run on wrong or empty directories, "
+        return "this member has \(own); \(theirs.joined(separator: "; ")). v2 keys are not "
+            + "counted; if the numbers are equal, values, leases or users differ. Its files stay "
+            + "in place, and it serves no client. If the others run on wrong or empty directories, "
             + "put the right ones back: this member looks again by itself. To keep its data and "
             + "give up theirs, stop all members, and use `etcd-swift recover \(place)` here and "
             + "`etcd-swift recover --from peers --data-dir DIRECTORY` on each of the others. To "

@@ -79,6 +79,8 @@ package final class MaintenanceRequests: Sendable {
     ///
     /// Waits until all members run this program, because an absent one may have an id.
     func shareHistory() {
+        // Before the id, which an entry may set in between.
+        let applied = status.applied
         var ids = [v3.historyID]
         for member in replica.members.list where member.id != replica.members.localID {
             guard peers.activeSince(member.id) != nil, let id = peers.history(of: member.id)
@@ -86,11 +88,11 @@ package final class MaintenanceRequests: Sendable {
             ids.append(id)
         }
         let known = Set(ids.map(\.value)).subtracting([0])
-        guard ids.contains(.unknown), known.count <= 1,
-            !known.isEmpty || ids.allSatisfy({ $0 == .unknown })
+        guard ids.contains(where: { !$0.hasBeginning }), known.count <= 1,
+            !known.isEmpty || !ids.contains(where: \.hasBeginning)
         else { return }
-        let id = known.first ?? History.assignedID(from: Bytes("\(proposer.makeID().rawValue)"))
-        proposer.proposeInternal(HistoryChange(id: id).request)
+        let id = known.first ?? History.value(from: Bytes("\(proposer.makeID().rawValue)"))
+        proposer.proposeInternal(HistoryChange(id: id, known: applied).request)
     }
 
     /// Starts a leadership transfer; the caller observes `status.leader` until it is `target`.

@@ -48,7 +48,7 @@ struct Applier {
     var startsFromBackup = false
 
     func apply(_ entry: Entry, _ replies: inout ReplyBatches) -> Outcome {
-        v3.noteBeginning(entry)
+        v3.noteInHistory(entry)
         switch entry.kind {
         case .normal:
             do {

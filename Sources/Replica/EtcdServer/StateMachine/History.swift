@@ -18,38 +18,68 @@ struct History: Sendable, Hashable {
     private static let keysPerRead: Int64 = 100
 
     var id = HistoryID.unknown
+    /// The entry that has set the value of `id`.
+    var idIndex = LogIndex(0)
+    /// The term of the last entry; 0 if it is not known.
+    var term = Term(0)
+    /// Whether all entries of that term are known, and none has had a request.
+    var awaitsMark = false
     /// Its index is that of the entry that has set it.
     var branch = HistoryBranch(0, index: 0)
 
-    /// Returns an id for a history whose beginning no member has seen. Such ids are odd.
-    static func assignedID(from seed: Bytes) -> UInt64 { derivedID(from: seed) | 1 }
-
-    /// Returns an even id that is not 0, and fits into a field of a request.
-    private static func derivedID(from request: Bytes) -> UInt64 {
-        (request.withUnsafeBytes { FNV1a.hash($0) } >> 3) << 2 | 2
+    /// Returns the value of an id: not 0, and small enough for a field of a request.
+    static func value(from seed: Bytes) -> UInt64 {
+        seed.withUnsafeBytes { FNV1a.hash($0) } >> 1 | 1
     }
 
     // MARK: Entries
 
     /// Whether the next entry with a request gives the history its id.
-    var awaitsFirstRequest: Bool { id.origin != 0 && id.value == 0 }
+    private var awaitsFirstRequest: Bool { id.origin != 0 && id.value == 0 }
 
-    /// Derives the id from the first entry with a request, whose own id contains the time.
-    mutating func begin(with first: Entry) {
-        id.value = Self.derivedID(from: first.data)
+    /// Returns whether `note` would change anything.
+    func isChanged(by entry: Entry) -> Bool {
+        entry.term > term
+            || (awaitsFirstRequest || awaitsMark && entry.term == term) && entry.hasRequest
+    }
+
+    /// Takes each committed entry in order. One that it has had before changes nothing.
+    mutating func note(_ entry: Entry) {
+        // Without the entry before it, this one may not be the first of its term.
+        if entry.term > term { (term, awaitsMark) = (entry.term, term > 0) }
+        guard entry.hasRequest else { return }
+        if awaitsFirstRequest { begin(with: entry) }
+        guard awaitsMark, entry.term == term else { return }
+        id.mark(term, with: Self.value(of: entry))
+        awaitsMark = false
+    }
+
+    /// Derives the id from the first entry with a request.
+    private mutating func begin(with first: Entry) {
+        (id.value, idIndex) = (Self.value(of: first), first.index)
         if branch.index > 0 { return }
         branch = HistoryBranch(UInt32(truncatingIfNeeded: id.value), index: first.index.rawValue)
     }
 
+    /// Hashes the id of the request, which contains the time. A value that changes on its way to a
+    /// member is damage, and must not look like another history.
+    private static func value(of entry: Entry) -> UInt64 {
+        switch try? EntryPayload.decode(entry.data) {
+        case .internalRequest(let request)? where request.id != 0:
+            value(from: Bytes("\(request.id)"))
+        case .v2(let request)? where request.id != 0: value(from: Bytes("\(request.id)"))
+        default: value(from: entry.data)
+        }
+    }
+
+    /// Sets what the request names, unless another one has done so after the entry that its sender
+    /// knew. So the first of concurrent requests wins, and a replayed one has no effect.
+    ///
     /// - Parameter applied: the applied index of the database, which a replay is behind.
     mutating func apply(_ change: HistoryChange, at entry: LogIndex, applied: LogIndex) {
-        // A replay of the whole log derives an id, although the cluster has assigned another one.
-        if id.value == 0 || id.value.isMultiple(of: 2) && !change.id.isMultiple(of: 2) {
-            id.value = change.id
-        }
+        if change.id != 0, idIndex <= change.known { (id.value, idIndex) = (change.id, entry) }
         guard let new = change.branch else { return }
-        // The first of concurrent requests wins, and a replayed one has no effect. A branch with a
-        // higher index is that of another log.
+        // A branch with a higher index is that of another log.
         if branch.index > new.index, branch.index <= max(entry, applied).rawValue { return }
         branch = HistoryBranch(new.value, index: entry.rawValue)
     }
@@ -68,10 +98,11 @@ struct History: Sendable, Hashable {
             // After a restore by any tool, the record is that of the backup.
             self = History(id: HistoryID(origin: try Self.digest(of: state), value: 0))
         }
-        guard id.value == 0 else { return }
-        if hasBeginning, let first { begin(with: first) }
+        let lacksValue = id.value == 0
+        if lacksValue, hasBeginning, let first { begin(with: first) }
         for entry in committed {
-            guard let change = HistoryChange(entry), change.id != 0 else { continue }
+            if isChanged(by: entry) { note(entry) }
+            guard lacksValue, let change = HistoryChange(entry), change.id != 0 else { continue }
             apply(change, at: entry.index, applied: state.appliedIndex)
         }
     }
@@ -112,13 +143,17 @@ struct HistoryRecord {
     /// then used the database, and may have restored it or missed a change.
     init(in backend: Backend) {
         let text = backend.get(DatabaseRecords.meta, key: History.key)?.text ?? ""
-        let numbers = text.split(separator: " ").compactMap { UInt64($0) }
-        guard numbers.count == 6 else { return }
+        let words = text.split(separator: " ")
+        let numbers = words.dropFirst().compactMap { UInt64($0) }
+        guard numbers.count == 7 else { return }
         if numbers[0] == DatabaseRecords.appliedIndex(in: backend).rawValue {
-            history.id = HistoryID(origin: numbers[1], value: numbers[2])
+            history = History(
+                id: HistoryID(text: words[0]), idIndex: LogIndex(numbers[1]),
+                term: Term(numbers[2]),
+                awaitsMark: numbers[3] != 0)
         }
-        history.branch = HistoryBranch(UInt32(clamping: numbers[3]), index: numbers[4])
-        isCopy = numbers[5] != 0
+        history.branch = HistoryBranch(UInt32(clamping: numbers[4]), index: numbers[5])
+        isCopy = numbers[6] != 0
     }
 
     init(_ history: History = History(), isCopy: Bool = false) {
@@ -127,9 +162,12 @@ struct HistoryRecord {
 
     /// Adds the record to the next commit, whose applied index is `applied`.
     func write(at applied: LogIndex, in backend: Backend) {
-        let (id, branch) = (history.id, history.branch)
-        let text =
-            "\(applied) \(id.origin) \(id.value) \(branch.value) \(branch.index) \(isCopy ? 1 : 0)"
+        let numbers: [UInt64] = [
+            applied.rawValue, history.idIndex.rawValue, history.term.rawValue,
+            history.awaitsMark ? 1 : 0, UInt64(history.branch.value), history.branch.index,
+            isCopy ? 1 : 0,
+        ]
+        let text = ([history.id.text] + numbers.map { "\($0)" }).joined(separator: " ")
         backend.put(DatabaseRecords.meta, key: History.key, value: Bytes(text))
     }
 
@@ -144,13 +182,16 @@ struct HistoryRecord {
 ///
 /// In the log, it is a read without a key, which no client can send and members of etcd ignore.
 struct HistoryChange: Hashable {
-    /// The id for the members that know none; 0 for no change.
+    /// The value of the id, which some members lack; 0 for no change.
     var id: UInt64 = 0
+    /// The last entry that the sender of `id` had applied.
+    var known = LogIndex(0)
     var branch: HistoryBranch?
 
     var request: InternalRaftRequest.Kind {
         var range = RangeRequest(key: .empty, rangeEnd: History.key)
         range.minModRevision = Int64(clamping: id)
+        range.maxModRevision = Int64(clamping: known.rawValue)
         if let branch {
             (range.limit, range.revision) = (Int64(branch.value), Int64(clamping: branch.index))
             range.countOnly = true
@@ -164,6 +205,7 @@ extension HistoryChange {
     init?(_ range: RangeRequest) {
         guard range.key.isEmpty, range.rangeEnd == History.key else { return nil }
         id = UInt64(clamping: range.minModRevision)
+        known = LogIndex(UInt64(clamping: range.maxModRevision))
         guard range.countOnly else { return }
         branch = HistoryBranch(
             UInt32(clamping: range.limit), index: UInt64(clamping: range.revision))

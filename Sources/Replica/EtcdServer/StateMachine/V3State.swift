@@ -238,10 +238,10 @@ package final class V3State {
         mark.term = appliedTerm
     }
 
-    /// Lets the history begin, if the entry is the first one of a log or the first with a request.
-    func noteBeginning(_ entry: Entry) {
+    /// Continues the history with the next entry.
+    func noteInHistory(_ entry: Entry) {
         if entry.index == 1, appliedIndex == 0 { history.id.origin = History.emptyOrigin }
-        if history.awaitsFirstRequest, entry.hasRequest { history.begin(with: entry) }
+        if history.isChanged(by: entry) { history.note(entry) }
     }
 
     func set(_ confState: ConfState) {

@@ -54,6 +54,23 @@ struct HistoryTests {
         #expect(try history(on: disk) == own)
     }
 
+    // With etcd, the two logs match by their terms, and the members mix their entries.
+    @Test("a copy that is put back and goes on has another history, although its terms are equal")
+    func putBack() throws {
+        let original = try SimulatedDisk.ofStoppedMember(keys: 3)
+        let (older, forked) = (SimulatedDisk(copying: original), SimulatedDisk(copying: original))
+        for (disk, seconds) in [(original, 60), (forked, 120), (forked, 180)]
+            as [(SimulatedDisk, UInt64)]
+        {
+            let member = try RunningMember(on: disk, at: seconds)
+            try member.put(3..<5)
+            disk.losePower()
+        }
+        let (own, other) = (try history(on: original), try history(on: forked))
+        #expect(own.differs(from: other) && !own.beginsDifferently(from: other))
+        #expect(try !history(on: older).differs(from: own) && HistoryID(text: own.text) == own)
+    }
+
     @Test("members share it only if they are restored from the same state")
     func restores() throws {
         let backup = try SimulatedDisk.ofStoppedMember(keys: 30)
@@ -110,20 +127,25 @@ struct HistoryTests {
         }
         let known = HistoryID(origin: 0, value: 6)
         #expect(shared([known, .unknown]) == [6])
-        #expect(shared([.unknown, .unknown]).map { $0 % 2 } == [1])
+        #expect(shared([.unknown, .unknown]).map { $0 != 0 } == [true])
         #expect(shared([.unknown, nil]).isEmpty, "etcd")
         #expect(shared([known, HistoryID(origin: 0, value: 10)]).isEmpty)
         #expect(shared([.unknown, HistoryID(origin: 1, value: 0)]).isEmpty, "about to derive it")
     }
 
-    @Test("the first assigned id wins, also against one that a replay of the whole log derives")
+    @Test("an id is set by the first of concurrent requests, and anew after it was forgotten")
     func assigned() {
-        var history = History(id: HistoryID(origin: 1, value: 6))
-        let values = ([0, 10, 7, 11, 6] as [UInt64]).map { id in
-            history.apply(HistoryChange(id: id), at: 9, applied: 8)
+        // A replay of the whole log has derived one that the cluster never had.
+        var history = History(id: HistoryID(origin: 1, value: 5), idIndex: 5)
+        func set(_ id: UInt64, known: LogIndex, at entry: LogIndex) -> UInt64 {
+            history.apply(HistoryChange(id: id, known: known), at: entry, applied: 0)
             return history.id.value
         }
-        #expect(values == [6, 6, 7, 7, 7])
+        #expect(set(0, known: 8, at: 9) == 5)
+        #expect(set(7, known: 9, at: 10) == 7)
+        #expect(set(9, known: 9, at: 11) == 7, "concurrent")
+        #expect(set(11, known: 49, at: 50) == 11, "all members have run etcd in between")
+        #expect(set(7, known: 9, at: 10) == 11, "replayed")
     }
 
     @Test("a branch is set by the first of concurrent requests, and not by a replayed one")
@@ -144,7 +166,7 @@ struct HistoryTests {
 
     @Test("a change is no read that a client can send")
     func request() {
-        let change = HistoryChange(id: 7, branch: HistoryBranch(.max, index: 7))
+        let change = HistoryChange(id: 7, known: 3, branch: HistoryBranch(.max, index: 7))
         guard case .range(var range) = change.request else {
             Issue.record("etcd ignores only reads")
             return

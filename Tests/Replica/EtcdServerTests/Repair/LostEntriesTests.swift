@@ -52,8 +52,13 @@ struct LostEntriesTests {
             #expect(bench.receive(message).sent.isEmpty)
         }
         #expect(bench.status.conflictsWithLeader && bench.status.committed == 9)
+        // The next leader of that history has compacted its log.
+        snapshot.term = 4
+        #expect(bench.receive(snapshot).sent.isEmpty && bench.status.committed == 9)
         // The right directories are back.
-        let right = Message(.append, from: 2, term: 4, logTerm: 2, index: 9)
+        let right = Message(.append, from: 2, term: 5, logTerm: 2, index: 9)
         #expect(bench.receive(right).sent.count == 1 && !bench.status.conflictsWithLeader)
+        (snapshot.from, snapshot.term) = (2, 5)
+        #expect(bench.receive(snapshot).sent.count == 1 && bench.status.committed == 99)
     }
 }

@@ -124,7 +124,11 @@ struct OwnRepairTests {
     // etcd starts with all keys, and then skips new writes until its log has caught up.
     @Test("a log that ends before its database continues from it")
     func shortLog() throws {
-        let disk = try SimulatedDisk.ofStoppedMember(keys: 40)
+        let disk = SimulatedDisk()
+        let killed = try RunningMember(on: disk)
+        try killed.put(0..<40)
+        killed.run(milliseconds: 300)
+        disk.endProcess()
         disk[try #require(disk.segments.last)] = nil
         disk[try #require(disk.segments.last)] = nil
         let damage = try #require(finding(on: disk))
@@ -138,6 +142,8 @@ struct OwnRepairTests {
             let member = try RunningMember(on: image)
             try member.put(40..<41)
             #expect(member.keyCount == 41 && member.replica.members.clusterID == 7)
+            // A change of the membership fails without this record.
+            #expect(member.replica.v2State.peek(Bytes("/0/members/1/raftAttributes")) != nil)
         }
     }
 

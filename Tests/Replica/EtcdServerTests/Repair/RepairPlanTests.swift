@@ -59,9 +59,11 @@ struct RepairPlanTests {
     /// The next step of member 2.
     private func step(
         _ damage: StorageDamage, _ peers: [RepairPeer], plan: RepairPlan? = nil,
-        joinProblem: String? = nil
+        joinProblem: String? = nil, seconds: Int = 0
     ) -> String {
-        switch (plan ?? self.plan()).step(damage, peers: peers, joinProblem: joinProblem) {
+        switch (plan ?? self.plan()).step(
+            damage, peers: peers, joinProblem: joinProblem, seconds: seconds)
+        {
         case .wait: "wait"
         case .keepFiles(_, let isAhead): isAhead ? "ahead" : "another history"
         case .stop: "stop"
@@ -130,6 +132,9 @@ struct RepairPlanTests {
             step(log, [peer(1, .sound, fewerEntries), peer(3, .sound, fewerEntries)]) == "ahead")
         let further = [etcd(1, revision: 90), etcd(3, revision: 49)]
         #expect(step(rolledBack, further) == "replace 2")
+        var other = plan()
+        other.hasOwnKeys = true
+        #expect(step(rolledBack, further, plan: other) == "ahead")
         var overtaken = plan()
         overtaken.wasAhead = true
         #expect(step(rolledBack, further, plan: overtaken) == "ahead")
@@ -145,15 +150,21 @@ struct RepairPlanTests {
         #expect(step(rolledBack, [peer(1, .needsNewID), peer(3, .needsNewID)]) == "accept")
         #expect(step(rolledBack, [peer(1, .needsNewID), etcd(3)]) == "accept")
         #expect(step(rolledBack, [peer(1, .needsNewID), etcd(3, revision: 58)]) == "wait")
+        #expect(step(rolledBack, [etcd(1), etcd(3)], joinProblem: "no login") == "wait")
     }
 
     @Test("invalid bytes after the log are accepted unless the others can repair the member")
     func invalidEnd() {
         let damage = StorageDamage(.log, "", evidence: .invalidEnd)
         #expect(step(damage, [peer(1), peer(3)]) == "replace 2")
-        #expect(step(damage, [peer(1), peer(3)], joinProblem: "no login") == "accept")
-        #expect(step(damage, [peer(1), peer(3, .leaving)]) == "accept")
-        #expect(step(damage, []) == "accept")
+        #expect(step(damage, [peer(1), peer(3)], joinProblem: "no login", seconds: 15) == "accept")
+        #expect(step(damage, [peer(1), peer(3, .leaving)], seconds: 3) == "accept")
+        #expect(step(damage, [], seconds: 3) == "accept")
+        // Its vote could elect the one that lacks an entry which it has lost.
+        #expect(step(damage, []) == "wait")
+        #expect(
+            step(damage, [peer(1, canWrite: false), peer(3, canWrite: false)], seconds: 3) == "wait"
+        )
     }
 
     @Test("short logs are continued by as many members as a majority lacks, the longest first")
@@ -168,6 +179,7 @@ struct RepairPlanTests {
         #expect(step(damage, [peer(1), short(3, 59)]) == "accept")
         #expect(step(damage, [peer(1), short(3, 60)]) == "wait")
         #expect(step(damage, [peer(1), peer(3)]) == "replace 2")
-        #expect(step(damage, [peer(1), peer(3)], joinProblem: "no login") == "accept")
+        #expect(step(damage, [peer(1), peer(3)], joinProblem: "an election") == "wait")
+        #expect(step(damage, [peer(1), peer(3)], joinProblem: "no login", seconds: 15) == "accept")
     }
 }

@@ -156,13 +156,15 @@ extension SimulatedCluster {
     }
 
     private func continueRepair(
-        of member: SimulatedMember, _ finding: StorageDamage, _ decision: RepairPlan
+        of member: SimulatedMember, _ finding: StorageDamage, _ decision: RepairPlan,
+        surveys: Int = 0
     ) {
         var received: [UInt8]?
         var damage = finding
         if member.repair.state == .needsNewID { damage.part = .log }
         let rebuilds = member.files.rebuilds(after: damage)
-        let step = rebuilds ? nil : decision.step(damage, peers: survey(by: member))
+        let step =
+            rebuilds ? nil : decision.step(damage, peers: survey(by: member), seconds: surveys / 2)
         if case .fetchDatabase(let sources) = step,
             let source = self.member(sources[random.below(sources.count)].id)
         {
@@ -173,7 +175,9 @@ extension SimulatedCluster {
             let isDone = try execute(step, for: damage, received: received, at: member)
             member.diskFaults.cancel()
             let hasCrashed = member.diskFaults.crashImage != nil
-            guard isDone || hasCrashed else { return continueRepair(of: member, damage, decision) }
+            guard isDone || hasCrashed else {
+                return continueRepair(of: member, damage, decision, surveys: surveys + 1)
+            }
             member.repair.finding = nil
             if hasCrashed {
                 occurrences[.crashInRepair] += 1
@@ -197,6 +201,11 @@ extension SimulatedCluster {
             trace.add(time.now, member.number, "rebuilds its database")
             occurrences[.rebuiltDatabase] += 1
         case .wait(let reason):
+            // The daemon exits if neither its files nor its settings name a peer.
+            if plan.memberCount == 1, damage.evidence != .invalidEnd, member.repair.mayNeedOperator
+            {
+                throw OperatorNeeded()
+            }
             trace.add(time.now, member.number, "waits: \(reason)")
             return false
         case .keepFiles:
