@@ -110,7 +110,7 @@ def test_users(cluster):
             found = diagnose(*endpoints)
             assert list(found) == ["not-measured"]
             assert found["not-measured"]["next"][0].endswith("diagnose --user root")
-            assert diagnose(*endpoints, "--user", "root:secret") == {}
+            assert list(diagnose(*endpoints, "--user", "root:secret")) == ["repair-login-missing"]
         finally:
             done(client.call("AuthDisable", metadata=[("token", token)]))
 
@@ -327,13 +327,14 @@ def test_full_database(start):
 
 
 def test_restored_from_different_backups(closing, start, tmp_path):
-    """Two members of two releases, whose keys differ at the same revision."""
+    """Two members of two releases, whose keys differ at an old revision."""
     older = {"ETCD_EMULATED_VERSION": "3.6"}
     cluster = closing(harness.Cluster(2))
     for number, member in enumerate(cluster.members):
         source = start(environment=older)
         with Client(source.client) as client:
             client.put("key", str(number))
+            client.put("key", "equal")
         backup = tmp_path / f"{number}.db"
         for words in (["save", backup, "--endpoints", source.client],
                       ["restore", backup, "--data-dir", member.data_dir, "--name", member.name,

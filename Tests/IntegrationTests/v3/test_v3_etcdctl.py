@@ -137,8 +137,8 @@ def test_snapshot_commands(tool, tmp_path):
                 lines = [re.sub(r"^(\| )?[0-9a-f]{5,8}|(?<=Hash. : )\d+", "HASH", line)
                          for line in lines]
                 if member is pair.ours:
-                    # The v2 keys are two records more.
-                    lines = [re.sub(r"\b58\b", "56", line) for line in lines]
+                    # The v2 keys are two records more, and the identity of the history is one.
+                    lines = [re.sub(r"\b59\b", "56", line) for line in lines]
                 outputs.append((code, lines, errors))
             outputs.append(side.run(
                 tool, "snapshot", "restore", str(file), "--data-dir", str(target), "--name", "x",

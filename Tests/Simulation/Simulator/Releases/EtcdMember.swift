@@ -25,8 +25,11 @@ extension Release {
             case .v2(let inner): request = inner
             case .v2Keys:
                 // An empty read, which has no effect.
-                var read = entry
-                read.data = .empty
+                var (read, request) = (entry, wrapped)
+                request.kind = .range(RangeRequest(key: .empty))
+                var data: [UInt8] = []
+                request.encode(into: &data)
+                read.data = Bytes(data)
                 return read
             default: return entry
             }
