@@ -201,11 +201,12 @@ extension SimulatedCluster {
             trace.add(time.now, member.number, "rebuilds its database")
             occurrences[.rebuiltDatabase] += 1
         case .wait(let reason):
-            // The daemon exits if neither its files nor its settings name a peer.
-            if plan.memberCount == 1, damage.evidence != .invalidEnd, member.repair.mayNeedOperator
-            {
-                throw OperatorNeeded()
-            }
+            // The daemon exits if neither its files nor its settings name a peer. Of two members,
+            // one that has lost acknowledged entries waits for `recover`; etcd panics there.
+            let isFinal =
+                plan.memberCount == 1
+                ? damage.evidence != .invalidEnd : damage.part == .log && damage.isFromPeers
+            if isFinal, member.repair.mayNeedOperator { throw OperatorNeeded() }
             trace.add(time.now, member.number, "waits: \(reason)")
             return false
         case .keepFiles:
