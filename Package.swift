@@ -198,13 +198,39 @@ folder(
             ["JSON", "Raft", "RuntimeCore", .product(name: "Crypto", package: "swift-crypto")]),
         module("EtcdBackupPolicy", ["Raft", "RuntimeCore", logging], isSmall: true),
         module(
-            "EtcdServer",
+            "EtcdStateMachine",
             [
                 "Bolt", "EtcdAuth", "EtcdBackend", "EtcdBackupPolicy", "EtcdLease", "EtcdMVCC",
                 "EtcdMembership", "EtcdProto", "EtcdV2Store", "EtcdWAL", "JSON", "Protobuf", "Raft",
-                "RuntimeCore",
-                deque, logging,
+                "RuntimeCore", logging,
             ]),
+        module(
+            "EtcdServer",
+            [
+                "Bolt", "EtcdAuth", "EtcdBackend", "EtcdBackupPolicy", "EtcdLease", "EtcdMVCC",
+                "EtcdMembership", "EtcdProto", "EtcdStateMachine", "EtcdV2Store", "EtcdWAL", "Raft",
+                "RuntimeCore", deque, logging,
+            ]),
+        module(
+            "EtcdRequests",
+            [
+                "EtcdAuth", "EtcdBackend", "EtcdBackupPolicy", "EtcdLease", "EtcdMVCC",
+                "EtcdMembership", "EtcdProto", "EtcdServer", "EtcdStateMachine", "EtcdV2Store",
+                "Protobuf", "Raft", "RuntimeCore", deque, logging,
+            ]),
+        module(
+            "EtcdDataDirectory",
+            [
+                "Bolt", "EtcdAuth", "EtcdBackend", "EtcdBackupPolicy", "EtcdLease", "EtcdMVCC",
+                "EtcdMembership", "EtcdProto", "EtcdServer", "EtcdStateMachine", "EtcdWAL",
+                "Protobuf", "Raft", "RuntimeCore", logging,
+            ], isSmall: true),
+        module(
+            "EtcdAdmission",
+            [
+                "EtcdAuth", "EtcdDataDirectory", "EtcdMVCC", "EtcdMembership", "EtcdProto",
+                "EtcdServer", "EtcdStateMachine", "Raft", "RuntimeCore", logging,
+            ], isSmall: true),
     ])
 
 // Listeners and connections, and the clients of peers and of other services.
@@ -250,13 +276,14 @@ folder(
 folder(
     "Sources/APIs",
     [
-        module("EtcdFrontEnd", ["EtcdServer", "RuntimeCore"] + nio),
+        module(
+            "EtcdFrontEnd", ["EtcdRequests", "EtcdServer", "EtcdStateMachine", "RuntimeCore"] + nio),
         module(
             "EtcdGRPC",
             [
                 "EtcdAuth", "EtcdBackend", "EtcdClient", "EtcdFrontEnd", "EtcdHTTPServer",
-                "EtcdMVCC", "EtcdMembership", "EtcdNet", "EtcdProto", "EtcdServer", "EtcdTLS",
-                "JSON", "Protobuf", "Raft", "RuntimeCore", logging,
+                "EtcdMVCC", "EtcdMembership", "EtcdNet", "EtcdProto", "EtcdRequests", "EtcdServer",
+                "EtcdStateMachine", "EtcdTLS", "JSON", "Protobuf", "Raft", "RuntimeCore", logging,
                 .product(name: "Crypto", package: "swift-crypto"),
             ] + nio),
         module("EtcdConsole", ["CConsole", "RuntimeCore"], exclude: ["Page"]),
@@ -264,16 +291,15 @@ folder(
             "EtcdHTTP",
             [
                 "EtcdAuth", "EtcdConsole", "EtcdFrontEnd", "EtcdHTTPServer", "EtcdMembership",
-                "EtcdNet", "EtcdProto", "EtcdServer", "EtcdV2Store", "JSON", "Protobuf", "Raft",
-                "RuntimeCore",
-                "RuntimePosix", logging,
+                "EtcdNet", "EtcdProto", "EtcdRequests", "EtcdServer", "EtcdStateMachine",
+                "EtcdV2Store", "JSON", "Protobuf", "Raft", "RuntimeCore", "RuntimePosix", logging,
             ] + nio),
         module(
             "EtcdPeerServices",
             [
                 "EtcdBackend", "EtcdFrontEnd", "EtcdGRPC", "EtcdHTTP", "EtcdMVCC", "EtcdMembership",
-                "EtcdNet", "EtcdProto", "EtcdServer", "EtcdTransport", "Raft", "RuntimeCore",
-                "RuntimePosix",
+                "EtcdNet", "EtcdProto", "EtcdRequests", "EtcdServer", "EtcdStateMachine",
+                "EtcdTransport", "Raft", "RuntimeCore", "RuntimePosix",
             ] + nio, isSmall: true),
         module(
             "EtcdProxy",
@@ -314,10 +340,11 @@ folder(
         module(
             "EtcdStartup",
             [
-                "EtcdAuth", "EtcdBackend", "EtcdClient", "EtcdConfig", "EtcdDiscovery", "EtcdGRPC",
-                "EtcdHTTPClient", "EtcdHTTPServer", "EtcdMembership", "EtcdNet", "EtcdProto",
-                "EtcdServer", "EtcdService", "EtcdTLS", "EtcdTransport", "Raft", "RuntimeCore",
-                "RuntimePosix", logging,
+                "EtcdAdmission", "EtcdAuth", "EtcdBackend", "EtcdClient", "EtcdConfig",
+                "EtcdDataDirectory", "EtcdDiscovery", "EtcdGRPC", "EtcdHTTPClient",
+                "EtcdHTTPServer", "EtcdMembership", "EtcdNet", "EtcdProto", "EtcdServer",
+                "EtcdService", "EtcdStateMachine", "EtcdTLS", "EtcdTransport", "Raft",
+                "RuntimeCore", "RuntimePosix", logging,
             ] + nio, isSmall: true),
     ])
 
@@ -343,17 +370,16 @@ folder(
             "EtcdTools",
             [
                 "EtcdBackend", "EtcdBackup", "EtcdBackupPolicy", "EtcdCommandLine", "EtcdConfig",
-                "EtcdMVCC", "EtcdMembership", "EtcdProto", "EtcdServer", "EtcdWAL", "JSON",
-                "Raft", "RuntimeCore", "RuntimePosix",
+                "EtcdDataDirectory", "EtcdMVCC", "EtcdMembership", "EtcdProto", "EtcdStateMachine",
+                "EtcdWAL", "JSON", "Raft", "RuntimeCore", "RuntimePosix",
                 .product(name: "Crypto", package: "swift-crypto"),
             ], isSmall: true),
         module(
             "EtcdDiagnosis",
             [
-                "EtcdBackend", "EtcdClient", "EtcdCommandLine", "EtcdConfig", "EtcdHTTPClient",
-                "EtcdMVCC", "EtcdNet", "EtcdProto", "EtcdServer", "EtcdTLS", "EtcdTools", "EtcdWAL",
-                "JSON", "Protobuf",
-                "RuntimeCore", "RuntimePosix",
+                "EtcdBackend", "EtcdClient", "EtcdCommandLine", "EtcdConfig", "EtcdDataDirectory",
+                "EtcdHTTPClient", "EtcdMVCC", "EtcdNet", "EtcdProto", "EtcdStateMachine", "EtcdTLS",
+                "EtcdTools", "EtcdWAL", "JSON", "Protobuf", "RuntimeCore", "RuntimePosix",
             ] + nio, isSmall: true),
     ])
 
@@ -364,21 +390,22 @@ folder(
         module(
             "EtcdProxyCommands",
             [
-                "EtcdClient", "EtcdConfig", "EtcdDiscovery", "EtcdGRPCProxy", "EtcdHTTPClient",
-                "EtcdHTTPServer", "EtcdLogging", "EtcdMembership", "EtcdNet", "EtcdProxy",
-                "EtcdServer", "EtcdService", "EtcdStartup", "EtcdTLS", "EtcdTransport",
+                "EtcdClient", "EtcdConfig", "EtcdDataDirectory", "EtcdDiscovery", "EtcdGRPCProxy",
+                "EtcdHTTPClient", "EtcdHTTPServer", "EtcdLogging", "EtcdMembership", "EtcdNet",
+                "EtcdProxy", "EtcdService", "EtcdStartup", "EtcdTLS", "EtcdTransport",
                 "RuntimeCore", "RuntimePosix", logging,
             ] + nio, isSmall: true),
         module(
             "EtcdDaemon",
             [
-                "EtcdAudit", "EtcdAuth", "EtcdBackend", "EtcdBackup", "EtcdBackupPolicy",
-                "EtcdClient", "EtcdCommandLine",
-                "EtcdConfig", "EtcdDiagnosis", "EtcdFrontEnd", "EtcdGRPC", "EtcdGRPCProxy",
+                "EtcdAdmission", "EtcdAudit", "EtcdAuth", "EtcdBackend", "EtcdBackup",
+                "EtcdBackupPolicy", "EtcdClient", "EtcdCommandLine", "EtcdConfig",
+                "EtcdDataDirectory", "EtcdDiagnosis", "EtcdFrontEnd", "EtcdGRPC", "EtcdGRPCProxy",
                 "EtcdHTTP", "EtcdHTTPClient", "EtcdHTTPServer", "EtcdLogging", "EtcdMVCC",
                 "EtcdMembership", "EtcdNet", "EtcdPeerServices", "EtcdProto", "EtcdProxyCommands",
-                "EtcdServer", "EtcdService", "EtcdStartup", "EtcdTLS", "EtcdTransport", "EtcdWAL",
-                "Raft", "RuntimeCore", "RuntimePosix", logging, signals,
+                "EtcdRequests", "EtcdServer", "EtcdService", "EtcdStartup", "EtcdStateMachine",
+                "EtcdTLS", "EtcdTransport", "EtcdWAL", "Raft", "RuntimeCore", "RuntimePosix",
+                logging, signals,
             ] + nio, isSmall: true),
         .executableTarget(
             name: "etcd-swift",
@@ -404,14 +431,15 @@ folder(
         module(
             "LoneMember",
             [
-                "EtcdFrontEnd", "EtcdMembership", "EtcdProto", "EtcdServer", "Raft", "RuntimeCore",
-                "Simulator", "TestSupport", nioTesting,
+                "EtcdDataDirectory", "EtcdFrontEnd", "EtcdMembership", "EtcdProto", "EtcdRequests",
+                "EtcdServer", "EtcdStateMachine", "Raft", "RuntimeCore", "Simulator", "TestSupport",
+                nioTesting,
             ]),
         .executableTarget(
             name: "EmbeddedReplica",
             dependencies: [
-                "EtcdMembership", "EtcdProto", "EtcdServer", "Raft", "RuntimeCore", "RuntimePosix",
-                "TestSupport", logging,
+                "EtcdDataDirectory", "EtcdMembership", "EtcdProto", "EtcdRequests", "EtcdServer",
+                "EtcdStateMachine", "Raft", "RuntimeCore", "RuntimePosix", "TestSupport", logging,
             ], swiftSettings: settings),
     ])
 
@@ -421,9 +449,10 @@ folder(
         module(
             "Simulator",
             [
-                "EtcdAuth", "EtcdBackend", "EtcdBackupPolicy", "EtcdLease", "EtcdMVCC",
-                "EtcdMembership", "EtcdProto", "EtcdServer", "EtcdV2Store", "EtcdWAL", "Raft",
-                "RuntimeCore", "TestSupport", heap, logging,
+                "EtcdAdmission", "EtcdAuth", "EtcdBackend", "EtcdBackupPolicy", "EtcdDataDirectory",
+                "EtcdLease", "EtcdMVCC", "EtcdMembership", "EtcdProto", "EtcdRequests",
+                "EtcdServer", "EtcdStateMachine", "EtcdV2Store", "EtcdWAL", "Raft", "RuntimeCore",
+                "TestSupport", heap, logging,
             ]),
         .executableTarget(
             name: "etcd-sim", dependencies: ["Simulator"], path: "Tests/Simulation/SimulatorRunner",
@@ -482,9 +511,10 @@ folder(
         tests(
             "EtcdServerTests",
             [
-                "EtcdAuth", "EtcdBackend", "EtcdBackupPolicy", "EtcdLease", "EtcdMVCC",
-                "EtcdMembership", "EtcdProto", "EtcdServer", "EtcdV2Store", "EtcdWAL", "Raft",
-                "RuntimeCore", "Simulator", logging,
+                "EtcdAdmission", "EtcdAuth", "EtcdBackend", "EtcdBackupPolicy", "EtcdDataDirectory",
+                "EtcdLease", "EtcdMVCC", "EtcdMembership", "EtcdProto", "EtcdRequests",
+                "EtcdServer", "EtcdStateMachine", "EtcdV2Store", "EtcdWAL", "Raft", "RuntimeCore",
+                "Simulator", logging,
             ]),
     ])
 
@@ -531,29 +561,29 @@ folder(
         tests(
             "EtcdFrontEndTests",
             [
-                "EtcdFrontEnd", "EtcdMembership", "EtcdProto", "EtcdServer", "Raft", "RuntimeCore",
-                "Simulator", nioTesting,
+                "EtcdFrontEnd", "EtcdMembership", "EtcdProto", "EtcdRequests", "EtcdServer",
+                "EtcdStateMachine", "Raft", "RuntimeCore", "Simulator", nioTesting,
             ] + nio),
         tests(
             "EtcdGRPCTests",
             [
                 "EtcdFrontEnd", "EtcdGRPC", "EtcdHTTPServer", "EtcdMVCC", "EtcdNet", "EtcdProto",
-                "EtcdServer", "HTTPTestSupport", "LoneMember", "Protobuf", "Raft", "RuntimeCore",
-                "Simulator", nioTesting,
+                "EtcdRequests", "EtcdServer", "EtcdStateMachine", "HTTPTestSupport", "LoneMember",
+                "Protobuf", "Raft", "RuntimeCore", "Simulator", nioTesting,
             ] + nio),
         tests(
             "EtcdHTTPTests",
             [
                 "EtcdAuth", "EtcdFrontEnd", "EtcdHTTP", "EtcdHTTPServer", "EtcdMembership",
-                "EtcdProto", "EtcdServer", "EtcdV2Store", "HTTPTestSupport", "JSON", "Protobuf",
-                "Raft",
-                "RuntimeCore", "Simulator", nioTesting,
+                "EtcdProto", "EtcdRequests", "EtcdServer", "EtcdStateMachine", "EtcdV2Store",
+                "HTTPTestSupport", "JSON", "Protobuf", "Raft", "RuntimeCore", "Simulator",
+                nioTesting,
             ] + nio),
         tests(
             "EtcdPeerServicesTests",
             [
-                "EtcdFrontEnd", "EtcdMembership", "EtcdNet", "EtcdPeerServices", "EtcdServer",
-                "EtcdTransport", "Raft", "Simulator", nioTesting,
+                "EtcdFrontEnd", "EtcdMembership", "EtcdNet", "EtcdPeerServices", "EtcdRequests",
+                "EtcdServer", "EtcdStateMachine", "EtcdTransport", "Raft", "Simulator", nioTesting,
             ] + nio),
         tests(
             "EtcdProxyTests",
@@ -589,8 +619,9 @@ folder(
         tests(
             "EtcdStartupTests",
             [
-                "EtcdMembership", "EtcdNet", "EtcdServer", "EtcdService", "EtcdStartup", "Raft",
-                "RuntimeCore", "Simulator", nioTesting,
+                "EtcdAdmission", "EtcdDataDirectory", "EtcdMembership", "EtcdNet", "EtcdServer",
+                "EtcdService", "EtcdStartup", "EtcdStateMachine", "Raft", "RuntimeCore",
+                "Simulator", nioTesting,
             ] + nio),
     ])
 
@@ -605,8 +636,8 @@ folder(
             "EtcdToolsTests",
             [
                 "EtcdBackend", "EtcdBackup", "EtcdBackupPolicy", "EtcdCommandLine", "EtcdConfig",
-                "EtcdMVCC", "EtcdMembership", "EtcdProto", "EtcdServer", "EtcdTools", "EtcdWAL",
-                "Raft", "RuntimeCore", "RuntimePosix",
+                "EtcdDataDirectory", "EtcdMVCC", "EtcdMembership", "EtcdProto", "EtcdStateMachine",
+                "EtcdTools", "EtcdWAL", "Raft", "RuntimeCore", "RuntimePosix",
                 .product(name: "Crypto", package: "swift-crypto"),
             ]),
         tests(
@@ -620,19 +651,19 @@ folder(
         tests(
             "EtcdDaemonTests",
             [
-                "EtcdConfig", "EtcdDaemon", "EtcdHTTPClient", "EtcdHTTPServer", "EtcdLogging",
-                "EtcdMembership", "EtcdNet", "EtcdProto", "EtcdProxyCommands", "EtcdServer",
-                "EtcdService", "EtcdWAL", "Raft", "RuntimeCore", "RuntimePosix", "Simulator",
-                logging,
+                "EtcdConfig", "EtcdDaemon", "EtcdDataDirectory", "EtcdHTTPClient", "EtcdHTTPServer",
+                "EtcdLogging", "EtcdMembership", "EtcdNet", "EtcdProto", "EtcdProxyCommands",
+                "EtcdRequests", "EtcdServer", "EtcdService", "EtcdStateMachine", "EtcdWAL", "Raft",
+                "RuntimeCore", "RuntimePosix", "Simulator", logging,
             ] + nio)
     ])
 
 let fuzzed: [Target.Dependency] =
     [
-        "Bolt", "EtcdAuth", "EtcdBackend", "EtcdFrontEnd", "EtcdGRPC", "EtcdHTTP", "EtcdHTTPClient",
-        "EtcdHTTPServer", "EtcdMVCC", "EtcdMembership", "EtcdNet", "EtcdProto", "EtcdServer",
-        "EtcdTLS", "EtcdTransport", "EtcdWAL", "JSON", "LoneMember", "Raft", "RuntimeCore",
-        "Simulator", nioTesting,
+        "Bolt", "EtcdAuth", "EtcdBackend", "EtcdDataDirectory", "EtcdFrontEnd", "EtcdGRPC",
+        "EtcdHTTP", "EtcdHTTPClient", "EtcdHTTPServer", "EtcdMVCC", "EtcdMembership", "EtcdNet",
+        "EtcdProto", "EtcdRequests", "EtcdServer", "EtcdStateMachine", "EtcdTLS", "EtcdTransport",
+        "EtcdWAL", "JSON", "LoneMember", "Raft", "RuntimeCore", "Simulator", nioTesting,
     ] + nio
 if fuzzes {
     folder(

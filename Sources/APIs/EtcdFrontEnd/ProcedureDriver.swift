@@ -1,6 +1,7 @@
 //  Runs a procedure on an event loop.
 
-package import EtcdServer
+package import EtcdRequests
+package import EtcdStateMachine
 package import NIOCore
 package import RuntimeCore
 

@@ -1,6 +1,7 @@
 //  Combines the linearizable reads of one event loop iteration into one ReadIndex request.
 
-package import EtcdServer
+import EtcdRequests
+package import EtcdStateMachine
 
 /// A read that waits for the ReadIndex result. Called on the event loop.
 package protocol ReadIndexWaiter: AnyObject {

@@ -2,7 +2,9 @@
 //  waiters, one wake-up per batch of replies and one coarse timer for all deadlines, instead of a
 //  task, future or timer per request.
 
+package import EtcdRequests
 package import EtcdServer
+package import EtcdStateMachine
 package import NIOCore
 
 /// A request that waits for replies of the roles. Called on its event loop only.

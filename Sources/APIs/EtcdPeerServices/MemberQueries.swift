@@ -1,7 +1,8 @@
 //  Requests of the daemon's tasks to the running member.
 
 package import EtcdBackend
-package import EtcdServer
+package import EtcdRequests
+import EtcdStateMachine
 package import NIOCore
 
 /// If the calling task is cancelled, every method returns at once with `nil` or false.

@@ -6,7 +6,8 @@ import EtcdHTTP
 package import EtcdMembership
 package import EtcdNet
 package import EtcdProto
-package import EtcdServer
+package import EtcdRequests
+import EtcdStateMachine
 package import EtcdTransport
 package import NIOCore
 package import Raft

@@ -4,7 +4,8 @@ package import EtcdFrontEnd
 import EtcdMVCC
 package import EtcdMembership
 package import EtcdProto
-package import EtcdServer
+package import EtcdRequests
+import EtcdStateMachine
 package import EtcdTransport
 import NIOCore
 package import Raft

@@ -1,6 +1,6 @@
 //  Waits for a reply of the replica without a dispatcher.
 
-import EtcdServer
+import EtcdStateMachine
 import NIOCore
 import Synchronization
 

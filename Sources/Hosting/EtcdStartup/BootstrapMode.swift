@@ -1,12 +1,13 @@
 //  How a member starts: from its data directory, as an initial member of a new cluster, or by
 //  joining a running one. Decided before any file is written.
 
+import EtcdAdmission
 package import EtcdConfig
+import EtcdDataDirectory
 import EtcdHTTPClient
 package import EtcdHTTPServer
 package import EtcdMembership
 import EtcdNet
-import EtcdServer
 package import EtcdService
 package import EtcdTransport
 package import Logging

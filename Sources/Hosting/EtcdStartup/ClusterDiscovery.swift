@@ -2,10 +2,10 @@
 
 import EtcdClient
 package import EtcdConfig
+package import EtcdDataDirectory
 import EtcdDiscovery
 import EtcdHTTPClient
 import EtcdMembership
-package import EtcdServer
 package import EtcdService
 import EtcdTLS
 import Glibc

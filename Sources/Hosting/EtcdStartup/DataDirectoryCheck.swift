@@ -1,6 +1,6 @@
 //  Checks whether a member can use the data directory.
 
-package import EtcdServer
+package import EtcdDataDirectory
 import Glibc
 package import Logging
 import RuntimeCore

@@ -1,8 +1,8 @@
 //  Keeps an emptied member from voting if the peers that could tell were down at its start.
 
 package import EtcdConfig
+import EtcdDataDirectory
 import EtcdMembership
-import EtcdServer
 package import EtcdTransport
 import NIOCore
 package import Raft

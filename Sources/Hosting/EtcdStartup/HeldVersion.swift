@@ -2,8 +2,8 @@
 //  cluster version stays and the previous etcd can return (Peers.md, "Versions").
 
 import EtcdConfig
+import EtcdDataDirectory
 import EtcdMembership
-import EtcdServer
 import EtcdTransport
 import Logging
 import Raft

@@ -1,8 +1,9 @@
 //  Checks that this process is the member whose data it has, and not a copy of it.
 
+import EtcdAdmission
 package import EtcdConfig
+import EtcdDataDirectory
 package import EtcdMembership
-import EtcdServer
 package import EtcdService
 package import EtcdTransport
 package import Logging

@@ -3,8 +3,10 @@
 package import EtcdAuth
 import EtcdBackend
 package import EtcdConfig
+package import EtcdDataDirectory
 import EtcdMembership
 package import EtcdServer
+import EtcdStateMachine
 package import Logging
 import Raft
 package import RuntimeCore

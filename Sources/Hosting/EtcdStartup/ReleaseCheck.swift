@@ -2,8 +2,9 @@
 //  (Protocol/etcd-3.7.md 2.4).
 
 import EtcdBackend
+import EtcdDataDirectory
 import EtcdMembership
-import EtcdServer
+import EtcdStateMachine
 import Logging
 import Raft
 import RuntimeCore

@@ -1,7 +1,7 @@
 //  Keeps a member that was restored from a backup out of the cluster in which it has run before.
 
+import EtcdAdmission
 import EtcdMembership
-import EtcdServer
 package import EtcdService
 package import EtcdTransport
 package import Logging

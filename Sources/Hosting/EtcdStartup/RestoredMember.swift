@@ -2,8 +2,10 @@
 
 package import EtcdAuth
 import EtcdConfig
+package import EtcdDataDirectory
 package import EtcdMembership
 package import EtcdServer
+package import EtcdStateMachine
 package import Raft
 package import RuntimeCore
 package import RuntimePosix

@@ -1,10 +1,10 @@
 //  The program as a library: from command-line arguments to the exit code.
 
 import EtcdConfig
+import EtcdDataDirectory
 import EtcdLogging
 import EtcdNet
 import EtcdProxyCommands
-import EtcdServer
 import EtcdService
 import EtcdStartup
 import EtcdTLS

@@ -2,8 +2,9 @@
 //  last one.
 
 import EtcdConfig
-import EtcdServer
+import EtcdDataDirectory
 import EtcdStartup
+import EtcdStateMachine
 import Logging
 import RuntimeCore
 

@@ -1,12 +1,12 @@
 //  A running proxy of the v2 API: its components, with their start and stop.
 
 package import EtcdConfig
+import EtcdDataDirectory
 import EtcdHTTPClient
 import EtcdHTTPServer
 import EtcdMembership
 import EtcdNet
 import EtcdProxy
-import EtcdServer
 package import EtcdService
 import EtcdStartup
 import EtcdTLS

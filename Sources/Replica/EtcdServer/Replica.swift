@@ -2,6 +2,7 @@
 //  and opens no sockets; the daemon and the simulator each do that in their own way.
 
 package import EtcdMembership
+package import EtcdStateMachine
 package import EtcdWAL
 package import Logging
 package import Raft
@@ -31,8 +32,6 @@ package struct ReplicaConfiguration: Sendable {
     package var serverVersion: SemanticVersion
     /// Whether the member serves the v2 API.
     package var servesV2 = true
-    /// Whether this is the first start after a restore.
-    package var startsFromBackup = false
     /// Whether a leader has lacked entries of this member, which has not served since.
     package var wasAhead = false
     /// A member with a higher value is preferred as leader.
@@ -70,7 +69,7 @@ package struct ReplicaConfiguration: Sendable {
     }
 
     /// How long a request may take: 5 s and two election timeouts (7 s with defaults).
-    var requestTimeoutMilliseconds: UInt64 {
+    package var requestTimeoutMilliseconds: UInt64 {
         Limits.requestTimeoutMilliseconds + 2 * electionMilliseconds
     }
 }
@@ -84,10 +83,8 @@ package final class Replica: Sendable {
         package let snapshot: SnapshotMetadata
         package let entries: [Entry]
 
-        package init(_ opened: borrowing OpenedLog) {
-            hardState = opened.hardState
-            snapshot = opened.snapshotMetadata
-            entries = opened.entries
+        package init(hardState: HardState, snapshot: SnapshotMetadata, entries: [Entry]) {
+            (self.hardState, self.snapshot, self.entries) = (hardState, snapshot, entries)
         }
     }
 
@@ -179,7 +176,6 @@ package final class Replica: Sendable {
             metrics: metrics, databases: databases, ids: ids, clock: clock, logger: logger,
             now: clock.now())
         role.peers = peers
-        role.applier.startsFromBackup = configuration.startsFromBackup
         return role
     }
 }

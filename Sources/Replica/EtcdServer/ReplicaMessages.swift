@@ -6,6 +6,7 @@ package import EtcdBackend
 package import EtcdMVCC
 package import EtcdMembership
 package import EtcdProto
+package import EtcdStateMachine
 package import Raft
 package import RuntimeCore
 
@@ -52,7 +53,7 @@ package struct Proposal: Sendable {
     }
 
     /// A proposal of the member itself, for which no client waits.
-    init(_ data: Bytes, expires: Instant, forwarding: Forwarding = .allowed) {
+    package init(_ data: Bytes, expires: Instant, forwarding: Forwarding = .allowed) {
         self.init(id: 0, payload: .normal(data), expires: expires, forwarding: forwarding)
     }
 }
@@ -193,7 +194,7 @@ package enum WatchCommand: Sendable {
 
     /// The stream of a client's request, and about how much memory it takes until it is executed.
     /// `nil` for commands of the server.
-    var request: (stream: UInt64, bytes: Int)? {
+    package var request: (stream: UInt64, bytes: Int)? {
         let own = 2 * MemoryLayout<WatchCommand>.stride
         switch self {
         case .create(let stream, let request):
@@ -206,15 +207,6 @@ package enum WatchCommand: Sendable {
     }
 }
 
-/// For the transport: changes of the members to connect to.
-package enum PeerChange: Sendable {
-    case add(Member)
-    case update(Member)
-    case remove(MemberID)
-    /// After a received snapshot: exactly these, apart from the local member.
-    case replaceAll([Member])
-}
-
 /// For the daemon or the simulator that runs the replica.
 package enum ReplicaEvent: Sendable, Hashable {
     /// This member's attributes have been applied, so that clients can find it.
@@ -225,4 +217,11 @@ package enum ReplicaEvent: Sendable, Hashable {
     case removed
     /// The state is corrupt, or the member cannot continue; the text says why and where.
     case failed(String)
+}
+
+extension ReplyBatches {
+    /// - Parameter index: the last entry whose result is among the replies.
+    mutating func flush(into outputs: inout [ApplyOutput], after index: LogIndex = 0) {
+        flush { outputs.append(.reply($0, $1, after: index)) }
+    }
 }

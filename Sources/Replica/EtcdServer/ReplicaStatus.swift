@@ -96,7 +96,7 @@ package final class ReplicaStatus: Sendable {
     func publish(healedLog: LogHealing.Finding) { healedLogValue.withLock { $0 = healedLog } }
 
     /// The commands of watch streams that the apply role has received and not executed.
-    var watchBacklog: Int { watchBacklogValue.load(ordering: .relaxed) }
+    package var watchBacklog: Int { watchBacklogValue.load(ordering: .relaxed) }
 
     /// The part of the log that the scrub may read; `nil` before the log role exists.
     var durableLog: DurableLog? { durableLogValue.withLock { $0 } }

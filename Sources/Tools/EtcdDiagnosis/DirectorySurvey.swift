@@ -3,10 +3,11 @@
 import EtcdBackend
 import EtcdCommandLine
 import EtcdConfig
+import EtcdDataDirectory
 import EtcdMVCC
 import EtcdNet
 import EtcdProto
-import EtcdServer
+import EtcdStateMachine
 import EtcdTLS
 import EtcdTools
 import EtcdWAL

@@ -7,7 +7,7 @@ package import EtcdCommandLine
 import EtcdConfig
 import EtcdMVCC
 import EtcdProto
-import EtcdServer
+import EtcdStateMachine
 import RuntimeCore
 import RuntimePosix
 

@@ -2,10 +2,11 @@
 
 import EtcdBackend
 package import EtcdCommandLine
+package import EtcdDataDirectory
 import EtcdMVCC
 import EtcdMembership
 import EtcdProto
-package import EtcdServer
+import EtcdStateMachine
 package import EtcdWAL
 import Raft
 import RuntimeCore

@@ -3,8 +3,9 @@
 package import EtcdBackend
 package import EtcdCommandLine
 import EtcdConfig
+import EtcdDataDirectory
 package import EtcdMVCC
-import EtcdServer
+import EtcdStateMachine
 import Glibc
 import RuntimeCore
 import RuntimePosix

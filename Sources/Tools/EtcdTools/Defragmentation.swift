@@ -3,7 +3,7 @@
 import EtcdBackend
 import EtcdCommandLine
 import EtcdConfig
-import EtcdServer
+import EtcdDataDirectory
 import RuntimeCore
 
 enum Defragmentation {

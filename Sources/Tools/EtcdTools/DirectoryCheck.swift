@@ -2,8 +2,8 @@
 
 import EtcdCommandLine
 import EtcdConfig
+import EtcdDataDirectory
 import EtcdProto
-import EtcdServer
 import EtcdWAL
 import JSON
 import Raft

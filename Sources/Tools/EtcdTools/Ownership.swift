@@ -2,7 +2,7 @@
 //  user.
 
 import EtcdCommandLine
-import EtcdServer
+import EtcdDataDirectory
 import Glibc
 import RuntimeCore
 import RuntimePosix

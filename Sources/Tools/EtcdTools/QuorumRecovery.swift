@@ -5,9 +5,10 @@
 import EtcdBackend
 import EtcdCommandLine
 import EtcdConfig
+import EtcdDataDirectory
 import EtcdMembership
 import EtcdProto
-import EtcdServer
+import EtcdStateMachine
 import EtcdWAL
 import Raft
 import RuntimeCore

@@ -6,9 +6,9 @@ import EtcdBackup
 import EtcdBackupPolicy
 import EtcdCommandLine
 import EtcdConfig
+import EtcdDataDirectory
 import EtcdMVCC
 import EtcdMembership
-import EtcdServer
 import Glibc
 import RuntimeCore
 import RuntimePosix

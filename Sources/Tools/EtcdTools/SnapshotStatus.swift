@@ -4,7 +4,7 @@ import EtcdBackend
 import EtcdCommandLine
 import EtcdConfig
 import EtcdMVCC
-import EtcdServer
+import EtcdStateMachine
 import RuntimeCore
 
 /// The hash and sizes of a database file.

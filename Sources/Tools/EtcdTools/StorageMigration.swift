@@ -3,7 +3,8 @@
 import EtcdBackend
 import EtcdCommandLine
 import EtcdConfig
-import EtcdServer
+import EtcdDataDirectory
+import EtcdStateMachine
 import EtcdWAL
 import RuntimeCore
 import RuntimePosix

@@ -2,8 +2,8 @@
 
 import EtcdBackend
 import EtcdCommandLine
+import EtcdDataDirectory
 import EtcdMVCC
-import EtcdServer
 import EtcdWAL
 
 extension ToolError {

@@ -2,7 +2,7 @@
 
 import EtcdCommandLine
 package import EtcdConfig
-import EtcdServer
+import EtcdDataDirectory
 import Raft
 import RuntimePosix
 

@@ -12,7 +12,9 @@ import Synchronization
 import TestSupport
 import Testing
 
+@testable import EtcdRequests
 @testable import EtcdServer
+@testable import EtcdStateMachine
 
 /// Gives the responses in order, and then fails.
 private final class ScriptedRelay: QueryRelay {

@@ -8,6 +8,7 @@ import TestSupport
 import Testing
 
 @testable import EtcdServer
+@testable import EtcdStateMachine
 
 private final class Reader: ReadIndexWaiter {
     private(set) var outcomes: [ServerError?] = []

@@ -1,7 +1,7 @@
 //  The table of waiting requests: delivery, deadlines, late replies, and the end of the member.
 
 import EtcdFrontEnd
-import EtcdServer
+import EtcdStateMachine
 import NIOCore
 import NIOEmbedded
 import TestSupport

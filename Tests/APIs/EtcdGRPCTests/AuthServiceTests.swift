@@ -3,7 +3,8 @@
 
 import EtcdFrontEnd
 import EtcdProto
-import EtcdServer
+import EtcdRequests
+import EtcdStateMachine
 import LoneMember
 import NIOCore
 import NIOEmbedded

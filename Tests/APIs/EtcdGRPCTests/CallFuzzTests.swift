@@ -2,7 +2,7 @@
 
 import EtcdFrontEnd
 import EtcdProto
-import EtcdServer
+import EtcdStateMachine
 import HTTPTestSupport
 import LoneMember
 import NIOCore

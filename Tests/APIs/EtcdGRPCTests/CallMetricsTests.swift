@@ -1,7 +1,6 @@
 //  Counters of calls on the metrics page, with etcd's labels.
 
 import EtcdProto
-import EtcdServer
 import RuntimeCore
 import TestSupport
 import Testing

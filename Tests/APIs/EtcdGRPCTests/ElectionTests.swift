@@ -1,7 +1,6 @@
 //  Elections over the gateway, compared with etcd 3.5.1.
 
 import EtcdProto
-import EtcdServer
 import HTTPTestSupport
 import LoneMember
 import TestSupport

@@ -4,7 +4,7 @@
 import EtcdFrontEnd
 import EtcdNet
 import EtcdProto
-import EtcdServer
+import EtcdStateMachine
 import HTTPTestSupport
 import NIOCore
 import NIOEmbedded

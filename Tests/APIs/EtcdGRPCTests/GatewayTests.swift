@@ -3,7 +3,7 @@
 import EtcdHTTPServer
 import EtcdNet
 import EtcdProto
-import EtcdServer
+import EtcdRequests
 import HTTPTestSupport
 import LoneMember
 import NIOCore

@@ -12,7 +12,9 @@ import TestSupport
 import Testing
 
 @testable import EtcdGRPC
+@testable import EtcdRequests
 @testable import EtcdServer
+@testable import EtcdStateMachine
 
 @Suite("KV service", .oneAtATime, .timeLimit(.minutes(1)))
 struct KVServiceTests {

@@ -3,7 +3,8 @@
 import EtcdFrontEnd
 import EtcdNet
 import EtcdProto
-import EtcdServer
+import EtcdRequests
+import EtcdStateMachine
 import HTTPTestSupport
 import LoneMember
 import Protobuf

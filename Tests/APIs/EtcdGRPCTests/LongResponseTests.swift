@@ -1,7 +1,7 @@
 //  Long responses: read in the background, at the client's pace, and from one state of the store.
 
 import EtcdProto
-import EtcdServer
+import EtcdRequests
 import LoneMember
 import NIOCore
 import NIOEmbedded

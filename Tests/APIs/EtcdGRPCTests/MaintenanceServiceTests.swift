@@ -1,7 +1,8 @@
 //  Versions and downgrades over gRPC.
 
 import EtcdProto
-import EtcdServer
+import EtcdRequests
+import EtcdStateMachine
 import LoneMember
 import RuntimeCore
 import TestSupport

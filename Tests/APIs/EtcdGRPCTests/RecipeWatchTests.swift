@@ -3,6 +3,7 @@
 import EtcdFrontEnd
 import EtcdProto
 import EtcdServer
+import EtcdStateMachine
 import NIOEmbedded
 import RuntimeCore
 import Simulator

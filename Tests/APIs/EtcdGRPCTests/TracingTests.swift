@@ -2,7 +2,6 @@
 
 import EtcdNet
 import EtcdProto
-import EtcdServer
 import RuntimeCore
 import TestSupport
 import Testing

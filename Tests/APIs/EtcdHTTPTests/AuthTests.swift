@@ -17,7 +17,9 @@ import Testing
 import struct NIOHTTP1.HTTPHeaders
 
 @testable import EtcdHTTP
+@testable import EtcdRequests
 @testable import EtcdServer
+@testable import EtcdStateMachine
 
 extension Fixture {
     /// Applies proposals to the tree until none is left.

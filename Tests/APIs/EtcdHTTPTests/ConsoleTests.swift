@@ -17,6 +17,7 @@ import struct NIOHTTP1.HTTPHeaders
 
 @testable import EtcdHTTP
 @testable import EtcdServer
+@testable import EtcdStateMachine
 
 /// Member b responds, member c does not.
 private final class FakePeerStatus: PeerStatusSource {

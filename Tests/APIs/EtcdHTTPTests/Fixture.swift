@@ -15,7 +15,9 @@ import struct NIOHTTP1.HTTPHeaders
 
 @testable import EtcdHTTP
 @testable import EtcdHTTPServer
+@testable import EtcdRequests
 @testable import EtcdServer
+@testable import EtcdStateMachine
 
 struct FakePeers: PeerConnectivity, SelfStatisticsSource, LeaderStatisticsSource, MetricsSource {
     func activeSince(_ id: MemberID) -> Instant? { nil }

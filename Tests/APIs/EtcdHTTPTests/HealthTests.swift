@@ -11,6 +11,7 @@ import struct NIOHTTP1.HTTPHeaders
 
 @testable import EtcdHTTP
 @testable import EtcdServer
+@testable import EtcdStateMachine
 
 @Suite(.oneAtATime) struct HealthTests {
     private static let good = "{\"health\":\"true\",\"reason\":\"\"}"

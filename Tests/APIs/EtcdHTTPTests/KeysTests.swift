@@ -3,7 +3,7 @@
 import EtcdFrontEnd
 import EtcdHTTPServer
 import EtcdProto
-import EtcdServer
+import EtcdStateMachine
 import EtcdV2Store
 import HTTPTestSupport
 import NIOCore

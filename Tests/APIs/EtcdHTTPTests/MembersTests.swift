@@ -14,6 +14,7 @@ import struct NIOHTTP1.HTTPHeaders
 
 @testable import EtcdHTTP
 @testable import EtcdServer
+@testable import EtcdStateMachine
 
 private let json = [("Content-Type", "application/json")]
 

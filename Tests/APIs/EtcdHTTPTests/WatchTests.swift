@@ -1,7 +1,7 @@
 //  Long polls and streams (Protocol/http-v2.md 4).
 
 import EtcdFrontEnd
-import EtcdServer
+import EtcdStateMachine
 import EtcdV2Store
 import HTTPTestSupport
 import NIOCore

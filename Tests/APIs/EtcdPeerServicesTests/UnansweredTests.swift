@@ -13,7 +13,9 @@ import TestSupport
 import Testing
 
 @testable import EtcdPeerServices
+@testable import EtcdRequests
 @testable import EtcdServer
+@testable import EtcdStateMachine
 
 private struct NoRelay: QueryRelay {
     func send(_ query: PeerQuery, on loop: any EventLoop) -> EventLoopFuture<PeerResponse> {

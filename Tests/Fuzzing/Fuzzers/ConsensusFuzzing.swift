@@ -6,7 +6,9 @@ import EtcdWAL
 import Raft
 import RuntimeCore
 
+@testable import EtcdDataDirectory
 @testable import EtcdServer
+@testable import EtcdStateMachine
 @testable import EtcdTransport
 
 /// A member and its peers, controlled by the input.

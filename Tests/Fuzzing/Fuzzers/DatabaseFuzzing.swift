@@ -3,8 +3,10 @@
 
 import Bolt
 import EtcdBackend
+import EtcdDataDirectory
 import EtcdProto
 import EtcdServer
+import EtcdStateMachine
 import Raft
 import RuntimeCore
 import TestSupport

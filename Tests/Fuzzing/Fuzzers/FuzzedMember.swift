@@ -11,7 +11,9 @@ import RuntimeCore
 import Simulator
 import TestSupport
 
+@testable import EtcdDataDirectory
 @testable import EtcdServer
+@testable import EtcdStateMachine
 
 /// A running member. Messages to its peers are dropped.
 final class FuzzedMember {

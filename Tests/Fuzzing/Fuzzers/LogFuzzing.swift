@@ -6,7 +6,9 @@ import Raft
 import RuntimeCore
 import TestSupport
 
+@testable import EtcdDataDirectory
 @testable import EtcdServer
+@testable import EtcdStateMachine
 @testable import EtcdWAL
 
 enum LogFuzzing {

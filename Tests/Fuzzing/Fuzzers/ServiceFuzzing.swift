@@ -6,7 +6,8 @@ import EtcdHTTPServer
 import EtcdMembership
 import EtcdNet
 import EtcdProto
-import EtcdServer
+import EtcdRequests
+import EtcdStateMachine
 import LoneMember
 import NIOCore
 import NIOEmbedded

@@ -7,6 +7,8 @@ import RuntimeCore
 import TestSupport
 import Testing
 
+@testable import EtcdAdmission
+@testable import EtcdDataDirectory
 @testable import EtcdServer
 @testable import EtcdStartup
 

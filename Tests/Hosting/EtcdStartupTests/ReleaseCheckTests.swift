@@ -1,7 +1,8 @@
 //  Data directories of other releases (Protocol/etcd-3.7.md 2.4).
 
+import EtcdDataDirectory
 import EtcdMembership
-import EtcdServer
+import EtcdStateMachine
 import RuntimeCore
 import Simulator
 import TestSupport

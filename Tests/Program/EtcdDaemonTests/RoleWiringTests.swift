@@ -1,8 +1,11 @@
 //  The order in which the roles of a running member process each other's outputs.
 
+import EtcdDataDirectory
 import EtcdMembership
 import EtcdProto
+import EtcdRequests
 import EtcdServer
+import EtcdStateMachine
 import EtcdWAL
 import Raft
 import RuntimeCore

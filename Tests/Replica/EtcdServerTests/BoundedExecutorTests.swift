@@ -1,6 +1,6 @@
 //  A limited number of background tasks.
 
-import EtcdServer
+import EtcdRequests
 import Synchronization
 import TestSupport
 import Testing

@@ -11,7 +11,9 @@ import Simulator
 import TestSupport
 import Testing
 
+@testable import EtcdDataDirectory
 @testable import EtcdServer
+@testable import EtcdStateMachine
 
 @Suite("Damaged database", .oneAtATime)
 struct DamagedDatabaseTests {

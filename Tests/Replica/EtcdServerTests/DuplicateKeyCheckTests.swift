@@ -6,6 +6,7 @@ import RuntimeCore
 import TestSupport
 import Testing
 
+@testable import EtcdRequests
 @testable import EtcdServer
 
 @Suite("Duplicate key check", .oneAtATime, .timeLimit(.minutes(1)))

@@ -9,7 +9,9 @@ import Simulator
 import TestSupport
 import Testing
 
+@testable import EtcdDataDirectory
 @testable import EtcdServer
+@testable import EtcdStateMachine
 
 @Suite("First start of a replica", .oneAtATime)
 struct FirstStartTests {

@@ -1,7 +1,8 @@
 //  The decisions of a member without data. `FormationSimulation` tries the orders of events.
 
+import EtcdAdmission
+import EtcdDataDirectory
 import EtcdMembership
-import EtcdServer
 import Raft
 import RuntimeCore
 import TestSupport

@@ -9,7 +9,9 @@ import Simulator
 import TestSupport
 import Testing
 
+@testable import EtcdRequests
 @testable import EtcdServer
+@testable import EtcdStateMachine
 
 @Suite("Full database disk", .oneAtATime)
 struct FullDatabaseTests {

@@ -1,7 +1,7 @@
 //  The decision whether a process is the member whose data it has.
 
+import EtcdAdmission
 import EtcdMembership
-import EtcdServer
 import Raft
 import TestSupport
 import Testing

@@ -7,7 +7,10 @@ import RuntimeCore
 import TestSupport
 import Testing
 
+@testable import EtcdAdmission
+@testable import EtcdDataDirectory
 @testable import EtcdServer
+@testable import EtcdStateMachine
 
 @Suite("Start with --join", .oneAtATime)
 struct JoinProcedureTests {

@@ -5,7 +5,9 @@ import Synchronization
 import TestSupport
 import Testing
 
+@testable import EtcdRequests
 @testable import EtcdServer
+@testable import EtcdStateMachine
 
 @Suite("Password queue", .oneAtATime)
 struct PasswordQueueTests {

@@ -10,6 +10,7 @@ import TestSupport
 import Testing
 
 @testable import EtcdServer
+@testable import EtcdStateMachine
 
 @Suite("v2 keys in received databases", .oneAtATime)
 struct ReceivedV2KeysTests {

@@ -8,7 +8,9 @@ import Simulator
 import TestSupport
 import Testing
 
+@testable import EtcdDataDirectory
 @testable import EtcdServer
+@testable import EtcdStateMachine
 
 @Suite("Received database", .oneAtATime)
 struct SnapshotDatabaseCheckTests {

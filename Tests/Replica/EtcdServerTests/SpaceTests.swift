@@ -11,6 +11,7 @@ import TestSupport
 import Testing
 
 @testable import EtcdServer
+@testable import EtcdStateMachine
 
 @Suite("Space", .oneAtATime)
 struct SpaceTests {

@@ -11,7 +11,10 @@ import Simulator
 import TestSupport
 import Testing
 
+@testable import EtcdDataDirectory
+@testable import EtcdRequests
 @testable import EtcdServer
+@testable import EtcdStateMachine
 
 /// What the members other than the first one run.
 private struct Peers: PeerConnectivity {

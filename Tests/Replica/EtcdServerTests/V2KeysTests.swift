@@ -11,7 +11,9 @@ import Simulator
 import TestSupport
 import Testing
 
+@testable import EtcdRequests
 @testable import EtcdServer
+@testable import EtcdStateMachine
 
 @Suite("v2 keys", .oneAtATime)
 struct V2KeysTests {

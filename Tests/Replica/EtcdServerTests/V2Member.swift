@@ -11,7 +11,9 @@ import Simulator
 import TestSupport
 import Testing
 
+@testable import EtcdRequests
 @testable import EtcdServer
+@testable import EtcdStateMachine
 
 /// One member whose log the test writes.
 struct V2Member {

@@ -9,7 +9,9 @@ import Simulator
 import TestSupport
 import Testing
 
+@testable import EtcdRequests
 @testable import EtcdServer
+@testable import EtcdStateMachine
 
 /// A member whose cluster has a version.
 private struct VersionFixture {

@@ -2,6 +2,7 @@
 
 import EtcdMembership
 import EtcdServer
+import EtcdStateMachine
 import Raft
 import RuntimeCore
 

@@ -1,7 +1,7 @@
 //  The evaluation of requests for one key, and the parts of responses that are compared.
 
 import EtcdProto
-import EtcdServer
+import EtcdStateMachine
 import RuntimeCore
 
 extension RangeRequest {

@@ -5,7 +5,8 @@
 import EtcdAuth
 import EtcdMVCC
 import EtcdProto
-import EtcdServer
+import EtcdRequests
+import EtcdStateMachine
 import Raft
 import RuntimeCore
 

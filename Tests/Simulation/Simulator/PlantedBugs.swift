@@ -1,9 +1,11 @@
 //  Injected bugs that test the checkers. They change the simulator, not production code.
 
 import EtcdBackend
+import EtcdDataDirectory
 import EtcdMVCC
 import EtcdProto
 import EtcdServer
+import EtcdStateMachine
 import Raft
 import RuntimeCore
 import TestSupport

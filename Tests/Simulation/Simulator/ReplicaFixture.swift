@@ -1,7 +1,10 @@
 //  The parts of a replica, for tests of single ones.
 
+import EtcdDataDirectory
 package import EtcdMembership
+package import EtcdRequests
 package import EtcdServer
+package import EtcdStateMachine
 import Logging
 import Raft
 import RuntimeCore

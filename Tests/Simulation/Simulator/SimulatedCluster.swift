@@ -2,10 +2,13 @@
 //  delivers their output.
 
 import EtcdBackend
+import EtcdDataDirectory
 import EtcdMVCC
 import EtcdMembership
 import EtcdProto
+import EtcdRequests
 import EtcdServer
+import EtcdStateMachine
 import Raft
 import RuntimeCore
 import TestSupport

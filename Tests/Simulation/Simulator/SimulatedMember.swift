@@ -1,8 +1,11 @@
 //  A member with its disk, clock, roles and mailboxes. The roles are those of production; the
 //  scheduler runs them.
 
+import EtcdDataDirectory
 package import EtcdMembership
+import EtcdRequests
 package import EtcdServer
+import EtcdStateMachine
 import EtcdWAL
 import Logging
 package import Raft

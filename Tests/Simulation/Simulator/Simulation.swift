@@ -3,7 +3,9 @@
 import EtcdBackend
 import EtcdMVCC
 import EtcdMembership
+import EtcdRequests
 import EtcdServer
+import EtcdStateMachine
 import Raft
 import RuntimeCore
 import TestSupport

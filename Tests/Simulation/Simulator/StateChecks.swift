@@ -5,7 +5,9 @@ import EtcdBackend
 import EtcdLease
 import EtcdMVCC
 import EtcdProto
+import EtcdRequests
 import EtcdServer
+import EtcdStateMachine
 import Raft
 import RuntimeCore
 

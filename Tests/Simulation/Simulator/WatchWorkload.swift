@@ -3,7 +3,8 @@
 
 import EtcdMVCC
 import EtcdProto
-import EtcdServer
+import EtcdRequests
+import EtcdStateMachine
 import RuntimeCore
 
 /// A client with one stream at a time.

@@ -2,7 +2,8 @@
 //  responses.
 
 import EtcdProto
-import EtcdServer
+import EtcdRequests
+import EtcdStateMachine
 import EtcdV2Store
 import RuntimeCore
 import Synchronization

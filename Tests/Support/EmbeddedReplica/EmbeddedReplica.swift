@@ -1,9 +1,12 @@
 //  The smallest program that embeds a replica: the only member of its cluster, without sockets, on
 //  one thread. `EmbeddedReplica DIRECTORY` counts its starts in a key and prints their number.
 
+import EtcdDataDirectory
 import EtcdMembership
 import EtcdProto
+import EtcdRequests
 import EtcdServer
+import EtcdStateMachine
 import Glibc
 import Logging
 import Raft

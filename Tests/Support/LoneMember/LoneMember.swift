@@ -1,10 +1,13 @@
 //  A member on one embedded event loop, without consensus: proposals are applied when a test runs
 //  the member.
 
+import EtcdDataDirectory
 package import EtcdFrontEnd
 import EtcdMembership
 import EtcdProto
-package import EtcdServer
+package import EtcdRequests
+import EtcdServer
+package import EtcdStateMachine
 package import NIOEmbedded
 import Raft
 package import RuntimeCore

@@ -4,9 +4,10 @@ import EtcdBackend
 import EtcdBackup
 import EtcdBackupPolicy
 import EtcdConfig
+import EtcdDataDirectory
 import EtcdMVCC
 import EtcdProto
-import EtcdServer
+import EtcdStateMachine
 import RuntimeCore
 import RuntimePosix
 import Synchronization

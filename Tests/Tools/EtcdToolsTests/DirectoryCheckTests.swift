@@ -1,9 +1,10 @@
 //  The check finds everything that would prevent a start, with its position.
 
 import EtcdCommandLine
+import EtcdDataDirectory
 import EtcdMembership
 import EtcdProto
-import EtcdServer
+import EtcdStateMachine
 import EtcdWAL
 import Raft
 import RuntimeCore

@@ -3,10 +3,11 @@
 import Crypto
 import EtcdBackend
 import EtcdCommandLine
+import EtcdDataDirectory
 import EtcdMVCC
 import EtcdMembership
 import EtcdProto
-import EtcdServer
+import EtcdStateMachine
 import EtcdWAL
 import Raft
 import RuntimeCore

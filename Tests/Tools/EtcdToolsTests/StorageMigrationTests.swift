@@ -2,9 +2,10 @@
 
 import EtcdBackend
 import EtcdCommandLine
+import EtcdDataDirectory
 import EtcdMVCC
 import EtcdProto
-import EtcdServer
+import EtcdStateMachine
 import EtcdWAL
 import Raft
 import RuntimeCore

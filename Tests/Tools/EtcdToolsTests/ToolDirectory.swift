@@ -1,10 +1,11 @@
 //  A temporary data directory, created with the modules of the server.
 
 import EtcdBackend
+import EtcdDataDirectory
 import EtcdMVCC
 import EtcdMembership
 import EtcdProto
-import EtcdServer
+import EtcdStateMachine
 import EtcdWAL
 import Raft
 import RuntimeCore

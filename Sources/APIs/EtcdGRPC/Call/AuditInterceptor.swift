@@ -3,7 +3,7 @@
 package import EtcdFrontEnd
 import EtcdHTTPServer
 import EtcdProto
-package import EtcdServer
+package import EtcdRequests
 import RuntimeCore
 
 /// Applies the audit log and the rate limits to v3 calls. Shared by all event loops.

@@ -1,7 +1,6 @@
 //  Counters of one method, with the names of go-grpc-prometheus (Protocol/operations.md 1.5).
 
 package import EtcdNet
-import EtcdServer
 import NIOCore
 import RuntimeCore
 

@@ -3,7 +3,8 @@
 
 import EtcdFrontEnd
 import EtcdNet
-import EtcdServer
+import EtcdRequests
+import EtcdStateMachine
 import NIOCore
 import RuntimeCore
 

@@ -1,7 +1,7 @@
 //  Metadata that a client sends with a call.
 
 package import EtcdHTTPServer
-package import EtcdServer
+package import EtcdRequests
 
 /// The metadata of one call that etcd evaluates (Protocol/grpc-v3.md 3). A class, since several
 /// objects of a call share it.

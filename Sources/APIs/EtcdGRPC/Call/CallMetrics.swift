@@ -2,7 +2,6 @@
 //  Every method is listed from the start, so that rates work from the first scrape.
 
 import EtcdNet
-import EtcdServer
 package import RuntimeCore
 
 extension MethodRegistry {

@@ -2,7 +2,7 @@
 
 import EtcdAuth
 import EtcdNet
-package import EtcdServer
+package import EtcdStateMachine
 package import RuntimeCore
 
 extension GRPCStatus {

@@ -6,7 +6,9 @@ import EtcdAuth
 import EtcdFrontEnd
 import EtcdMembership
 import EtcdNet
+import EtcdRequests
 import EtcdServer
+import EtcdStateMachine
 import Raft
 package import RuntimeCore
 

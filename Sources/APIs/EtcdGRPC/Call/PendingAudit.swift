@@ -4,7 +4,8 @@ import EtcdAuth
 import EtcdFrontEnd
 import EtcdNet
 import EtcdProto
-import EtcdServer
+import EtcdRequests
+import EtcdStateMachine
 import RuntimeCore
 
 /// Records the requests of one call. A call that ends without any has a record as well. Confined to

@@ -7,7 +7,8 @@
 import EtcdAuth
 import EtcdNet
 import EtcdProto
-import EtcdServer
+import EtcdRequests
+import EtcdStateMachine
 import RuntimeCore
 
 /// The permissions of all methods with a single request. Shared by all event loops.

@@ -1,6 +1,5 @@
 //  Durations of requests, in the groups of etcd 3.7 (Protocol/operations.md 1.1).
 
-import EtcdServer
 import NIOCore
 import RuntimeCore
 

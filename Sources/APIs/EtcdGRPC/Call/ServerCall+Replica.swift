@@ -2,7 +2,9 @@
 
 import EtcdFrontEnd
 import EtcdProto
-package import EtcdServer
+package import EtcdRequests
+import EtcdServer
+package import EtcdStateMachine
 import NIOCore
 
 /// A reply that a call waits for.

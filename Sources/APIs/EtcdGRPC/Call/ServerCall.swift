@@ -5,7 +5,8 @@ package import EtcdFrontEnd
 import EtcdHTTPServer
 package import EtcdNet
 package import EtcdProto
-package import EtcdServer
+package import EtcdRequests
+package import EtcdStateMachine
 package import NIOCore
 import RuntimeCore
 

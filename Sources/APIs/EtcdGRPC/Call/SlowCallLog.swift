@@ -2,7 +2,8 @@
 
 import EtcdMVCC
 import EtcdProto
-package import EtcdServer
+package import EtcdRequests
+import EtcdStateMachine
 package import Logging
 import NIOCore
 package import RuntimeCore

@@ -3,7 +3,8 @@
 
 import EtcdNet
 import EtcdProto
-package import EtcdServer
+package import EtcdRequests
+import EtcdStateMachine
 import RuntimeCore
 
 package enum ElectionService {

@@ -1,7 +1,8 @@
 //  The Lock service: locks as in etcd's client library, run by the server (Protocol/grpc-v3.md 14).
 
 import EtcdProto
-package import EtcdServer
+package import EtcdRequests
+import EtcdStateMachine
 import RuntimeCore
 
 package enum LockService {

@@ -4,7 +4,8 @@
 import EtcdFrontEnd
 import EtcdNet
 import EtcdProto
-import EtcdServer
+import EtcdRequests
+import EtcdStateMachine
 import RuntimeCore
 
 /// How a recipe's call ended without success.

@@ -3,7 +3,8 @@
 import EtcdFrontEnd
 import EtcdMVCC
 import EtcdProto
-import EtcdServer
+import EtcdRequests
+import EtcdStateMachine
 import Protobuf
 import RuntimeCore
 

@@ -4,7 +4,8 @@ import EtcdAuth
 import EtcdFrontEnd
 import EtcdHTTPServer
 import EtcdProto
-package import EtcdServer
+package import EtcdRequests
+import EtcdStateMachine
 import RuntimeCore
 
 package enum AuthService {

@@ -5,7 +5,7 @@ import Crypto
 import EtcdBackend
 import EtcdNet
 import EtcdProto
-import EtcdServer
+import EtcdStateMachine
 import NIOCore
 import RuntimeCore
 

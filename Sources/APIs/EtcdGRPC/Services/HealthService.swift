@@ -3,7 +3,8 @@
 
 import EtcdNet
 package import EtcdProto
-package import EtcdServer
+package import EtcdRequests
+import EtcdStateMachine
 package import Logging
 import NIOCore
 import Synchronization

@@ -2,6 +2,7 @@
 
 import EtcdNet
 import EtcdProto
+package import EtcdRequests
 package import EtcdServer
 import NIOCore
 import RuntimeCore

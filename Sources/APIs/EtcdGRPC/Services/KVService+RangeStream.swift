@@ -3,7 +3,8 @@
 
 import EtcdNet
 import EtcdProto
-import EtcdServer
+import EtcdRequests
+import EtcdStateMachine
 
 extension KVService {
     @Sendable func rangeStream(_ request: RangeRequest, _ call: ServerCall<RangeStreamResponse>) {

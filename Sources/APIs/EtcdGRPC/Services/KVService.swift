@@ -5,7 +5,8 @@ import EtcdBackend
 import EtcdHTTPServer
 import EtcdMVCC
 import EtcdProto
-package import EtcdServer
+package import EtcdRequests
+import EtcdStateMachine
 import NIOCore
 import RuntimeCore
 import Synchronization

@@ -4,7 +4,8 @@ package import EtcdFrontEnd
 import EtcdMVCC
 import EtcdNet
 import EtcdProto
-package import EtcdServer
+package import EtcdRequests
+import EtcdStateMachine
 import NIOCore
 import RuntimeCore
 

@@ -4,7 +4,9 @@ import EtcdFrontEnd
 import EtcdMVCC
 import EtcdMembership
 import EtcdProto
-package import EtcdServer
+package import EtcdRequests
+import EtcdServer
+import EtcdStateMachine
 import NIOCore
 import Raft
 package import RuntimeCore

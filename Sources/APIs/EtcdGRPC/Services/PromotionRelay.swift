@@ -2,7 +2,7 @@
 
 package import EtcdMembership
 import EtcdNet
-import EtcdServer
+import EtcdStateMachine
 package import NIOCore
 package import Raft
 

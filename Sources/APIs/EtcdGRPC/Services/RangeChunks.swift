@@ -1,7 +1,9 @@
 //  The chunks of a RangeStream response (Protocol/etcd-3.7.md 4.1).
 
 import EtcdProto
+import EtcdRequests
 import EtcdServer
+import EtcdStateMachine
 import RuntimeCore
 
 /// Reads a range in chunks, all of them at one revision. A value, so that a background thread can

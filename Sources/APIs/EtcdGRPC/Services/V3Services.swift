@@ -1,7 +1,7 @@
 //  The complete v3 API of a member.
 
 package import EtcdFrontEnd
-package import EtcdServer
+package import EtcdRequests
 package import RuntimeCore
 
 package enum V3Services {

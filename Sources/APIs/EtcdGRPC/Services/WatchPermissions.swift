@@ -2,7 +2,8 @@
 
 import EtcdFrontEnd
 import EtcdMVCC
-import EtcdServer
+import EtcdRequests
+import EtcdStateMachine
 import NIOCore
 import RuntimeCore
 

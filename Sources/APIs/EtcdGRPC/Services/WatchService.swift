@@ -7,7 +7,9 @@ import EtcdHTTPServer
 import EtcdMVCC
 import EtcdNet
 import EtcdProto
-package import EtcdServer
+package import EtcdRequests
+import EtcdServer
+import EtcdStateMachine
 import NIOCore
 import RuntimeCore
 

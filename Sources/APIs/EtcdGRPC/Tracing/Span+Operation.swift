@@ -2,7 +2,7 @@
 //  (Protocol/operations.md 1.8).
 
 import EtcdProto
-import EtcdServer
+import EtcdRequests
 import RuntimeCore
 
 /// What the replica does for a call.

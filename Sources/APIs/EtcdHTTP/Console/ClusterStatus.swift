@@ -2,7 +2,9 @@
 
 package import EtcdMembership
 package import EtcdProto
-package import EtcdServer
+package import EtcdRequests
+import EtcdServer
+import EtcdStateMachine
 import JSON
 package import NIOCore
 import Raft

@@ -3,7 +3,9 @@
 import EtcdFrontEnd
 import EtcdMembership
 import EtcdProto
+import EtcdRequests
 import EtcdServer
+import EtcdStateMachine
 import NIOCore
 import Raft
 import RuntimeCore

@@ -2,6 +2,7 @@
 
 import EtcdHTTPServer
 import EtcdMembership
+import EtcdRequests
 import EtcdServer
 import JSON
 import NIOCore

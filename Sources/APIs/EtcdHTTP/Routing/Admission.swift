@@ -2,7 +2,8 @@
 
 import EtcdFrontEnd
 import EtcdHTTPServer
-import EtcdServer
+import EtcdRequests
+import EtcdStateMachine
 import RuntimeCore
 
 /// Checks requests against the limits. Its methods return false after they have responded with an

@@ -4,7 +4,7 @@
 package import EtcdFrontEnd
 package import EtcdHTTPServer
 import EtcdNet
-package import EtcdServer
+package import EtcdRequests
 package import NIOCore
 import RuntimeCore
 

@@ -4,7 +4,8 @@ import EtcdAuth
 package import EtcdFrontEnd
 package import EtcdHTTPServer
 import EtcdMembership
-package import EtcdServer
+package import EtcdRequests
+import EtcdStateMachine
 package import NIOCore
 import RuntimeCore
 

@@ -1,7 +1,8 @@
 //  Sends a request to the replica and continues with its reply.
 
 import EtcdFrontEnd
-import EtcdServer
+import EtcdRequests
+import EtcdStateMachine
 
 /// Waits for one reply. Confined to the event loop of its request.
 final class ReplyWait: ReplyReceiver {

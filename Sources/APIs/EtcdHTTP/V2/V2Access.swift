@@ -12,7 +12,9 @@ import EtcdAuth
 import EtcdFrontEnd
 import EtcdHTTPServer
 import EtcdNet
+import EtcdRequests
 import EtcdServer
+import EtcdStateMachine
 import Raft
 import RuntimeCore
 import Synchronization

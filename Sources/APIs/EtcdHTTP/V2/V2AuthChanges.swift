@@ -6,7 +6,8 @@ import EtcdFrontEnd
 import EtcdHTTPServer
 import EtcdNet
 import EtcdProto
-import EtcdServer
+import EtcdRequests
+import EtcdStateMachine
 import EtcdV2Store
 import RuntimeCore
 

@@ -4,7 +4,8 @@
 import EtcdAuth
 import EtcdFrontEnd
 import EtcdNet
-import EtcdServer
+import EtcdRequests
+import EtcdStateMachine
 import EtcdV2Store
 import JSON
 import RuntimeCore

@@ -1,7 +1,7 @@
 //  The paths of the v2 API's users and roles in the tree, and reading them from the local store.
 
 import EtcdAuth
-import EtcdServer
+import EtcdStateMachine
 import EtcdV2Store
 import RuntimeCore
 

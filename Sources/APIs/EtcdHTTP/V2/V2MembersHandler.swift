@@ -4,7 +4,9 @@ import EtcdFrontEnd
 import EtcdHTTPServer
 import EtcdMembership
 import EtcdNet
+import EtcdRequests
 import EtcdServer
+import EtcdStateMachine
 import JSON
 import Raft
 import RuntimeCore

@@ -2,6 +2,7 @@
 
 import EtcdHTTPServer
 import EtcdServer
+import EtcdStateMachine
 import EtcdV2Store
 import NIOCore
 import Raft

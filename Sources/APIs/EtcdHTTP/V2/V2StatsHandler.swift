@@ -2,7 +2,9 @@
 //  (Protocol/http-v2.md 6).
 
 import EtcdMembership
+import EtcdRequests
 import EtcdServer
+import EtcdStateMachine
 import JSON
 import Raft
 import RuntimeCore

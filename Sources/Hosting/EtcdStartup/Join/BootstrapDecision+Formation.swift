@@ -1,12 +1,13 @@
 //  The start of a member without data that asks its peers what to do: with
 //  `--initial-cluster-state auto`, or to return under a new id.
 
+import EtcdAdmission
 import EtcdConfig
+import EtcdDataDirectory
 import EtcdHTTPClient
 import EtcdHTTPServer
 import EtcdMembership
 import EtcdNet
-import EtcdServer
 import EtcdService
 import EtcdTransport
 import Logging

@@ -1,11 +1,12 @@
 //  The start of a member without data that joins a running cluster with `--join`.
 
+import EtcdAdmission
 import EtcdConfig
+import EtcdDataDirectory
 import EtcdHTTPClient
 package import EtcdMembership
 import EtcdNet
 import EtcdProto
-import EtcdServer
 import EtcdService
 import EtcdTransport
 import Logging

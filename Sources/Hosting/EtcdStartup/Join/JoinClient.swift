@@ -1,14 +1,16 @@
 //  Requests to the cluster of `--join`, over the client URLs of its members.
 
+import EtcdAdmission
 package import EtcdClient
 package import EtcdConfig
+import EtcdDataDirectory
 import EtcdGRPC
 import EtcdHTTPClient
 import EtcdMembership
 import EtcdNet
 import EtcdProto
-import EtcdServer
 import EtcdService
+import EtcdStateMachine
 import EtcdTLS
 import EtcdTransport
 import NIOCore

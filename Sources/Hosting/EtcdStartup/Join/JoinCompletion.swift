@@ -1,6 +1,8 @@
 //  Makes a voter of a learner that has added itself to its cluster.
 
+import EtcdAdmission
 package import EtcdConfig
+import EtcdDataDirectory
 import EtcdMembership
 import EtcdNet
 import EtcdProto

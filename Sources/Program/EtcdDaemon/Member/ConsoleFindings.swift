@@ -5,7 +5,9 @@ import EtcdDiagnosis
 import EtcdHTTP
 import EtcdMembership
 import EtcdProto
+import EtcdRequests
 import EtcdServer
+import EtcdStateMachine
 import NIOCore
 import NIOPosix
 import Raft

@@ -5,6 +5,7 @@ import EtcdBackup
 import EtcdBackupPolicy
 import EtcdConfig
 import EtcdPeerServices
+import EtcdRequests
 import EtcdServer
 import EtcdService
 import EtcdTransport

@@ -4,6 +4,7 @@ import EtcdAudit
 import EtcdBackend
 import EtcdBackupPolicy
 import EtcdConfig
+import EtcdDataDirectory
 import EtcdFrontEnd
 import EtcdGRPC
 import EtcdGRPCProxy
@@ -15,9 +16,11 @@ import EtcdMembership
 import EtcdNet
 import EtcdPeerServices
 import EtcdProto
+import EtcdRequests
 import EtcdServer
 import EtcdService
 import EtcdStartup
+import EtcdStateMachine
 import EtcdTransport
 import Logging
 import NIOCore

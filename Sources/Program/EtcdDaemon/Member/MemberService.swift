@@ -2,6 +2,7 @@
 
 import EtcdBackend
 import EtcdConfig
+import EtcdDataDirectory
 import EtcdFrontEnd
 import EtcdGRPC
 import EtcdHTTPClient
@@ -10,9 +11,11 @@ import EtcdLogging
 import EtcdMembership
 import EtcdNet
 import EtcdPeerServices
+import EtcdRequests
 import EtcdServer
 import EtcdService
 import EtcdStartup
+import EtcdStateMachine
 import EtcdTransport
 import Glibc
 import Logging

@@ -2,15 +2,18 @@
 
 import EtcdAuth
 import EtcdConfig
+import EtcdDataDirectory
 import EtcdHTTPClient
 import EtcdHTTPServer
 import EtcdLogging
 import EtcdMembership
 import EtcdNet
 import EtcdPeerServices
+import EtcdRequests
 import EtcdServer
 import EtcdService
 import EtcdStartup
+import EtcdStateMachine
 import EtcdTransport
 import Logging
 import NIOCore
@@ -158,7 +161,6 @@ struct MemberStart: Sendable {
     ) throws -> MemberComponents {
         let (mailboxes, threads, v2State) = (RoleMailboxes(), MemberThreads(), member.v2State)
         var configuration = ReplicaConfiguration(config, release: member.release)
-        configuration.startsFromBackup = member.startsFromBackup
         configuration.wasAhead = repair.record.wasAhead
         let replica = Replica(
             configuration: configuration,

@@ -3,7 +3,7 @@
 import EtcdFrontEnd
 import EtcdNet
 import EtcdPeerServices
-import EtcdServer
+import EtcdRequests
 import EtcdTransport
 import NIOCore
 import RuntimeCore

@@ -2,8 +2,10 @@
 
 import EtcdMVCC
 import EtcdPeerServices
+import EtcdRequests
 import EtcdServer
 import EtcdService
+import EtcdStateMachine
 import Logging
 import NIOCore
 import Raft

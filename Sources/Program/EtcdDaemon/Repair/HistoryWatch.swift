@@ -1,5 +1,7 @@
 //  Tells the operator about members that have another history than this one (History.md).
 
+import EtcdAdmission
+import EtcdDataDirectory
 import EtcdMembership
 import EtcdServer
 import EtcdService

@@ -1,10 +1,14 @@
 //  The state of a member's repair, and what it does beside the running member (Repair.md).
 
+import EtcdAdmission
 import EtcdConfig
+import EtcdDataDirectory
 import EtcdMembership
+import EtcdRequests
 import EtcdServer
 import EtcdService
 import EtcdStartup
+import EtcdStateMachine
 import EtcdTLS
 import EtcdTransport
 import Logging

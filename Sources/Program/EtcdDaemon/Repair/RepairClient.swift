@@ -1,14 +1,17 @@
 //  The requests of a member to its peers, about its files and theirs.
 
+import EtcdAdmission
 import EtcdClient
 import EtcdCommandLine
 import EtcdConfig
+import EtcdDataDirectory
 import EtcdHTTPClient
 import EtcdMVCC
 import EtcdMembership
 import EtcdProto
 import EtcdServer
 import EtcdStartup
+import EtcdStateMachine
 import EtcdTransport
 import NIOCore
 import NIOHTTP1

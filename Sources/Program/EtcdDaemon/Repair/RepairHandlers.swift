@@ -1,8 +1,11 @@
 //  What a member serves for repairs: to its peers, and to probes while it cannot serve clients.
 
+import EtcdAdmission
+import EtcdDataDirectory
 import EtcdHTTPServer
 import EtcdMembership
 import EtcdPeerServices
+import EtcdRequests
 import EtcdServer
 import EtcdStartup
 import EtcdTransport

@@ -1,8 +1,9 @@
 //  Executes the decisions of a repair in a start, while no role runs (Repair.md).
 
+import EtcdAdmission
 import EtcdConfig
+import EtcdDataDirectory
 import EtcdMembership
-import EtcdServer
 import EtcdStartup
 import EtcdTransport
 import Logging

@@ -1,6 +1,8 @@
 //  The threads of the roles (Threads.md).
 
+import EtcdDataDirectory
 import EtcdServer
+import EtcdStateMachine
 import EtcdWAL
 import Raft
 import RuntimeCore

@@ -5,6 +5,7 @@
 import EtcdBackend
 package import EtcdMembership
 import EtcdProto
+package import EtcdStateMachine
 package import Logging
 package import Raft
 package import RuntimeCore
@@ -123,9 +124,10 @@ package struct ApplyRole: Role {
         self.logger = logger
         applier = Applier(
             v3: v3, v2State: v2State, now: now, registry: registry, members: members,
-            status: status, logger: logger, maxLearners: settings.maxLearners, announcementID: nil,
+            logger: logger, maxLearners: settings.maxLearners,
             timer: ApplyTimer(
-                metrics: metrics, clock: clock, slowMilliseconds: settings.slowApplyMilliseconds,
+                metrics: metrics.applies, clock: clock,
+                slowMilliseconds: settings.slowApplyMilliseconds,
                 logger: logger))
         appliedIndex = start.index
         appliedTerm = start.term
@@ -301,6 +303,7 @@ package struct ApplyRole: Role {
         _ entries: [Entry], now: ClockReading, _ outputs: inout [ApplyOutput]
     ) {
         (applier.now, applier.announcementID) = (now, periodicProposals.announcementID)
+        applier.raft = (status.term, status.committed)
         applier.timer?.start()
         var position = 0
         while position < entries.count, !hasFailed {
@@ -341,8 +344,14 @@ package struct ApplyRole: Role {
             // Otherwise a start could take an older snapshot without v2 keys for one that etcd has
             // written after the downgrade (`V2State.rejectMembershipOnly`).
             case .downgrade: snapshots.force()
-            case .membership(let changes):
-                outputs += changes
+            case .membership(let change, let effect):
+                outputs.append(.consensus(.confChangeApplied(change, index: entry.index)))
+                switch effect {
+                case .remove(members.localID)?: outputs.append(.event(.removed))
+                case .add(let member)? where member.id == members.localID: break
+                case .update(let member)? where member.id == members.localID: break
+                default: if let effect { outputs.append(.peers(effect)) }
+                }
                 v3.holdsCommits = true
             case .compacting(let address, let response): compaction.wait(address, for: response)
             case .outgrewQuota: outgrewQuota = true

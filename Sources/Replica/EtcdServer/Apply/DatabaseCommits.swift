@@ -2,6 +2,7 @@
 //  everything that is pending.
 
 import EtcdBackend
+import EtcdStateMachine
 import Logging
 import RuntimeCore
 

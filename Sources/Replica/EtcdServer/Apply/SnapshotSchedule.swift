@@ -2,6 +2,7 @@
 //  are no longer needed.
 
 import EtcdMembership
+import EtcdStateMachine
 import Raft
 import RuntimeCore
 

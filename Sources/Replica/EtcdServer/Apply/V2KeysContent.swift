@@ -1,6 +1,7 @@
 //  Replaces the v2 keys of all members by those of the leader (V2Keys.md).
 
 import EtcdProto
+import EtcdStateMachine
 import Logging
 import Raft
 import RuntimeCore

@@ -5,6 +5,7 @@ import EtcdAuth
 import EtcdLease
 import EtcdMembership
 import EtcdProto
+import EtcdStateMachine
 import Raft
 import RuntimeCore
 

@@ -3,6 +3,7 @@
 
 import DequeModule
 import EtcdMVCC
+import EtcdStateMachine
 import RuntimeCore
 import Synchronization
 

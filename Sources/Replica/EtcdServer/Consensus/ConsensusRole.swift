@@ -4,6 +4,7 @@
 
 import DequeModule
 import EtcdProto
+import EtcdStateMachine
 package import Logging
 package import Raft
 package import RuntimeCore

@@ -2,6 +2,7 @@
 //  request timeout.
 
 import DequeModule
+import EtcdStateMachine
 import Raft
 import RuntimeCore
 

@@ -3,6 +3,7 @@
 
 import EtcdMembership
 import EtcdProto
+import EtcdStateMachine
 import EtcdV2Store
 import Raft
 import RuntimeCore

@@ -4,6 +4,7 @@
 import EtcdBackend
 import EtcdMVCC
 import EtcdProto
+import EtcdStateMachine
 import Logging
 import RuntimeCore
 import Synchronization

@@ -2,6 +2,7 @@
 
 import EtcdBackend
 import EtcdProto
+import EtcdStateMachine
 import Logging
 import RuntimeCore
 

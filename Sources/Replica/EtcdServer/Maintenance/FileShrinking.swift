@@ -1,6 +1,7 @@
 //  Shrinks the database file after compactions, in small steps between other commits.
 
 import EtcdBackend
+import EtcdStateMachine
 import Logging
 import RuntimeCore
 

@@ -2,6 +2,7 @@
 //  records.
 
 import EtcdMVCC
+import EtcdStateMachine
 import Logging
 import RuntimeCore
 

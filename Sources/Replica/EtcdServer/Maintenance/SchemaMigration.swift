@@ -2,6 +2,7 @@
 
 import EtcdBackend
 import EtcdMembership
+import EtcdStateMachine
 import Logging
 import Raft
 import RuntimeCore

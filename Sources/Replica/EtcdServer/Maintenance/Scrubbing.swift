@@ -3,6 +3,7 @@
 
 import Bolt
 import EtcdBackend
+import EtcdStateMachine
 import EtcdWAL
 import Logging
 import Raft

@@ -1,6 +1,7 @@
 //  Metrics of one replica (Protocol/operations.md 1).
 
 package import EtcdMembership
+package import EtcdStateMachine
 import EtcdV2Store
 import Raft
 package import RuntimeCore
@@ -16,7 +17,6 @@ package final class ReplicaMetrics: Sendable {
     /// Counts by the text of the reason.
     private let rejectedPromotions = Mutex<[String: UInt64]>([:])
     let snapshotsBeingApplied = Atomic<Int>(0)
-    package let slowApplies = Counter()
     package let walWrite = Histogram(first: 0.001, count: 14)
     package let walSync = Histogram(first: 0.001, count: 14)
     package let walWriteBytes = Counter()
@@ -67,7 +67,7 @@ package final class ReplicaMetrics: Sendable {
         text.counter(
             "etcd_server_slow_apply_total",
             "The total number of slow apply requests (likely overloaded from slow disk).",
-            slowApplies.total)
+            applies.slow.total)
         text.counter(
             "etcd_server_slow_read_indexes_total",
             "The total number of pending read indexes not in sync with leader's or timed out read "

@@ -2,6 +2,8 @@
 
 import DequeModule
 import EtcdBackend
+package import EtcdMembership
+import EtcdStateMachine
 package import Raft
 package import RuntimeCore
 import Synchronization

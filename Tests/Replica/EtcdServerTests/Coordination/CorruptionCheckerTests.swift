@@ -9,8 +9,11 @@ import Simulator
 import TestSupport
 import Testing
 
+@testable import EtcdDataDirectory
 @testable import EtcdMVCC
+@testable import EtcdRequests
 @testable import EtcdServer
+@testable import EtcdStateMachine
 
 /// Gives a procedure the hashes of the test, and records its queries.
 private struct ScriptedHashes {

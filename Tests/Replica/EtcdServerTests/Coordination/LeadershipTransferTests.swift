@@ -7,6 +7,7 @@ import Simulator
 import TestSupport
 import Testing
 
+@testable import EtcdRequests
 @testable import EtcdServer
 
 @Suite("Leadership transfer before a stop", .oneAtATime)

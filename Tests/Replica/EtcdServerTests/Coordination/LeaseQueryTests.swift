@@ -9,7 +9,9 @@ import Simulator
 import TestSupport
 import Testing
 
+@testable import EtcdRequests
 @testable import EtcdServer
+@testable import EtcdStateMachine
 
 /// Member 1 of three leads, and has lease 5 of ten seconds.
 @Suite("Lease queries", .oneAtATime)

@@ -7,7 +7,9 @@ import RuntimeCore
 import Simulator
 import TestSupport
 
+@testable import EtcdRequests
 @testable import EtcdServer
+@testable import EtcdStateMachine
 
 /// Tests provide the time, the replies of the replica and the responses of peers.
 final class ProcedureBench<Body: CoordinatedProcedure> {

@@ -8,7 +8,9 @@ import Simulator
 import TestSupport
 import Testing
 
+@testable import EtcdRequests
 @testable import EtcdServer
+@testable import EtcdStateMachine
 
 @Suite("Version monitor", .oneAtATime)
 struct VersionMonitorTests {

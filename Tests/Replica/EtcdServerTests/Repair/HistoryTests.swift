@@ -10,7 +10,10 @@ import Simulator
 import TestSupport
 import Testing
 
+@testable import EtcdDataDirectory
+@testable import EtcdRequests
 @testable import EtcdServer
+@testable import EtcdStateMachine
 
 @Suite("Histories", .oneAtATime)
 struct HistoryTests {

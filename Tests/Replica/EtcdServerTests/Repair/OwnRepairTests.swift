@@ -7,7 +7,9 @@ import RuntimeCore
 import TestSupport
 import Testing
 
+@testable import EtcdDataDirectory
 @testable import EtcdServer
+@testable import EtcdStateMachine
 
 @Suite("Repairs without peers", .oneAtATime)
 struct OwnRepairTests {

@@ -6,6 +6,8 @@ import RuntimeCore
 import TestSupport
 import Testing
 
+@testable import EtcdAdmission
+@testable import EtcdDataDirectory
 @testable import EtcdServer
 
 private let members = (1...3).map {

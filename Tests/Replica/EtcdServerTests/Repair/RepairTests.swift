@@ -8,7 +8,9 @@ import RuntimeCore
 import TestSupport
 import Testing
 
+@testable import EtcdDataDirectory
 @testable import EtcdServer
+@testable import EtcdStateMachine
 
 @Suite("Repair", .oneAtATime)
 struct RepairTests {

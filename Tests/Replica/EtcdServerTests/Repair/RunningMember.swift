@@ -9,7 +9,10 @@ import RuntimeCore
 import Simulator
 import TestSupport
 
+@testable import EtcdDataDirectory
+@testable import EtcdRequests
 @testable import EtcdServer
+@testable import EtcdStateMachine
 
 final class RunningMember {
     static let directory = DataDirectory(root: "/data", walDirectory: "")

@@ -10,7 +10,9 @@ import Simulator
 import TestSupport
 import Testing
 
+@testable import EtcdRequests
 @testable import EtcdServer
+@testable import EtcdStateMachine
 
 @Suite("Apply role", .oneAtATime)
 struct ApplyRoleTests {
@@ -96,19 +98,6 @@ struct ApplyRoleTests {
         #expect(!events(outputs).contains(.published))
         #expect(fixture.replica.members.local?.name == "old")
         #expect(fixture.replica.members.list.map(\.id) == [1, 2])
-    }
-
-    @Test("a restored member stops at an earlier start of itself", arguments: [1, 2])
-    func logFromBeforeRestore(member: Int) {
-        let fixture = ReplicaFixture()
-        var role = fixture.replica.makeApplyRole(v3: fixture.v3)
-        role.applier.startsFromBackup = true
-        let old = V2Request(
-            id: 5, method: .put, path: Bytes("/0/members/\(member)/attributes"),
-            value: Bytes("{\"name\":\"old\"}"))
-        _ = run(&role, [.entries([.v2(old, at: 1)])])
-        #expect(role.hasFailed == (member == 1))
-        #expect(fixture.replica.status.damage?.part == (member == 1 ? .log : nil))
     }
 
     @Test("an invalid entry stops the member, and no later one is applied")

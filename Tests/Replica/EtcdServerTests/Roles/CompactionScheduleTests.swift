@@ -10,6 +10,7 @@ import TestSupport
 import Testing
 
 @testable import EtcdServer
+@testable import EtcdStateMachine
 
 @Suite("Compaction schedule", .oneAtATime)
 struct CompactionScheduleTests {

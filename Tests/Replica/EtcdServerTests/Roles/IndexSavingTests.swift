@@ -9,6 +9,7 @@ import TestSupport
 import Testing
 
 @testable import EtcdServer
+@testable import EtcdStateMachine
 
 @Suite("Saving the key index", .oneAtATime)
 struct IndexSavingTests {

@@ -8,7 +8,9 @@ import Simulator
 import TestSupport
 import Testing
 
+@testable import EtcdRequests
 @testable import EtcdServer
+@testable import EtcdStateMachine
 
 /// The consensus role of member 1 of three, with a fast disk. Tests provide the messages of the
 /// others.

@@ -8,7 +8,9 @@ import Simulator
 import TestSupport
 import Testing
 
+@testable import EtcdDataDirectory
 @testable import EtcdServer
+@testable import EtcdStateMachine
 
 /// A role with an empty log.
 private final class LogBench {

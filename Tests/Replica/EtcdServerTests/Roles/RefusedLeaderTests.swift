@@ -6,6 +6,7 @@ import TestSupport
 import Testing
 
 @testable import EtcdServer
+@testable import EtcdStateMachine
 
 @Suite("A leader that refuses connections", .oneAtATime)
 struct RefusedLeaderTests {

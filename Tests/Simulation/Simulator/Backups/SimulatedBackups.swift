@@ -1,6 +1,7 @@
 //  Scheduled backups by the production code in each process, into a store with faults.
 
 import EtcdBackupPolicy
+import EtcdRequests
 import EtcdServer
 import Logging
 import Raft

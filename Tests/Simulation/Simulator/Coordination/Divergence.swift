@@ -4,7 +4,9 @@ import EtcdBackend
 import EtcdMVCC
 import EtcdMembership
 import EtcdProto
+import EtcdRequests
 import EtcdServer
+import EtcdStateMachine
 import Raft
 import RuntimeCore
 

@@ -1,5 +1,6 @@
 //  The decision whether a process is the member, in the state of the cluster at each start.
 
+import EtcdAdmission
 import EtcdMembership
 import EtcdServer
 import Raft

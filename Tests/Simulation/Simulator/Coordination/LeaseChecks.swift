@@ -1,6 +1,8 @@
 //  Lease requests of clients and peers, and when a member may answer them.
 
+import EtcdRequests
 import EtcdServer
+import EtcdStateMachine
 import Raft
 import RuntimeCore
 

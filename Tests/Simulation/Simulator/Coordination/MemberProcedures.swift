@@ -1,6 +1,7 @@
 //  The procedures that the daemon runs at a start, in the background and before a stop.
 
 import EtcdMembership
+import EtcdRequests
 import EtcdServer
 import Raft
 import RuntimeCore

@@ -2,7 +2,8 @@
 
 import EtcdMembership
 import EtcdProto
-import EtcdServer
+import EtcdRequests
+import EtcdStateMachine
 import Raft
 import RuntimeCore
 

@@ -1,6 +1,7 @@
 //  Runs the procedures that query a replica or its peers in simulated processes.
 
-import EtcdServer
+import EtcdRequests
+import EtcdStateMachine
 import Logging
 import RuntimeCore
 import TestSupport

@@ -1,7 +1,10 @@
 //  Damages the synced files of one member, or of a minority, and checks that it does not stay.
 
+import EtcdAdmission
 import EtcdBackend
+import EtcdDataDirectory
 import EtcdServer
+import EtcdStateMachine
 import Raft
 import RuntimeCore
 import TestSupport

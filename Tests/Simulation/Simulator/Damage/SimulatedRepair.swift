@@ -1,8 +1,12 @@
 //  What `MemberRepair` is in the daemon: it executes the production decisions and file operations.
 
+import EtcdAdmission
 import EtcdBackend
+import EtcdDataDirectory
 import EtcdMembership
+import EtcdRequests
 import EtcdServer
+import EtcdStateMachine
 import Raft
 import RuntimeCore
 import TestSupport

@@ -1,6 +1,6 @@
 //  Crashes and I/O errors at any operation of a member's disk.
 
-import EtcdServer
+import EtcdDataDirectory
 import RuntimeCore
 import TestSupport
 

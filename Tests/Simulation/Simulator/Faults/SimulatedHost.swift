@@ -1,6 +1,7 @@
 //  Tasks beside the roles of a replica: their timers, and their requests to members.
 
-import EtcdServer
+import EtcdRequests
+import EtcdStateMachine
 import RuntimeCore
 
 /// The process in which a task runs. Nothing happens in it during a pause, or after its end.

@@ -1,6 +1,7 @@
 //  Members with slow disks or priorities, and the check that the leadership settles on the best.
 
 import EtcdMembership
+import EtcdRequests
 import EtcdServer
 import Raft
 import RuntimeCore

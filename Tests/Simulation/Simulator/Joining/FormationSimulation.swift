@@ -1,7 +1,8 @@
 //  Machines with `--initial-cluster-state auto` that start, pause, crash and lose their disks.
 
+import EtcdAdmission
+import EtcdDataDirectory
 import EtcdMembership
-import EtcdServer
 import Raft
 import RuntimeCore
 import TestSupport

@@ -1,8 +1,11 @@
 //  The responses of the cluster to a newcomer, and the checks of the changes that it requests.
 
+import EtcdAdmission
 import EtcdMembership
 import EtcdProto
+import EtcdRequests
 import EtcdServer
+import EtcdStateMachine
 import Raft
 import RuntimeCore
 

@@ -1,7 +1,10 @@
 //  A process that joins the cluster with the production procedures of `--join` and `--replace`.
 
+import EtcdAdmission
+import EtcdDataDirectory
 import EtcdMembership
 import EtcdServer
+import EtcdStateMachine
 import Logging
 import Raft
 import RuntimeCore

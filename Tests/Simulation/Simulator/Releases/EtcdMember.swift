@@ -4,6 +4,7 @@
 import EtcdMembership
 import EtcdProto
 import EtcdServer
+import EtcdStateMachine
 import EtcdV2Store
 import Raft
 import RuntimeCore

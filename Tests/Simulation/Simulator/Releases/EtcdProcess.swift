@@ -1,7 +1,9 @@
 //  The boundary at which production code in a member of etcd receives and returns what etcd would.
 
 import EtcdBackend
+import EtcdDataDirectory
 import EtcdServer
+import EtcdStateMachine
 import Raft
 import RuntimeCore
 import TestSupport

@@ -3,7 +3,8 @@
 
 import EtcdMembership
 import EtcdProto
-import EtcdServer
+import EtcdRequests
+import EtcdStateMachine
 import Raft
 import RuntimeCore
 

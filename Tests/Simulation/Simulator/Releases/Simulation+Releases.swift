@@ -1,7 +1,9 @@
 //  The part of a run in which members change their releases, and its end.
 
 import EtcdMembership
+import EtcdRequests
 import EtcdServer
+import EtcdStateMachine
 import EtcdV2Store
 import Raft
 import RuntimeCore

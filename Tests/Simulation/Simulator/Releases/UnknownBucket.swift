@@ -2,7 +2,7 @@
 //  stay as they are, also those of a received database, and have no effect.
 
 import EtcdBackend
-import EtcdServer
+import EtcdStateMachine
 import Raft
 import RuntimeCore
 import TestSupport

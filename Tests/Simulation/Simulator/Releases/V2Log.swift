@@ -1,7 +1,7 @@
 //  The places of v2 requests in the log, and the v2 keys that it determines.
 
 import EtcdProto
-import EtcdServer
+import EtcdStateMachine
 import EtcdV2Store
 import Raft
 import RuntimeCore

@@ -2,7 +2,9 @@
 //  who cancels downgrades.
 
 import EtcdMembership
+import EtcdRequests
 import EtcdServer
+import EtcdStateMachine
 import Raft
 import RuntimeCore
 

@@ -1,0 +1,216 @@
+//  The steps by which a member without data becomes a learner of a running cluster.
+
+import EtcdDataDirectory
+import EtcdMembership
+import Raft
+import RuntimeCore
+
+/// Decides the next step from surveys of the cluster, so that any start continues an interrupted
+/// one. Has no clock and no I/O.
+///
+/// No step changes the cluster before the newcomer and the running voters have connected to each
+/// other, and before the member to replace is known to be lost.
+struct JoinPlan: Sendable {
+    enum Step: Sendable, Hashable {
+        /// Make another survey; the text says why.
+        case wait(String)
+        /// Remove a member that stands in the way of this one.
+        case remove(Member)
+        /// Add this member as a learner.
+        case add
+        /// Add this member as a voter in place of the removed one: there is no room for a learner.
+        case addVoter
+        /// Start as this member, which an operator or an earlier start has added as a voter.
+        case start(Member)
+    }
+
+    /// How much longer than `ClusterView.silenceMilliseconds` a join waits for its connections. A
+    /// voter that has just failed counts as running for that time, and must not make the join fail.
+    private static let linkGraceMilliseconds: UInt64 = 3_000
+    /// Another learner that has not become a voter within this time is assumed to be a permanent
+    /// one. If it is in fact catching up to replace the same member, it later finds the vacancy
+    /// filled.
+    private static let learnerObservationMilliseconds: UInt64 = 10_000
+
+    private let name: String
+    private let peerURLs: [String]
+    /// Name or id of the lost member; empty for none.
+    private let replaces: String
+    private let maxLearners: Int
+    /// Whether this member is to become a voter.
+    private let promotes: Bool
+    /// Must be durable before a step changes the cluster.
+    private(set) var replacement: Replacement?
+    private var view: ClusterView
+    private var unlinkedSince: Instant?
+    /// The time at which each other learner was seen first.
+    private var learnersSince: [MemberID: Instant] = [:]
+    /// Successive surveys in which the leader could be reached, but gave no report.
+    private var missingReports = 0
+    private var removesFirst = false
+
+    /// - Parameter replacement: the record of an earlier start.
+    init(
+        name: String, peerURLs: [String], replaces: String, replacement: Replacement?,
+        maxLearners: Int, promotes: Bool = true, electionMilliseconds: UInt64
+    ) {
+        self.name = name
+        self.peerURLs = peerURLs
+        self.replaces = replaces
+        self.replacement = replacement
+        self.maxLearners = maxLearners
+        self.promotes = promotes
+        view = ClusterView(electionMilliseconds: electionMilliseconds)
+    }
+
+    /// Reports that the cluster adds no learner while a member is down.
+    ///
+    /// - Returns: true if the plan changes: it now removes the lost member first.
+    mutating func additionWasRejected() -> Bool {
+        defer { removesFirst = true }
+        return replacement != nil && !removesFirst
+    }
+
+    mutating func nextStep(_ survey: JoinSurvey) throws(BootstrapError) -> Step {
+        view.add(survey)
+        let members = survey.members
+        let lost = try lostMember(among: members)
+        let remnant = members.first(where: isRemnant)
+        let others = members.filter { $0 != lost && $0 != remnant }
+        let added = others.first(where: hasOwnAddress)
+        try checkUnique(among: others)
+        if let lost, view.state(of: lost.id) == .running {
+            throw BootstrapError(
+                description: "--replace: member \(lost.title) is running. Stop it first, or omit "
+                    + "--replace to add a further member")
+        }
+        if let owner = added ?? remnant, view.state(of: owner.id) == .running {
+            throw BootstrapError(
+                description: "member \(owner.title) is running with the peer URLs of this one; set "
+                    + "another --initial-advertise-peer-urls")
+        }
+        if let added { return .start(added) }
+        if let problem = view.linkProblem(replacing: lost?.id) {
+            let since = unlinkedSince ?? survey.time
+            unlinkedSince = since
+            let timeout = view.silenceMilliseconds + Self.linkGraceMilliseconds
+            if survey.time < since.advanced(byMilliseconds: timeout) { return .wait(problem) }
+            throw BootstrapError(description: problem)
+        }
+        unlinkedSince = nil
+        let learners = others.filter(\.isLearner)
+        let isFull = learners.count >= maxLearners
+        if isFull, let reason = try obstacle(learners, replacing: lost, survey) {
+            return .wait(reason)
+        }
+        // The voters have just connected to this process at the address of that learner, which
+        // proves that the learner no longer runs there.
+        if let remnant { return .remove(remnant) }
+        guard let lost else { return isFull ? .addVoter : .add }
+        let isLinked = survey.links[survey.leader]?.outbound == true
+        missingReports = isLinked && survey.reports[survey.leader] == nil ? missingReports + 1 : 0
+        if missingReports == 3 { throw BootstrapError(description: view.doubt(about: lost)) }
+        guard view.state(of: lost.id) == .lost else { return .wait(view.doubt(about: lost)) }
+        replacement = Replacement(
+            setting: replaces, lost: lost.id, voters: others.count { !$0.isLearner } + 1)
+        // Normally this member joins as a learner, and removes the lost member when it has caught
+        // up. If it cannot join as a learner beside the lost member, it must remove that one now.
+        let mustRemove = removesFirst || isFull || !survey.hasLearners
+        return mustRemove || lost.isLearner || hasOwnAddress(lost) ? .remove(lost) : .add
+    }
+
+    /// Returns why this member cannot join while `learners` leave no room for a further one; `nil`
+    /// if it can take the place of a lost voter without having been a learner.
+    private mutating func obstacle(
+        _ learners: [Member], replacing lost: Member?, _ survey: JoinSurvey
+    )
+        throws(BootstrapError) -> String?
+    {
+        if learners.count > maxLearners {
+            throw BootstrapError(
+                description:
+                    "the cluster has the learners \(list(learners)), but --max-learners is "
+                    + "\(maxLearners) here. Set the value that the other members have")
+        }
+        let isVacant =
+            lost.map { !$0.isLearner }
+            ?? Replacement.hasVacancy(among: survey.members, after: replacement)
+        guard promotes, !replaces.isEmpty, isVacant else {
+            let voter =
+                ". To join as a voter at once, which counts for the majority before it has caught "
+                + "up, run etcdctl member add \(name) --peer-urls="
+                + "\(peerURLs.joined(separator: ",")) and start again"
+            return "--max-learners is \(maxLearners), and the learners are [\(list(learners))]: "
+                + JoinFailure.otherLearner + (promotes ? voter : "")
+        }
+        for id in learners.map(\.id) where learnersSince[id] == nil {
+            learnersSince[id] = survey.time
+        }
+        let recent = learners.first {
+            survey.time
+                < (learnersSince[$0.id] ?? survey.time)
+                .advanced(byMilliseconds: Self.learnerObservationMilliseconds)
+        }
+        return recent.map { "--replace: checking that member \($0.title) remains a learner" }
+    }
+
+    /// Returns the member to replace, or `nil` if there is none or it has been removed.
+    private func lostMember(among members: [Member]) throws(BootstrapError) -> Member? {
+        if replaces.isEmpty { return nil }
+        let found = members.filter {
+            ($0.name == replaces || "\($0.id)" == replaces) && !isRemnant($0)
+        }
+        if found.count > 1 {
+            throw BootstrapError(
+                description: "--replace: several members have the name \(replaces); set the id of "
+                    + "the lost one: \(list(found))")
+        }
+        // An unknown name is an error, unless the member has been removed already. If a voter has
+        // the peer URLs of this member, it either has filled the vacancy or is reported by
+        // `checkUnique`.
+        if found.isEmpty, replaces != name,
+            !members.contains(where: { !$0.isLearner && hasOwnAddress($0) }),
+            !Replacement.hasVacancy(among: members, after: replacement)
+        {
+            throw BootstrapError(
+                description: "--replace: the cluster has no member \(replaces), only "
+                    + "\(list(members)). Correct the name, or if it has been replaced already, "
+                    + "omit --replace to add a further member")
+        }
+        return found.first
+    }
+
+    private func checkUnique(among others: [Member]) throws(BootstrapError) {
+        if let own = others.first(where: isFormerSelf) {
+            throw BootstrapError(
+                description: "member \(own.title) has the peer URLs of this one, whose data "
+                    + "directory is empty. If its data is elsewhere, mount it or set --data-dir. "
+                    + "If it has lost its data, add --replace \(own.name); if this is another "
+                    + "member, set another --initial-advertise-peer-urls")
+        }
+        if let twin = others.first(where: { $0.name == name }) {
+            throw BootstrapError(
+                description: "the cluster already has a member \(twin.title). If it is lost, add "
+                    + "--replace \(name); otherwise set another --name")
+        }
+    }
+
+    private func hasOwnAddress(_ member: Member) -> Bool {
+        member.peerURLs.contains(where: peerURLs.contains)
+    }
+
+    /// Whether this is a voter that has run at the address of this member.
+    private func isFormerSelf(_ member: Member) -> Bool {
+        member.isStarted && !member.isLearner && hasOwnAddress(member)
+    }
+
+    /// Whether an earlier start has added this learner. Its data is lost, and its id must not be
+    /// used again: the leader may already have sent it entries that it will not send twice.
+    private func isRemnant(_ member: Member) -> Bool {
+        member.isLearner && hasOwnAddress(member)
+    }
+
+    private func list(_ members: [Member]) -> String {
+        members.map(\.title).joined(separator: ", ")
+    }
+}

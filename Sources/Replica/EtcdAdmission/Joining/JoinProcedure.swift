@@ -1,0 +1,203 @@
+//  The decisions of a start without data that joins a running cluster with `--join`.
+
+package import EtcdDataDirectory
+package import EtcdMembership
+package import Logging
+package import Raft
+package import RuntimeCore
+
+/// Executes the steps of `JoinPlan`, and tries one endpoint after the other while errors are
+/// temporary.
+///
+/// No log exists until the procedure has finished: if the start fails, the next one continues.
+package struct JoinProcedure: Procedure {
+    package typealias Step = ProcedureStep<Query, Result<Admission, BootstrapError>>
+
+    package enum Query: Sendable {
+        /// Send the following requests to the first of `endpoints`. Response: `done`.
+        case connect(attempt: Int)
+        /// Response: `survey`.
+        case survey
+        /// Check that this release can join the members at these peer URLs, and make the record
+        /// durable. Response: `done`.
+        case prepare(peerURLs: [String], Replacement?)
+        /// Response: `done`.
+        case remove(MemberID)
+        /// Add a member with the own peer URLs. Response: `added`.
+        case add(isLearner: Bool)
+        /// Read the members of a cluster that has no leader. Response: `leaderless`.
+        case readLeaderless(attempt: Int)
+    }
+
+    package enum Event: ProcedureEvent {
+        case wake
+        case done
+        case survey(JoinSurvey)
+        case added(Member, RunningCluster)
+        /// `nil` if the cluster has a leader, or does not respond.
+        case leaderless(RunningCluster?)
+        case failed(JoinFailure)
+    }
+
+    /// The member as which this process starts.
+    package struct Admission: Sendable {
+        package let member: Member
+        package let cluster: RunningCluster
+        /// Whether no survey has shown that no other process runs as this member.
+        package var mayBeRunning = false
+    }
+
+    private enum Phase {
+        case disconnected, connecting, paused, surveying, adding
+        case preparingRemoval(Member)
+        case preparingAddition(isLearner: Bool)
+        case removing(Member)
+        case readingLeaderless(after: String)
+    }
+
+    /// At one a second, enough for an election, for the five seconds for which etcd requires
+    /// members to be connected before a change, and for the check that a member is lost.
+    private static let pausesMax = 25
+
+    package private(set) var wakeAt: Instant?
+
+    private let newcomer: Newcomer
+    private let logger: Logger
+    private var plan: JoinPlan
+    private var phase = Phase.disconnected
+    private var failures = 0
+    private var pauses = 0
+    /// The reason of the last pause.
+    private var obstacle = ""
+
+    /// - Parameter replacement: the record of an earlier start.
+    package init(_ newcomer: Newcomer, replacement: Replacement?, logger: Logger) {
+        self.newcomer = newcomer
+        self.logger = logger
+        plan = JoinPlan(
+            name: newcomer.name, peerURLs: newcomer.peerURLs, replaces: newcomer.replaces,
+            replacement: replacement, maxLearners: newcomer.maxLearners,
+            promotes: newcomer.promotes,
+            electionMilliseconds: newcomer.electionMilliseconds)
+    }
+
+    package mutating func run(_ event: Event, now: Instant) -> Step {
+        wakeAt = nil
+        do throws(BootstrapError) {
+            return try handle(event, at: now)
+        } catch {
+            return .finish(.failure(error))
+        }
+    }
+
+    private mutating func handle(_ event: Event, at now: Instant) throws(BootstrapError) -> Step {
+        switch (phase, event) {
+        case (.disconnected, .wake):
+            phase = .connecting
+            return .ask(.connect(attempt: failures))
+        case (.connecting, .done), (.paused, .wake):
+            return survey()
+        case (.surveying, .survey(let survey)):
+            return try follow(survey, at: now)
+        case (.preparingRemoval(let member), .done):
+            phase = .removing(member)
+            return .ask(.remove(member.id))
+        case (.preparingAddition(let isLearner), .done):
+            phase = .adding
+            return .ask(.add(isLearner: isLearner))
+        case (.removing(let member), .done):
+            logger.info(
+                member.id == plan.replacement?.lost
+                    ? "removed the lost member" : "removed the entry of an earlier start",
+                metadata: ["removed-member-id": "\(member.id)", "name": "\(member.name)"])
+            return survey()
+        case (.adding, .added(let member, let cluster)):
+            return .finish(.success(Admission(member: member, cluster: cluster)))
+        case (_, .failed(let failure)):
+            if case .adding = phase, failure.isUnhealthyCluster, plan.additionWasRejected() {
+                return survey()
+            }
+            let text = "--join \(newcomer.endpoints.joined(separator: ",")): \(failure)"
+            guard failure.isTemporary else { throw BootstrapError(description: text) }
+            phase = .readingLeaderless(after: text)
+            return .ask(.readLeaderless(attempt: failures))
+        case (.readingLeaderless(let text), .leaderless(let cluster)):
+            var reason = text
+            if let cluster, let member = awaitedVoter(in: cluster) {
+                if !mayBeLost(member) {
+                    return .finish(
+                        .success(Admission(member: member, cluster: cluster, mayBeRunning: true)))
+                }
+                reason +=
+                    ". Member \(member.id) has the peer URLs of this one and no name; if it was "
+                    + "added for this one and has never run, omit --replace"
+            }
+            failures += 1
+            return try pause(.disconnected, because: reason, at: now)
+        default:
+            preconditionFailure("\(event) is no response in the phase \(phase)")
+        }
+    }
+
+    private mutating func survey() -> Step {
+        phase = .surveying
+        return .ask(.survey)
+    }
+
+    private mutating func follow(_ survey: JoinSurvey, at now: Instant) throws(BootstrapError)
+        -> Step
+    {
+        switch try plan.nextStep(survey) {
+        case .wait(let reason):
+            return try pause(.paused, because: reason, at: now)
+        case .start(let member):
+            return .finish(.success(Admission(member: member, cluster: survey.cluster)))
+        case .remove(let member):
+            phase = .preparingRemoval(member)
+        case .addVoter:
+            phase = .preparingAddition(isLearner: false)
+        case .add:
+            guard survey.hasLearners || newcomer.promotes else {
+                throw BootstrapError(
+                    description: "--auto-promote-learners=false: a cluster at version 3.3 has "
+                        + "no learners. Raise its version, or omit the setting to add a voter")
+            }
+            phase = .preparingAddition(isLearner: true)
+        }
+        let reachable = survey.members.filter { survey.links[$0.id]?.outbound == true }
+        return .ask(.prepare(peerURLs: reachable.flatMap(\.peerURLs), plan.replacement))
+    }
+
+    /// Returns the voter at this address that has never run. A cluster without a leader may need it
+    /// for its quorum, and until then no survey succeeds.
+    private func awaitedVoter(in cluster: RunningCluster) -> Member? {
+        cluster.members.first {
+            Set($0.peerURLs) == Set(newcomer.peerURLs) && !$0.isStarted && !$0.isLearner
+        }
+    }
+
+    /// Whether a voter without a name may be the lost member, whose publication the list lacks. Its
+    /// id must not be used again, because it has voted and acknowledged entries. Only the record of
+    /// an earlier start tells the two apart.
+    private func mayBeLost(_ member: Member) -> Bool {
+        !newcomer.replaces.isEmpty && plan.replacement?.lost ?? member.id == member.id
+    }
+
+    /// Waits a second, or ends the start if it has waited too often.
+    private mutating func pause(_ next: Phase, because reason: String, at now: Instant)
+        throws(BootstrapError) -> Step
+    {
+        pauses += 1
+        // The check that a member is lost takes longer with a long election timeout.
+        if pauses > Self.pausesMax + Int(clamping: newcomer.electionMilliseconds / 1_000) {
+            throw BootstrapError(description: reason)
+        }
+        if reason != obstacle {
+            logger.warning("cannot join yet", metadata: ["error": "\(reason)"])
+        }
+        obstacle = reason
+        phase = next
+        wakeAt = now.advanced(byMilliseconds: 1_000)
+        return .wait
+    }
+}

@@ -1,0 +1,50 @@
+//  The settings of a process that joins, and the cluster that it finds.
+
+package import EtcdDataDirectory
+import EtcdMembership
+
+/// A process that is started with `--join`.
+package struct Newcomer: Sendable {
+    package let name: String
+    package let peerURLs: [String]
+    /// Client URLs of members of the cluster.
+    package let endpoints: [String]
+    /// Name or id of the lost member; empty for none.
+    package let replaces: String
+    /// Whether it becomes a voter as soon as it has caught up.
+    let promotes: Bool
+    let maxLearners: Int
+    let electionMilliseconds: UInt64
+
+    package init(
+        name: String, peerURLs: [String], endpoints: [String], replaces: String, promotes: Bool,
+        maxLearners: Int, electionMilliseconds: UInt64
+    ) {
+        self.name = name
+        self.peerURLs = peerURLs
+        self.endpoints = endpoints
+        self.replaces = replaces
+        self.promotes = promotes
+        self.maxLearners = maxLearners
+        self.electionMilliseconds = electionMilliseconds
+    }
+
+    /// Returns the client URLs of other members. Each attempt begins with another one.
+    ///
+    /// - Parameters:
+    ///   - known: those to try before the ones of `--join`.
+    ///   - own: the client URLs of this process.
+    package func endpoints(attempt: Int, known: [String], own: [String]) throws(BootstrapError)
+        -> [String]
+    {
+        let all = (known + endpoints.filter { !known.contains($0) }).filter { !own.contains($0) }
+        guard !all.isEmpty else {
+            throw BootstrapError(
+                description: endpoints.isEmpty
+                    ? "no voter with other client URLs is connected"
+                    : "--join has only the client URLs of this member")
+        }
+        let first = attempt % all.count
+        return Array(all[first...] + all[..<first])
+    }
+}

@@ -1,0 +1,174 @@
+//  The decisions on the way of a learner that has joined with `--join` to a voter.
+
+package import EtcdDataDirectory
+import EtcdMembership
+package import EtcdProto
+package import EtcdServer
+package import Logging
+package import Raft
+package import RuntimeCore
+
+/// Waits until the member has caught up, and then executes the steps of `PromotionPlan`. A restart
+/// continues: only learners have anything left to do.
+///
+/// The outcome is true if the member is a voter; the caller then removes the `ReplacementFile`. It
+/// is false if the member has caught up and is to remain a learner.
+package struct PromotionProcedure: Procedure {
+    package typealias Step = ProcedureStep<Query, Bool>
+
+    package enum Query: Sendable {
+        /// Send the following requests to the first of `Newcomer.endpoints`. Response: `done`.
+        case connect(attempt: Int, known: [String])
+        /// Request the status of a voter. Response: `status`.
+        case status
+        /// Response: `replacement`.
+        case readReplacement
+        /// Response: `survey`.
+        case survey
+        /// Response: `done`.
+        case remove(MemberID)
+        /// Response: `done`.
+        case promote(MemberID)
+        /// The member has not caught up after so many seconds. No response.
+        case progress(applied: LogIndex, StatusResponse, seconds: Int)
+    }
+
+    package enum Event: ProcedureEvent {
+        case wake
+        case done
+        case status(StatusResponse)
+        case replacement(Replacement?)
+        case survey(JoinSurvey)
+        /// The error, with advice.
+        case failed(String)
+    }
+
+    private enum Phase {
+        case starting, disconnected, connecting
+        case catchingUp(CatchUp, seconds: Int)
+        /// The leader may have changed while the member caught up.
+        case reconnecting
+        case readingReplacement
+        /// The reason of the last pause is logged once.
+        case surveying(PromotionPlan, obstacle: String)
+        case removing(Member, PromotionPlan, obstacle: String)
+        case promoting
+    }
+
+    private static let pauseMilliseconds: UInt64 = 1_000
+    private static let pauseAfterFailureMilliseconds: UInt64 = 4_000
+
+    package private(set) var wakeAt: Instant?
+
+    private let newcomer: Newcomer
+    private let replica: Replica
+    private let logger: Logger
+    private let isConnected: @Sendable (MemberID) -> Bool
+    private var phase = Phase.starting
+    private var failures = 0
+    private var lastFailure = ""
+
+    package init(
+        _ newcomer: Newcomer, replica: Replica, logger: Logger,
+        isConnected: @escaping @Sendable (MemberID) -> Bool
+    ) {
+        self.newcomer = newcomer
+        self.replica = replica
+        self.logger = logger
+        self.isConnected = isConnected
+    }
+
+    private var local: MemberID { replica.members.localID }
+
+    package mutating func run(_ event: Event, now: Instant) -> Step {
+        wakeAt = nil
+        switch (phase, event) {
+        case (.starting, .wake): pause(.disconnected, at: now)
+        case (.disconnected, .wake): return unlessVoter(connection, .connecting)
+        case (.catchingUp, .wake): return unlessVoter(.status, phase)
+        case (.surveying, .wake): return unlessVoter(.survey, phase)
+        case (.connecting, .done):
+            return unlessVoter(.status, .catchingUp(CatchUp(), seconds: 0))
+        case (.catchingUp(var catchUp, let seconds), .status(let cluster)):
+            let applied = replica.status.applied
+            let hasCaughtUp = catchUp.check(
+                applied: applied, committed: LogIndex(cluster.raftIndex))
+            if hasCaughtUp, replica.members.local?.isStarted == true {
+                return unlessVoter(connection, .reconnecting)
+            }
+            pause(.catchingUp(catchUp, seconds: seconds + 1), at: now)
+            return .ask(.progress(applied: applied, cluster, seconds: seconds + 1))
+        case (.reconnecting, .done):
+            if newcomer.promotes { return unlessVoter(.readReplacement, .readingReplacement) }
+            logger.info(
+                "caught up with the cluster; remaining a learner",
+                metadata: ["to-promote": "etcdctl member promote \(local)"])
+            return .finish(false)
+        case (.readingReplacement, .replacement(let replacement)):
+            let plan = PromotionPlan(
+                local: local, replacement: replacement,
+                electionMilliseconds: newcomer.electionMilliseconds)
+            return unlessVoter(.survey, .surveying(plan, obstacle: ""))
+        case (.surveying(var plan, let obstacle), .survey(let survey)):
+            guard survey.cluster.clusterID == replica.members.clusterID else {
+                return run(.failed("--join has a client URL of another cluster"), now: now)
+            }
+            switch plan.nextStep(survey) {
+            case .wait(let reason):
+                warn(reason, unless: obstacle)
+                pause(.surveying(plan, obstacle: reason), at: now)
+            case .remove(let lost):
+                phase = .removing(lost, plan, obstacle: obstacle)
+                return .ask(.remove(lost.id))
+            case .promote:
+                phase = .promoting
+                return .ask(.promote(local))
+            }
+        case (.removing(let lost, let plan, let obstacle), .done):
+            logger.info(
+                "removed the lost member",
+                metadata: ["removed-member-id": "\(lost.id)", "name": "\(lost.name)"])
+            return unlessVoter(.survey, .surveying(plan, obstacle: obstacle))
+        case (.promoting, .done):
+            logger.info(
+                "caught up with the cluster; promoted to a voter",
+                metadata: ["local-member-id": "\(local)"])
+            return .finish(true)
+        case (_, .failed(let text)):
+            warn(text, unless: lastFailure)
+            lastFailure = text
+            failures += 1
+            phase = .disconnected
+            wakeAt = now.advanced(byMilliseconds: Self.pauseAfterFailureMilliseconds)
+        default:
+            preconditionFailure("\(event) is no response in the phase \(phase)")
+        }
+        return .wait
+    }
+
+    /// Makes a query, or ends if the log shows that the member is a voter: an operator may have
+    /// promoted it, and a cluster without learners has added it as one.
+    private mutating func unlessVoter(_ query: Query, _ next: Phase) -> Step {
+        if replica.members.local?.isLearner == false { return .finish(true) }
+        phase = next
+        return .ask(query)
+    }
+
+    /// Prefers the leader: other members of etcd cannot forward a promotion if there are users.
+    private var connection: Query {
+        let leader = replica.status.leader
+        let running = replica.members.list.filter { !$0.isLearner && isConnected($0.id) }
+        let known = running.filter { $0.id == leader } + running.filter { $0.id != leader }
+        return .connect(attempt: failures, known: known.flatMap(\.clientURLs))
+    }
+
+    private mutating func pause(_ next: Phase, at now: Instant) {
+        phase = next
+        wakeAt = now.advanced(byMilliseconds: Self.pauseMilliseconds)
+    }
+
+    private func warn(_ reason: String, unless reported: String) {
+        if reason == reported { return }
+        logger.warning("cannot become a voter yet", metadata: ["error": "\(reason)"])
+    }
+}

@@ -1,0 +1,141 @@
+//  The database at start: selects the file, checks that it matches the log, and adds missing
+//  membership records (Protocol/peer-and-disk.md 4.3).
+
+import EtcdBackend
+import EtcdMVCC
+package import EtcdMembership
+package import EtcdStateMachine
+package import Raft
+package import RuntimeCore
+
+extension DataDirectory {
+    package var database: String { "\(snapshots)/db" }
+}
+
+extension Bootstrap {
+    /// Opens the database that belongs to the newest snapshot of the log, or creates an empty one.
+    ///
+    /// - Parameters:
+    ///   - snapshot: the newest usable snapshot, or one of index 0.
+    ///   - committed: the committed entries after it, which may show the identity of the history.
+    ///   - cluster: the membership of that snapshot, for a database of an older release that has
+    ///     none.
+    ///   - savesIndex: whether the key index is saved for the next start, and used.
+    ///   - willReplace: called if a received database is about to replace the current one, with the
+    ///     applied index of the latter.
+    package static func openV3State(
+        _ directory: DataDirectory, in fileSystem: any FileSystem & Sendable,
+        snapshot: SnapshotMetadata, committed: ArraySlice<Entry> = [], cluster: Cluster,
+        settings: V3State.Settings,
+        random: RandomSource, savesIndex: Bool = true,
+        willReplace: (LogIndex) -> Void = { _ in }
+    ) throws(BootstrapError) -> V3State {
+        do {
+            try removeLeftOvers(directory, fileSystem)
+            var backend = try open(directory, fileSystem, settings)
+            // After an error the database must be closed, because `Remedy` opens the file again.
+            var isUsed = false
+            defer { if !isUsed { backend.close() } }
+            let received = DatabaseRecords.receivedPath(
+                snapshot.index, in: directory.snapshots)
+            if try fileSystem.info(received) != nil {
+                let applied = DatabaseRecords.appliedIndex(in: backend)
+                if applied < snapshot.index {
+                    // The member stopped after it had stored a received snapshot, but before it
+                    // installed it.
+                    willReplace(applied)
+                    try V2KeysRecords.keep(of: backend, in: received)
+                    backend.close()
+                    try fileSystem.rename(received, to: directory.database)
+                    try fileSystem.syncDirectory(directory.snapshots)
+                    backend = try open(directory, fileSystem, settings)
+                    HistoryRecord.markCopy(backend)
+                } else {
+                    try fileSystem.remove(received)
+                }
+            }
+            let applied = DatabaseRecords.appliedIndex(in: backend)
+            if applied < snapshot.index {
+                throw BootstrapError(
+                    description: "failed to find database snapshot file (snap: snapshot file "
+                        + "doesn't exist): \(directory.database) holds entries up to \(applied), "
+                        + "the newest snapshot is at \(snapshot.index). `etcd-swift check` names "
+                        + "the step that loses least")
+            }
+            let v3State = try V3State(
+                backend: backend, confState: snapshot.confState, settings: settings,
+                random: random,
+                savedIndex: savesIndex
+                    ? IndexFiles(directory: directory.savedIndex, in: fileSystem) : nil)
+            var history = v3State.history
+            try history.complete(from: committed, after: snapshot, v3State)
+            v3State.history = history
+            // Databases of releases before 3.5 may have no members, or after a restore only those
+            // of the original cluster.
+            let stored = DatabaseRecords.membership(in: backend, otherwise: Cluster()).members
+            if !cluster.members.isEmpty, stored.isEmpty || applied == snapshot.index,
+                stored.allSatisfy({ cluster.member($0.id) == nil })
+            {
+                DatabaseRecords.replaceMembership(with: cluster, in: backend)
+            }
+            isUsed = true
+            return v3State
+        } catch let error as BootstrapError {
+            throw error
+        } catch {
+            throw BootstrapError(
+                description: "cannot open the database \(directory.database): "
+                    + explanation(of: error, in: directory, fileSystem),
+                damage: StorageDamage(found: error))
+        }
+    }
+
+    private static func open(
+        _ directory: DataDirectory, _ fileSystem: any FileSystem & Sendable,
+        _ settings: V3State.Settings
+    ) throws(BackendError) -> Backend {
+        try Backend.open(
+            path: directory.database, in: fileSystem, buckets: V3State.buckets,
+            settings: Backend.Settings(
+                batchMilliseconds: settings.commitMilliseconds,
+                batchLimit: settings.commitOperations, freeBytesMax: settings.freeBytesMax,
+                memoryBytes: settings.memoryBytes))
+    }
+
+    /// Rejects the database of a member without a log.
+    ///
+    /// A new log numbers its entries from 1 on, and those up to the database's applied index would
+    /// never take effect. Changes nothing.
+    package static func checkUnused(
+        _ directory: DataDirectory, in fileSystem: any FileSystem & Sendable
+    ) throws(BootstrapError) {
+        let applied: LogIndex
+        do {
+            guard let info = try fileSystem.info(directory.database), info.size > 0 else { return }
+            let backend = try Backend.openReadOnly(
+                path: directory.database, in: fileSystem, buckets: V3State.buckets)
+            defer { backend.close() }
+            applied = DatabaseRecords.appliedIndex(in: backend)
+        } catch {
+            throw BootstrapError(
+                description: "cannot open the database \(directory.database): "
+                    + explanation(of: error, in: directory, fileSystem))
+        }
+        guard applied > 0 else { return }
+        throw BootstrapError(
+            description: "the database \(directory.database) holds entries up to \(applied), but "
+                + "there is no log in \(directory.log). If the log is on another disk, mount "
+                + "it, or set --wal-dir, which loses nothing. If it is lost: "
+                + "\(Remedy(directory, in: fileSystem))")
+    }
+
+    /// Removes files of an interrupted transfer or defragmentation.
+    private static func removeLeftOvers(
+        _ directory: DataDirectory, _ fileSystem: any FileSystem
+    ) throws(FileError) {
+        for name in try fileSystem.list(directory.snapshots)
+        where name.hasPrefix("db.tmp") || name.hasPrefix("tmp") {
+            try fileSystem.remove("\(directory.snapshots)/\(name)")
+        }
+    }
+}

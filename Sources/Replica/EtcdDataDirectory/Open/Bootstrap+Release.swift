@@ -1,0 +1,77 @@
+//  The release of etcd to which a data directory belongs (Peers.md, "Versions").
+
+import EtcdBackend
+package import EtcdMembership
+import EtcdProto
+import EtcdStateMachine
+import Raft
+package import RuntimeCore
+
+extension DataDirectory {
+    /// The file with the release as which this program has run last.
+    package var release: String { "\(member)/release" }
+}
+
+extension Bootstrap {
+    /// No entry that sets the cluster version is longer, so that longer ones need no decoding.
+    private static let versionEntryBytesMax = 128
+
+    /// Returns the cluster version that a member keeps if it starts from these files; `nil` for a
+    /// new member. Changes nothing.
+    ///
+    /// - Parameter snapshot: the membership in the newest snapshot.
+    package static func versionToKeep(
+        in directory: DataDirectory, _ fileSystem: any FileSystem & Sendable, opened: OpenedLog,
+        snapshot: Cluster
+    ) -> SemanticVersion? {
+        let logged = (lastVersion(in: opened.entries) ?? snapshot.version).flatMap {
+            SemanticVersion($0)
+        }
+        if let version = logged?.settled { return version }
+        // A database that cannot be opened ends the start later, with its reason.
+        let backend = try? Backend.openReadOnly(
+            path: directory.database, in: fileSystem, buckets: V3State.buckets)
+        defer { backend?.close() }
+        // A restored database has the version of its backup, until the new log sets one.
+        if let backend, let version = DatabaseRecords.clusterVersion(in: backend)?.settled {
+            return version
+        }
+        if let last = lastRelease(in: directory, fileSystem) { return last }
+        if opened.snapshot == nil, opened.entries.allSatisfy({ $0.kind == .confChange }) {
+            return nil
+        }
+        // An etcd of an unknown release has stopped before all members had responded to it. Every
+        // release that writes this schema can return to this version.
+        return backend.flatMap { DatabaseRecords.schemaVersion(in: $0) } ?? .etcd33
+    }
+
+    /// Includes entries that are not known to be committed, because the log's commit index may lag.
+    /// A version is proposed only if this member has run as it, or as the target of a downgrade.
+    private static func lastVersion(in entries: [Entry]) -> String? {
+        for entry in entries.reversed()
+        where entry.kind == .normal && entry.data.count <= versionEntryBytesMax {
+            if let version = (try? EntryPayload.decode(entry.data))?.clusterVersion {
+                return version
+            }
+        }
+        return nil
+    }
+
+    /// Returns the release as which this program has run last in the directory, if it has.
+    package static func lastRelease(in directory: DataDirectory, _ fileSystem: any FileSystem)
+        -> SemanticVersion?
+    {
+        guard let bytes = try? fileSystem.contents(of: directory.release) else { return nil }
+        return SemanticVersion(String(decoding: bytes, as: UTF8.self).prefix { $0 != "\n" })
+    }
+
+    /// Saves the result of `lastRelease`, for starts before the cluster has a version.
+    package static func setLastRelease(
+        _ release: SemanticVersion, in directory: DataDirectory, _ fileSystem: any FileSystem
+    ) throws(FileError) {
+        if lastRelease(in: directory, fileSystem) == release.line { return }
+        try fileSystem.replaceAtomically(
+            directory.release, temporary: directory.release + ".tmp",
+            with: Array("\(release.line)\n".utf8), permissions: 0o600)
+    }
+}

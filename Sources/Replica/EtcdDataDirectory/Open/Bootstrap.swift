@@ -1,0 +1,239 @@
+//  Creates or opens a data directory, and reads the state that a replica starts with.
+
+package import EtcdMembership
+import EtcdProto
+import EtcdServer
+package import EtcdStateMachine
+package import EtcdWAL
+import Protobuf
+package import Raft
+package import RuntimeCore
+
+/// The paths of a member's files (Protocol/peer-and-disk.md 4).
+package struct DataDirectory: Sendable, Hashable {
+    package let root: String
+    package let log: String
+
+    /// - Parameter walDirectory: a dedicated log directory, or empty for the default one.
+    package init(root: String, walDirectory: String) {
+        self.root = root
+        log = walDirectory.isEmpty ? "\(root)/member/wal" : walDirectory
+    }
+
+    package var member: String { "\(root)/member" }
+    package var snapshots: String { "\(root)/member/snap" }
+    /// The directory of the saved key index.
+    package var savedIndex: String { "\(root)/member/index" }
+    /// The file of `Timeline`.
+    package var times: String { "\(root)/member/times" }
+}
+
+/// The replica cannot start from its data directory. The text names the file and the remedy.
+package struct BootstrapError: Error, Sendable, CustomStringConvertible {
+    package let description: String
+    package let exitCode: Int32
+    /// The damage that is the cause, if any.
+    package let damage: StorageDamage?
+
+    package init(description: String, exitCode: Int32 = 1, damage: StorageDamage? = nil) {
+        self.damage = damage
+        self.description = description
+        self.exitCode = exitCode
+    }
+}
+
+/// The opened log and its content. Not Sendable, because the log role takes ownership of the files.
+package struct OpenedLog {
+    package let wal: WAL
+    package let snapshotter: Snapshotter
+    package let localID: MemberID
+    package let clusterID: UInt64
+    package var hardState: HardState
+    package var entries: [Entry]
+    package let snapshot: Snapshot?
+    /// The incomplete write that was removed from the end of the log.
+    package var tear: (path: String, offset: Int)?
+    /// Whether the database has come from a peer, and the log has not caught up with it.
+    package var isBehindDatabase = false
+
+    package var snapshotMetadata: SnapshotMetadata {
+        snapshot?.metadata ?? SnapshotMetadata(index: 0, term: 0)
+    }
+
+    package var committed: ArraySlice<Entry> { entries.prefix { $0.index <= hardState.commit } }
+}
+
+extension Replica.ConsensusStart {
+    package init(_ opened: borrowing OpenedLog) {
+        self.init(
+            hardState: opened.hardState, snapshot: opened.snapshotMetadata, entries: opened.entries)
+    }
+}
+
+extension LogEnd {
+    package init(_ log: OpenedLog) {
+        self.init(
+            term: max(log.hardState.term, log.entries.last?.term ?? 0),
+            index: log.entries.last?.index ?? log.snapshotMetadata.index)
+    }
+}
+
+package enum Bootstrap {
+    /// Whether the member has run before. Throws if the log's directory cannot be read.
+    package static func hasLog(_ directory: DataDirectory, in fileSystem: any FileSystem)
+        throws(BootstrapError) -> Bool
+    {
+        do throws(WALError) {
+            return try WAL.exists(fileSystem: fileSystem, directory: directory.log)
+        } catch {
+            throw BootstrapError(description: "cannot look for the log: \(error)")
+        }
+    }
+
+    /// Creates the files of a member that starts for the first time.
+    ///
+    /// - Parameters:
+    ///   - initialMembers: the members of a new cluster; empty when joining an existing one, whose
+    ///     leader then sends the log.
+    ///   - release: the release of etcd whose first entries the log gets.
+    package static func create(
+        _ directory: DataDirectory, in fileSystem: any FileSystem & Sendable, localID: MemberID,
+        clusterID: UInt64, initialMembers: [Member], release: SemanticVersion = .etcd37,
+        segmentBytes: Int = Limits.walSegmentBytes
+    ) throws(BootstrapError) -> OpenedLog {
+        try checkUnused(directory, in: fileSystem)
+        return try createLog(
+            directory, in: fileSystem, localID: localID, clusterID: clusterID,
+            initialMembers: initialMembers, release: release, segmentBytes: segmentBytes)
+    }
+
+    /// Like `create`, but ignores an existing database.
+    ///
+    /// - Parameter vote: the member for which this one has voted in the first term.
+    static func createLog(
+        _ directory: DataDirectory, in fileSystem: any FileSystem, localID: MemberID,
+        clusterID: UInt64, initialMembers: [Member], release: SemanticVersion,
+        vote: MemberID = .none,
+        segmentBytes: Int = Limits.walSegmentBytes
+    ) throws(BootstrapError) -> OpenedLog {
+        // The log contains them from its creation on: a later start uses an existing log as it is,
+        // and a cluster without members cannot elect a leader.
+        let entries = foundingEntries(initialMembers, of: release)
+        let hardState = entries.last.map { HardState(term: 1, vote: vote, commit: $0.index) }
+        do {
+            try fileSystem.createDirectory(directory.root, permissions: 0o700)
+            try fileSystem.createDirectory(directory.snapshots, permissions: 0o700)
+            var metadata: [UInt8] = []
+            LogMetadata(nodeID: localID.rawValue, clusterID: clusterID).encode(into: &metadata)
+            let wal = try WAL.create(
+                fileSystem: fileSystem, directory: directory.log, metadata: Bytes(metadata),
+                entries: entries, hardState: hardState ?? .initial, segmentBytes: segmentBytes)
+            return OpenedLog(
+                wal: wal,
+                snapshotter: Snapshotter(fileSystem: fileSystem, directory: directory.snapshots),
+                localID: localID, clusterID: clusterID, hardState: hardState ?? .initial,
+                entries: entries, snapshot: nil)
+        } catch {
+            throw BootstrapError(description: "cannot create the data directory: \(error)")
+        }
+    }
+
+    /// The entries that add the initial members. Every one of them writes these itself, with the
+    /// same bytes as etcd: ordered by member id, term 1.
+    private static func foundingEntries(_ initialMembers: [Member], of release: SemanticVersion)
+        -> [Entry]
+    {
+        // From 3.7 on, etcd omits the request id, which is 0 and the first field.
+        let omitted = release >= .etcd37 ? ProtobufSize.field(1, UInt64(0)) : 0
+        return initialMembers.sorted { $0.id < $1.id }.enumerated().map { position, member in
+            let change = ConfChange(
+                id: 0, kind: .addNode, node: member.id, context: Bytes(member.json()))
+            return Entry(
+                term: 1, index: LogIndex(UInt64(position) + 1), kind: .confChange,
+                data: Bytes(Array(change.encoded.dropFirst(omitted))))
+        }
+    }
+
+    /// Opens the log of a member that has run before. Changes no file unless log, snapshots and
+    /// database fit together.
+    ///
+    /// - Parameter removesInvalidEnd: whether invalid bytes after the last record are treated like
+    ///   a torn write. Otherwise they are damage, so that a repair can ask the peers first.
+    package static func open(
+        _ directory: DataDirectory, in fileSystem: any FileSystem & Sendable,
+        removesInvalidEnd: Bool = false,
+        segmentBytes: Int = Limits.walSegmentBytes
+    ) throws(BootstrapError) -> OpenedLog {
+        let snapshotter = Snapshotter(fileSystem: fileSystem, directory: directory.snapshots)
+        var examined: ExaminedLog?
+        defer { examined?.close() }
+        let plan: StartPlan
+        do {
+            plan = try StartPlan(directory, in: fileSystem, snapshotter) { start in
+                examined?.close()
+                let log = try WAL.examine(
+                    fileSystem: fileSystem, directory: directory.log, at: start)
+                examined = log
+                return log.contents
+            }
+        } catch {
+            throw BootstrapError(
+                description: "cannot open the data directory, and nothing was changed: "
+                    + explanation(of: error, in: directory, fileSystem),
+                damage: StorageDamage(found: error))
+        }
+        guard let examined else { preconditionFailure("a plan without a log") }
+        if let error = plan.contents.invalidEnd, !removesInvalidEnd {
+            throw BootstrapError(
+                description: "\(error)",
+                damage: StorageDamage(.log, "\(error)", evidence: .invalidEnd))
+        }
+        do {
+            let metadata = try LogMetadata(decoding: plan.contents.metadata)
+            guard metadata.nodeID != MemberID.none.rawValue else {
+                throw WALError(.corrupt, "\(directory.log): the log has no member id")
+            }
+            try fileSystem.createDirectory(directory.snapshots, permissions: 0o700)
+            try snapshotter.removeLeftOvers()
+            let tear = examined.tear
+            let wal = try WAL.open(examined, segmentBytes: segmentBytes)
+            if plan.isSnapshotRebuilt, let snapshot = plan.snapshot {
+                // Later starts must replay the v2 requests that follow from now on.
+                try wal.raiseCommit(to: snapshot.metadata.index)
+                try snapshotter.save(snapshot)
+                try wal.saveSnapshot(WALSnapshot(snapshot.metadata))
+            }
+            return OpenedLog(
+                wal: wal, snapshotter: snapshotter, localID: MemberID(metadata.nodeID),
+                clusterID: metadata.clusterID, hardState: plan.contents.hardState,
+                entries: plan.contents.entries, snapshot: plan.snapshot, tear: tear,
+                isBehindDatabase: plan.isBehindDatabase)
+        } catch {
+            throw BootstrapError(description: "cannot open the data directory: \(error)")
+        }
+    }
+
+    /// Returns the text of an error, with the next step if files are damaged or do not fit
+    /// together.
+    static func explanation(
+        of error: any Error, in directory: DataDirectory, _ fileSystem: any FileSystem & Sendable
+    ) -> String {
+        guard let damage = StorageDamage(found: error) else { return "\(error)" }
+        let isInDatabase = damage.part == .database && !(error is StorageMismatch)
+        return "\(error). \(Remedy(directory, in: fileSystem, isDatabaseDamaged: isInDatabase))"
+    }
+
+    /// Restores the v2 keys from the newest snapshot, and returns the membership in it. The apply
+    /// role replaces the keys by those in the database if these are newer.
+    package static func restoreState(of opened: OpenedLog, into v2State: V2State)
+        throws(BootstrapError) -> Cluster
+    {
+        guard let snapshot = opened.snapshot else { return Cluster() }
+        switch v2State.restore(snapshot) {
+        case .success(let cluster): return cluster
+        case .failure(let error):
+            throw BootstrapError(
+                description: "snapshot at index \(snapshot.metadata.index): \(error)")
+        }
+    }
+}

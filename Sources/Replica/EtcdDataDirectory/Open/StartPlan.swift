@@ -1,0 +1,336 @@
+//  Decides, without changing a file, whether log, snapshots and database fit together, and from
+//  which snapshot a member starts (StorageEngine.md, "What a start checks").
+
+import EtcdBackend
+import EtcdMembership
+import EtcdProto
+import EtcdStateMachine
+import EtcdWAL
+import Raft
+package import RuntimeCore
+
+/// Why a member cannot start from its files, although each of them can be read.
+package struct StorageMismatch: Error, Sendable, CustomStringConvertible {
+    package let path: String
+    package let description: String
+    /// What a repair must replace. In doubt that is the log, whose repair replaces all files.
+    var part = StorageDamage.Part.log
+    var evidence = StorageDamage.Evidence.mismatch
+}
+
+/// The state that a start finds in a data directory.
+package struct StartPlan {
+    /// `nil` if the log is read from its beginning.
+    private(set) var snapshot: Snapshot?
+    /// Whether `snapshot` has no file, and was made from the membership in the database.
+    private(set) var isSnapshotRebuilt = false
+    /// Whether a repair has fetched the database, and the log has not caught up with it. The last
+    /// entries of the log may then be ones that were never committed.
+    private(set) var isBehindDatabase = false
+    /// The log after `snapshot`.
+    private(set) var contents: WALContents
+    /// Whether the member needs snapshot files. From cluster version 3.6 on, they contain nothing
+    /// but the membership, which the database has, too; etcd 3.8 writes none.
+    package let needsSnapshotFiles: Bool
+
+    /// Reads the files as a start does.
+    ///
+    /// - Throws: `StorageMismatch`, or the error of a file that is damaged or cannot be read.
+    package init(_ directory: DataDirectory, in fileSystem: any FileSystem & Sendable) throws {
+        let snapshotter = Snapshotter(fileSystem: fileSystem, directory: directory.snapshots)
+        try self.init(directory, in: fileSystem, snapshotter) { start in
+            try WAL.read(fileSystem: fileSystem, directory: directory.log, at: start)
+        }
+    }
+
+    /// - Parameter readLog: returns the log from a snapshot on. Its last result is the one in use.
+    init(
+        _ directory: DataDirectory, in fileSystem: any FileSystem & Sendable,
+        _ snapshotter: Snapshotter, readLog: (WALSnapshot) throws -> WALContents
+    ) throws {
+        let (record, file) = try snapshotter.loadNewest(recordedIn: directory.log)
+        let newest = record ?? WALSnapshot(index: 0, term: 0)
+        var start = file.map { WALSnapshot($0.metadata) } ?? WALSnapshot(index: 0, term: 0)
+        // The log comes first, because its lock shows that another process uses the directory.
+        var log = Result { try StartPlan.read(from: start, through: newest, directory, readLog) }
+        if case .failure(let error) = log,
+            start.index == newest.index || (error as? WALError)?.isDamage == false
+        {
+            throw error
+        }
+        // A missing database is rebuilt from the whole log only if there is no snapshot file. A
+        // later start would use that file, although the rebuilt database may have saved older v2
+        // keys.
+        let rebuilds =
+            file == nil && newest.index > 0 && StoredDatabase.isMissing(in: directory, fileSystem)
+            && StartPlan.wholeLog(of: directory, in: fileSystem) != nil
+        let database = try StoredDatabase(
+            for: rebuilds ? start : newest, of: directory, in: fileSystem)
+        needsSnapshotFiles = !database.cluster.version.flatMap { SemanticVersion($0) }
+            .hasV2KeysEntries
+        snapshot = file
+        if case .failure = log, !database.cluster.members.isEmpty,
+            try !needsSnapshotFiles || StartPlan.hasEmptyFile(newest, snapshotter)
+        {
+            start = newest
+            log = .success(try readLog(newest))
+            isSnapshotRebuilt = true
+        }
+        contents = try log.get()
+        if database.applied > contents.hardState.commit, !isSnapshotRebuilt,
+            database.applied == RepairFiles(directory, in: fileSystem).record.fetchedIndex
+        {
+            isBehindDatabase = true
+            return
+        }
+        try database.check(against: contents, from: start)
+        if !database.isReceived {
+            // What the database has applied was committed, even if a crash has lost that record.
+            contents.hardState.commit = max(contents.hardState.commit, database.applied)
+        }
+        // A single member would go on without its v2 keys, and record that in its log.
+        if let damage = database.v2KeysDamage, newest.index > 0,
+            StartPlan.wholeLog(of: directory, in: fileSystem) != nil
+        {
+            throw StorageMismatch(
+                path: database.path, description: "\(database.path): \(damage)", part: .database,
+                evidence: .unreadable)
+        }
+        guard isSnapshotRebuilt else { return }
+        let keys = try? V2KeysRecords.load(unlocked: database.path, in: fileSystem)
+        if let keys, keys.status.index <= database.applied, rebuildSnapshot(at: start, from: keys) {
+            return
+        }
+        rebuildSnapshot(at: start, from: database)
+    }
+
+    /// Returns whether the only fault of the files is a log that ends before the database.
+    static func hasShortLog(_ directory: DataDirectory, in fileSystem: any FileSystem & Sendable)
+        -> Bool
+    {
+        do {
+            _ = try StartPlan(directory, in: fileSystem)
+            return false
+        } catch {
+            return (error as? StorageMismatch)?.evidence == .shortLog
+        }
+    }
+
+    /// Returns the entries if they are intact, and rebuild the database from nothing; otherwise
+    /// `nil`. The log of a restored cluster does not: its first snapshot, of term 1, is the backup.
+    static func wholeLog(of directory: DataDirectory, in fileSystem: any FileSystem) -> (
+        entries: [Entry], hasSnapshots: Bool
+    )? {
+        guard
+            let log = try? WAL.read(
+                fileSystem: fileSystem, directory: directory.log, at: WALSnapshot(index: 0, term: 0)
+            ),
+            let snapshots = try? WAL.validSnapshots(
+                fileSystem: fileSystem, directory: directory.log
+            )
+            .filter({ $0.index > 0 }),
+            snapshots.allSatisfy({ $0.term > 1 && log.term(at: $0.index) == $0.term })
+        else { return nil }
+        return (log.entries, !snapshots.isEmpty)
+    }
+
+    /// Returns the log from `start` on if it leads to the `newest` snapshot. One that was received
+    /// from a leader has replaced the entries before it.
+    private static func read(
+        from start: WALSnapshot, through newest: WALSnapshot, _ directory: DataDirectory,
+        _ readLog: (WALSnapshot) throws -> WALContents
+    ) throws -> WALContents {
+        let contents = try readLog(start)
+        guard start.index == newest.index || contents.term(at: newest.index) == newest.term else {
+            throw StorageMismatch(
+                path: directory.snapshots,
+                description: "\(directory.snapshots) has no usable file for the snapshot at "
+                    + "\(newest.index), and the log does not contain the entries before it")
+        }
+        return contents
+    }
+
+    /// Whether the snapshot has an intact file without data, as a leader of etcd 3.8 sends it even
+    /// while the cluster version is 3.0. The database is then all that the member has received.
+    private static func hasEmptyFile(_ record: WALSnapshot, _ snapshotter: Snapshotter) throws
+        -> Bool
+    {
+        let file = try snapshotter.survey().first { $0.path == snapshotter.path(of: record) }
+        return (try? file?.content.get())?.data.isEmpty == true
+    }
+
+    /// Makes a snapshot as of the saved v2 keys, which contain the membership of their time. A
+    /// later one would skip v2 requests that they lack.
+    ///
+    /// - Returns: false if the keys are outdated, or not of this log.
+    private mutating func rebuildSnapshot(
+        at record: WALSnapshot, from keys: (status: V2KeysStatus, store: Bytes)
+    ) -> Bool {
+        var metadata = SnapshotMetadata(index: keys.status.index, term: keys.status.term)
+        let term = metadata.index == record.index ? record.term : contents.term(at: metadata.index)
+        guard keys.status.isCurrent, term == metadata.term,
+            let cluster = try? V2State().restore(Snapshot(metadata: metadata, data: keys.store))
+                .get(), !cluster.members.isEmpty
+        else { return false }
+        metadata.confState = ConfState(cluster)
+        contents.entries.removeFirst(metadata.index - record.index)
+        snapshot = Snapshot(metadata: metadata, data: ClusterRecords.saved(cluster))
+        return true
+    }
+
+    /// Makes a snapshot with the membership in the database. It is that of the last membership
+    /// change which the database contains, because a replay would judge that change by its result.
+    private mutating func rebuildSnapshot(at record: WALSnapshot, from database: StoredDatabase) {
+        var cluster = database.cluster
+        var metadata = SnapshotMetadata(
+            confState: ConfState(cluster), index: record.index, term: record.term)
+        if let change = contents.entries.last(where: {
+            $0.kind != .normal && $0.index <= database.applied && !database.isReceived
+        }) {
+            (metadata.index, metadata.term) = (change.index, change.term)
+            contents.entries.removeFirst(change.index - record.index)
+        } else if let confState = record.confState {
+            metadata.confState = confState
+            cluster = cluster.limited(to: confState)
+        }
+        snapshot = Snapshot(metadata: metadata, data: ClusterRecords.saved(cluster))
+    }
+}
+
+/// The records of a database that relate it to a log.
+struct StoredDatabase {
+    private(set) var path: String
+    /// Whether the file was received from a leader, and has not replaced the previous one yet.
+    private(set) var isReceived = false
+    private(set) var applied = LogIndex(0)
+    private(set) var appliedTerm = Term(0)
+    private(set) var cluster = Cluster()
+    /// Why the v2 keys of a single member cannot be read. Other members get them from their peers.
+    private(set) var v2KeysDamage: V2KeysDamage?
+
+    init(_ backend: Backend) {
+        path = backend.path
+        read(backend)
+    }
+
+    /// Reads the database that a start uses. Throws unless it contains everything up to `snapshot`:
+    /// the log may no longer have these entries, and that of a restored cluster never had them.
+    init(
+        for snapshot: WALSnapshot, of directory: DataDirectory,
+        in fileSystem: any FileSystem & Sendable
+    ) throws {
+        path = directory.database
+        var exists = try read(path, in: fileSystem)
+        let received = DatabaseRecords.receivedPath(snapshot.index, in: directory.snapshots)
+        if applied < snapshot.index, try read(received, in: fileSystem) {
+            (path, isReceived, exists) = (received, true, true)
+        }
+        if applied >= snapshot.index { return }
+        guard exists else {
+            throw StorageMismatch(
+                path: path, description: "database file (\(path)) of the backend is missing",
+                part: .database, evidence: .unreadable)
+        }
+        throw mismatch(
+            "the newest snapshot is at \(snapshot.index), so the start has failed to find database "
+                + "snapshot file (snap: snapshot file doesn't exist)",
+            in: .database)
+    }
+
+    /// Whether `appliedTerm` can be trusted. Releases before 3.5 do not update it.
+    var recordsTerm: Bool {
+        appliedTerm > 0 && cluster.version.flatMap { SemanticVersion($0) } ?? .etcd34 >= .etcd35
+    }
+
+    static func isMissing(in directory: DataDirectory, _ fileSystem: any FileSystem) -> Bool {
+        (try? fileSystem.info(directory.database))?.size ?? 0 == 0
+    }
+
+    /// Returns false if the file is missing or empty.
+    private mutating func read(_ path: String, in fileSystem: any FileSystem & Sendable) throws
+        -> Bool
+    {
+        guard let info = try fileSystem.info(path), info.size > 0 else { return false }
+        let backend = try Backend.openReadOnly(path: path, in: fileSystem, buckets: V3State.buckets)
+        defer { backend.close() }
+        read(backend)
+        if let damage = backend.views.damage { throw damage }
+        return true
+    }
+
+    private mutating func read(_ backend: Backend) {
+        applied = DatabaseRecords.appliedIndex(in: backend)
+        appliedTerm = DatabaseRecords.appliedTerm(in: backend)
+        cluster = DatabaseRecords.membership(in: backend, otherwise: Cluster())
+        v2KeysDamage = cluster.members.count == 1 ? V2KeysRecords.damage(in: backend) : nil
+    }
+
+    /// Throws unless the database is the result of entries of this log.
+    func check(against log: WALContents, from start: WALSnapshot) throws {
+        if isReceived { return }
+        let end = log.entries.last?.index ?? start.index
+        guard applied > end else { return try checkOrigin(log.entries, from: start) }
+        var error = mismatch("the log ends at \(end)")
+        if (try? checkOrigin(log.entries, from: start)) != nil { error.evidence = .shortLog }
+        throw error
+    }
+
+    /// Whether the database proves that a log, which begins with entry 1, has lost its end.
+    func isAhead(of entries: [Entry]) -> Bool {
+        applied > entries.last?.index ?? 0
+            && (try? checkOrigin(entries, from: WALSnapshot(index: 0, term: 0))) != nil
+    }
+
+    /// Throws if the database has another history than these entries, which may have gaps.
+    func checkOrigin(_ entries: [Entry], from start: WALSnapshot) throws {
+        // Restores by etcd before 3.5 keep the term and the members of the original cluster.
+        if applied == 0 || applied == start.index && start.term == 1 { return }
+        let term = applied == start.index ? start.term : entries.last { $0.index == applied }?.term
+        if recordsTerm, let term, term != appliedTerm {
+            throw mismatch("that entry has term \(appliedTerm) there, and \(term) in the log")
+        }
+        // Releases before 3.5 do not record the members with a snapshot.
+        if start.index > 0, start.confState == nil { return }
+        var known = Set((start.confState?.voters ?? []) + (start.confState?.learners ?? []))
+        for entry in entries where entry.kind == .confChange {
+            if let change = try? ConfChange(decoding: entry.data) { known.insert(change.node) }
+        }
+        if !known.isEmpty, !cluster.members.isEmpty,
+            known.isDisjoint(with: cluster.members.map(\.id))
+        {
+            throw mismatch("none of its members appears in the log")
+        }
+    }
+
+    private func mismatch(_ difference: String, in part: StorageDamage.Part = .log)
+        -> StorageMismatch
+    {
+        StorageMismatch(
+            path: path,
+            description: "the database \(path) holds entries up to \(applied), but \(difference): "
+                + "a part of the files is lost, or they do not belong together", part: part)
+    }
+}
+
+extension WALContents {
+    /// Returns `nil` unless the entry is among `entries`.
+    fileprivate func term(at index: LogIndex) -> Term? {
+        guard let first = entries.first, index >= first.index, index - first.index < entries.count
+        else { return nil }
+        return entries[index - first.index].term
+    }
+}
+
+extension WALSnapshot {
+    init(_ metadata: SnapshotMetadata) {
+        self.init(index: metadata.index, term: metadata.term, confState: metadata.confState)
+    }
+}
+
+extension ConfState {
+    init(_ cluster: Cluster) {
+        self.init(
+            voters: cluster.members.filter { !$0.isLearner }.map(\.id),
+            learners: cluster.members.filter(\.isLearner).map(\.id))
+    }
+}

@@ -1,0 +1,42 @@
+//  A summary of the data of a member, for its peers and its operator.
+
+import EtcdMVCC
+package import EtcdMembership
+import EtcdProto
+package import EtcdServer
+import EtcdStateMachine
+import Raft
+import RuntimeCore
+
+/// How much data a member has, and of which history.
+package struct Holdings: Sendable, Hashable, CustomStringConvertible {
+    package var history = HistoryID.unknown
+    /// The number of v3 keys; `nil` if it is not known.
+    package var keys: Int?
+    /// 0 if it is not known.
+    package var revision: Int64 = 0
+    /// When the member first saw its last revision, in milliseconds since 1970; 0 if it is not
+    /// known.
+    package var changedAt: Int64 = 0
+    /// How far its log is known to reach; `nil` for a member of etcd.
+    package var end: LogEnd?
+
+    package init() {}
+
+    /// - Parameter start: where the log ended when the member started. Its commit index may be
+    ///   lower.
+    package init(_ replica: Replica, start: LogEnd, changedAt: Int64) {
+        let (reader, status) = (replica.v3.reader, replica.status)
+        (history, keys, revision) = (replica.v3.historyID, reader.keyCount, reader.currentRevision)
+        self.changedAt = changedAt
+        end = LogEnd(term: max(start.term, status.term), index: max(start.index, status.committed))
+    }
+
+    package var description: String {
+        guard revision > 0 else { return "keys that cannot be counted" }
+        let time = RevisionTime(revision: revision, time: changedAt).timeText
+        return (keys.map { "\($0) key\($0 == 1 ? "" : "s") at " } ?? "") + "revision \(revision)"
+            + (end.map { " and log entry \($0.index)" } ?? "")
+            + (time.map { ", last changed at \($0)" } ?? "")
+    }
+}

@@ -1,0 +1,332 @@
+//  The changes that a repair makes to a data directory (Repair.md, "Crashes").
+
+import EtcdBackend
+import EtcdMembership
+import EtcdProto
+package import EtcdServer
+import EtcdStateMachine
+import EtcdWAL
+package import Raft
+package import RuntimeCore
+
+/// Each method is durable on return, and a crash may interrupt it anywhere. Only `record`, `note`,
+/// `rebuilds`, `setAside` and `finish` may be used while the member runs, one call at a time.
+package struct RepairFiles: Sendable {
+    /// The number of repairs whose damaged databases are kept.
+    private static let keptCount: UInt32 = 2
+    private static let readBytes = 1 << 20
+
+    package let directory: DataDirectory
+    private let files: any FileSystem & Sendable
+
+    package init(_ directory: DataDirectory, in files: any FileSystem & Sendable) {
+        self.directory = directory
+        self.files = files
+    }
+
+    package var recordPath: String { "\(directory.member)/repair" }
+    /// The file that a process leaves when it crashes with SIGBUS.
+    package var busErrorMark: String { "\(directory.member)/bus-error" }
+    /// Where the database of a peer is received. A start removes such a file.
+    package var receivedDatabase: String { "\(directory.snapshots)/db.tmp.repair" }
+    /// The folder with the files of the last repair; `nil` if it has moved none.
+    package var lastAside: String? {
+        let folders =
+            [aside] + [directory.log, directory.snapshots].map { "\($0)/damaged/\(record.count)" }
+        return folders.first { (try? files.info($0)) != nil }
+    }
+    private var aside: String { aside(record.count) }
+
+    /// An empty record if there is none, or if it cannot be read.
+    package var record: RepairRecord {
+        let bytes = (try? files.contents(of: recordPath)) ?? []
+        var record = RepairRecord(text: String(decoding: bytes, as: UTF8.self))
+        // The finding ends when the damaged files are moved away, also by an operator.
+        if let part = record.damage?.part,
+            (try? Bootstrap.hasLog(directory, in: files)) == false
+                || part == .database && StoredDatabase.isMissing(in: directory, files)
+        {
+            record.damage = nil
+        }
+        return record
+    }
+
+    package func origin() -> RepairOrigin { RepairOrigin(directory, in: files) }
+
+    /// Records damage that the next start might not notice; `nil` withdraws the finding.
+    package func note(_ damage: StorageDamage?) throws(FileError) {
+        try update { $0.damage = damage }
+    }
+
+    /// Records why the member waits beside its peers; `nil` when it no longer does.
+    package func note(conflict: String?, wasAhead: Bool = false) throws(FileError) {
+        try update { ($0.conflict, $0.wasAhead) = (conflict, wasAhead) }
+    }
+
+    /// Completes an interrupted step. Call it at every start, before any other file is read.
+    package func resume() throws(FileError) {
+        if record.phase == .emptying {
+            try move(from: directory.log, as: "wal") { _ in true }
+            try move(from: directory.snapshots, as: "snap") { _ in true }
+            try move(from: directory.savedIndex, as: "index") { _ in true }
+            try update { ($0.phase, $0.damage, $0.fetchedIndex) = (.returning, nil, nil) }
+            try note(conflict: nil)
+        } else if let stored = try? files.contents(of: recordPath),
+            stored != Array(record.text.utf8)
+        {
+            // A finding that has ended must not apply to the files that this start creates.
+            try update { _ in }
+        }
+    }
+
+    /// Reads the whole database if `busErrorMark` exists, and records damage if that fails.
+    ///
+    /// An unreadable sector raises SIGBUS when it is reached through the mapping. The signal alone
+    /// is no proof, because it has other causes, too.
+    package func examineBusError() throws(FileError) {
+        guard (try? files.info(busErrorMark)) != nil else { return }
+        if record.damage == nil, try files.info(directory.database) != nil {
+            let file = try files.open(directory.database, .read, permissions: 0)
+            defer { file.close() }
+            do throws(FileError) {
+                for offset in stride(from: 0, to: try file.size(), by: Self.readBytes) {
+                    _ = try file.read(at: offset, count: Self.readBytes)
+                }
+            } catch {
+                guard error.isUnreadable else { throw error }
+                try note(StorageDamage(.database, "\(error)"))
+            }
+        }
+        try files.remove(busErrorMark)
+    }
+
+    // MARK: Without peers
+
+    /// Returns whether the member can rebuild its database from its own log, and nothing suggests
+    /// that an operator has put that database there.
+    package func rebuilds(after damage: StorageDamage) -> Bool {
+        guard damage.part == .database,
+            damage.evidence == .unreadable || record.isInterruptedRebuild(damage),
+            let log = StartPlan.wholeLog(of: directory, in: files)
+        else { return false }
+        guard
+            let backend = try? Backend.openReadOnly(
+                path: directory.database, in: files, buckets: V3State.buckets)
+        else { return true }
+        defer { backend.close() }
+        return !StoredDatabase(backend).isAhead(of: log.entries)
+    }
+
+    /// Moves the database and the snapshot files aside, so that the next start applies the whole
+    /// log.
+    package func rebuildDatabase(for damage: StorageDamage, at unixSeconds: Int) throws(FileError) {
+        try begin(.rebuilding, damage, at: unixSeconds)
+        try move(from: directory.savedIndex, as: "index") { _ in true }
+        // The database is last, because the finding ends with it.
+        try move(from: directory.snapshots, as: "snap") { $0 != directory.database }
+        try move(from: directory.snapshots, as: "snap") { _ in true }
+        try update { ($0.damage, $0.fetchedIndex) = (nil, nil) }
+    }
+
+    /// Moves a damaged segment that the running member no longer needs aside, with all before it. A
+    /// start of etcd reads all segments, and accepts no gap between them.
+    package func setAside(_ healed: LogHealing.Finding, at unixSeconds: Int) throws(FileError) {
+        let old = try WAL.segments(through: healed.segment, in: directory.log, fileSystem: files)
+        try update { count(&$0, at: unixSeconds) }
+        try move(from: directory.log, as: "wal", where: old.contains)
+    }
+
+    /// Lets the next start use the files in spite of a finding for which `RepairPlan` permits that.
+    ///
+    /// - Returns: what has been done, for the log.
+    package func accept(_ damage: StorageDamage, segmentBytes: Int = Limits.walSegmentBytes) throws
+        -> String
+    {
+        switch damage.evidence {
+        case .invalidEnd:
+            let log = try Bootstrap.open(
+                directory, in: files, removesInvalidEnd: true, segmentBytes: segmentBytes)
+            log.wal.close()
+            return "the invalid bytes are removed; a copy is in \(log.tear?.path ?? "").broken"
+        case .shortLog:
+            let index = try Bootstrap.continueLog(
+                of: directory, in: files, segmentBytes: segmentBytes)
+            return "the log continues from the database, after entry \(index)"
+        case .peers:
+            try note(nil)
+            return "no voter has the entries any more that contradicted this member"
+        case .unreadable, .mismatch: throw damage
+        }
+    }
+
+    // MARK: From peers
+
+    /// Throws unless `receivedDatabase` is intact, and of the cluster that has `member`. It must
+    /// not be older than the newest snapshot in the log. The error for that is `StorageMismatch` if
+    /// it has the schema of a release before 3.5, whose applied index counts only v3 writes.
+    package func checkReceived(member: MemberID) throws {
+        let backend = try openReceived()
+        defer { backend.close() }
+        if let fault = backend.check().first { throw BackendError.corrupt(fault) }
+        guard StoredDatabase(backend).cluster.member(member) != nil else {
+            throw BootstrapError(description: "the received database has no member \(member)")
+        }
+        let snapshots = try? WAL.validSnapshots(fileSystem: files, directory: directory.log)
+        let database = StoredDatabase(backend)
+        guard let newest = snapshots?.map(\.index).max(), database.applied < newest else { return }
+        let reason = "it has not applied entry \(newest) yet"
+        if database.recordsTerm { throw BootstrapError(description: reason) }
+        throw StorageMismatch(path: receivedDatabase, description: reason)
+    }
+
+    /// Moves the database and unreadable snapshot files aside, and puts `receivedDatabase`, which
+    /// must be durable, in their place. Does not change the log.
+    ///
+    /// - Returns: false if the member cannot start from the result, and needs a new id.
+    package func installDatabase(for damage: StorageDamage, at unixSeconds: Int) throws -> Bool {
+        let applied = try markReceived()
+        try keepV2Keys()
+        try begin(.installing, damage, at: unixSeconds)
+        let snapshots = try? Snapshotter(fileSystem: files, directory: directory.snapshots).survey()
+        let unreadable = (snapshots ?? []).filter { (try? $0.content.get()) == nil }.map(\.path)
+        try move(from: directory.savedIndex, as: "index") { _ in true }
+        try move(from: directory.snapshots, as: "snap") {
+            $0 == directory.database || unreadable.contains($0)
+        }
+        try update { ($0.damage, $0.fetchedIndex) = (damage, applied) }
+        try files.rename(receivedDatabase, to: directory.database)
+        try files.syncDirectory(directory.snapshots)
+        do {
+            _ = try StartPlan(directory, in: files)
+        } catch {
+            if StorageDamage(found: error) == nil { throw error }
+            return false
+        }
+        try update { ($0.phase, $0.damage) = (.returning, nil) }
+        return true
+    }
+
+    /// Moves log and database aside, so that the next start joins under a new id.
+    package func setAllAside(for damage: StorageDamage, as rejoin: Rejoin, at unixSeconds: Int)
+        throws(FileError)
+    {
+        var damage = damage
+        damage.part = .log
+        try note(damage)
+        try rejoin.write(to: directory, in: files)
+        try begin(.emptying, damage, at: unixSeconds)
+        try resume()
+    }
+
+    /// Ends the repair. The member must have caught up.
+    ///
+    /// Removes the databases of older repairs that fail their checksums, because a failing disk
+    /// would fill up with them. All other files stay: an intact one may be the only copy of its
+    /// writes.
+    package func finish() throws(FileError) {
+        try update { ($0.phase, $0.fetchedIndex) = (.idle, nil) }
+        let count = record.count
+        for name in (try? files.list("\(directory.member)/damaged")) ?? [] {
+            guard let number = UInt32(name), number < count, count - number >= Self.keptCount
+            else { continue }
+            let path = "\(aside(number))/snap/db"
+            if failsChecksums(path) { try files.remove(path) }
+        }
+    }
+
+    private func failsChecksums(_ database: String) -> Bool {
+        do throws(BackendError) {
+            let backend = try Backend.openReadOnly(path: database, in: files, buckets: [])
+            defer { backend.close() }
+            return !backend.check().isEmpty
+        } catch {
+            if case .corrupt = error { return true }
+            return false
+        }
+    }
+
+    /// Marks `receivedDatabase` as a copy, and returns its applied index.
+    private func markReceived() throws(BackendError) -> LogIndex {
+        let backend = try Backend.open(
+            path: receivedDatabase, in: files, buckets: V3State.buckets,
+            settings: Backend.Settings())
+        defer { backend.close() }
+        HistoryRecord.markCopy(backend)
+        try backend.commit()
+        return DatabaseRecords.appliedIndex(in: backend)
+    }
+
+    private func aside(_ number: UInt32) -> String { "\(directory.member)/damaged/\(number)" }
+
+    /// Beside members of etcd, the damaged database may have the only copy of the v2 keys.
+    private func keepV2Keys() throws {
+        guard
+            let old = try? Backend.openReadOnly(
+                path: directory.database, in: files, buckets: V3State.buckets)
+        else { return }
+        defer { old.close() }
+        guard (try? V2KeysRecords.load(from: old)) != nil, old.views.damage == nil else { return }
+        try V2KeysRecords.keep(of: old, in: receivedDatabase)
+    }
+
+    private func openReceived() throws(BackendError) -> Backend {
+        try Backend.openReadOnly(path: receivedDatabase, in: files, buckets: V3State.buckets)
+    }
+
+    private func begin(_ phase: RepairRecord.Phase, _ damage: StorageDamage, at now: Int)
+        throws(FileError)
+    {
+        try update { record in
+            if record.phase != .installing, !record.isInterruptedRebuild(damage) {
+                count(&record, at: now)
+            }
+            (record.phase, record.damage) = (phase, damage)
+        }
+    }
+
+    /// Gives a new repair its number.
+    private func count(_ record: inout RepairRecord, at now: Int) {
+        repeat { record.count &+= 1 } while (try? files.info(aside(record.count))) != nil
+        record.times = record.recentTimes(at: now) + [now]
+    }
+
+    private func update(_ change: (inout RepairRecord) -> Void) throws(FileError) {
+        var record = record
+        change(&record)
+        try files.replaceAtomically(
+            recordPath, temporary: "\(recordPath).tmp", with: Array(record.text.utf8),
+            permissions: 0o600)
+    }
+
+    /// Moves single files, because `source` may be a mount point. If it is on another file system,
+    /// they go to a folder inside it.
+    private func move(from source: String, as folder: String, where isChosen: (String) -> Bool)
+        throws(FileError)
+    {
+        guard try files.info(source) != nil else { return }
+        for name in try files.list(source).sorted() where isChosen("\(source)/\(name)") {
+            if try files.info("\(source)/\(name)")?.isDirectory != false { continue }
+            do throws(FileError) {
+                try move(name, from: source, to: "\(aside)/\(folder)")
+            } catch {
+                guard error.kind == .other else { throw error }
+                try move(name, from: source, to: "\(source)/damaged/\(record.count)")
+            }
+        }
+        try files.syncDirectory(source)
+    }
+
+    private func move(_ name: String, from source: String, to target: String) throws(FileError) {
+        try files.createDirectory(target, permissions: 0o700)
+        var parent = target
+        // At most three directories are new.
+        for _ in 0..<3 {
+            parent = parentPath(of: parent)
+            try files.syncDirectory(parent)
+        }
+        // If the name is taken, that is the damaged file, and this one has come from a peer.
+        let suffix = try files.info("\(target)/\(name)") == nil ? "" : ".fetched"
+        try files.rename("\(source)/\(name)", to: "\(target)/\(name)\(suffix)")
+        try files.syncDirectory(target)
+    }
+}

@@ -1,0 +1,76 @@
+//  Reads from damaged files which member they belong to, and where its peers are.
+
+import EtcdBackend
+import EtcdMVCC
+package import EtcdMembership
+package import EtcdProto
+import EtcdServer
+import EtcdStateMachine
+import EtcdWAL
+package import Raft
+package import RuntimeCore
+
+/// What is left of a member's identity. Each part may be missing or outdated.
+package struct RepairOrigin: Sendable {
+    /// The revision of the first write.
+    package static let firstWrite: Int64 = 2
+
+    package var localID: MemberID?
+    package var clusterID: UInt64?
+    package var members: [Member] = []
+    /// Whether an unfinished repair has made a learner of a voter.
+    package var wasVoter = false
+    /// Without the keys and the revision until `countKeys` has been called.
+    package var holdings = Holdings()
+    /// Of the newest revision; `nil` until `countKeys` has found the database intact.
+    package var hash: HashKVResponse?
+    /// Of the first write; `nil` also if there is none, or if it is compacted.
+    package var firstHash: HashKVResponse?
+    /// The applied index of the database; 0 if it cannot be read.
+    package var applied = LogIndex(0)
+}
+
+extension RepairOrigin {
+    /// Changes no file. The member must not be running.
+    package init(_ directory: DataDirectory, in files: any FileSystem & Sendable) {
+        var database: StoredDatabase?
+        var holdings = Holdings()
+        if let backend = try? Backend.openReadOnly(
+            path: directory.database, in: files, buckets: V3State.buckets)
+        {
+            let (stored, record) = (StoredDatabase(backend), HistoryRecord(in: backend))
+            if backend.views.damage == nil {
+                (database, holdings.history) = (stored, record.history.id)
+            }
+            backend.close()
+        }
+        var (cluster, log) = Remedy.salvage(directory, database, in: files)
+        if database != nil, let id = log.localID, cluster.member(id) == nil {
+            // The database may be that of another cluster.
+            (cluster, log) = Remedy.salvage(directory, nil, in: files)
+        }
+        let applied = database?.applied ?? 0
+        holdings.end = LogEnd(term: log.hardState.term, index: log.entries.last?.index ?? applied)
+        holdings.changedAt = Timeline(path: directory.times, in: files).lastChange?.time ?? 0
+        self.init(
+            localID: log.localID, clusterID: log.clusterID,
+            members: cluster.applying(log.entries, upTo: LogIndex(UInt64.max)).members,
+            wasVoter: (try? Rejoin.read(from: directory, in: files))?.isLearner == false,
+            holdings: holdings, applied: applied)
+    }
+
+    /// Reads the whole database, and completes `holdings` if it is intact.
+    package mutating func countKeys(in directory: DataDirectory, _ files: any FileSystem & Sendable)
+    {
+        guard
+            let backend = try? Backend.openReadOnly(
+                path: directory.database, in: files, buckets: V3State.buckets)
+        else { return }
+        defer { backend.close() }
+        guard let reader = try? MVCCStore.open(backend: backend).reader, backend.views.damage == nil
+        else { return }
+        (holdings.keys, holdings.revision) = (reader.keyCount, reader.currentRevision)
+        hash = try? reader.hashKV(at: 0)
+        firstHash = reader.compactRevision > 0 ? nil : try? reader.hashKV(at: Self.firstWrite)
+    }
+}

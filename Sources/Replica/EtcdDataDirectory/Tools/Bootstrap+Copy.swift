@@ -1,0 +1,206 @@
+//  Copies a data directory without its membership: `etcdctl backup`.
+
+import EtcdBackend
+import EtcdMembership
+import EtcdProto
+import EtcdStateMachine
+import EtcdWAL
+package import Raft
+package import RuntimeCore
+
+extension Bootstrap {
+    /// Copies the log, its newest snapshot and the database. A member that starts with
+    /// `--force-new-cluster` continues the copy as a new cluster.
+    ///
+    /// Entries keep their indexes: those that are left out become empty.
+    ///
+    /// - Parameters:
+    ///   - copy: must not have a log.
+    ///   - localID: the id of the new member.
+    ///   - includesV3: whether to copy the keys of the v3 API. The member must not run then.
+    ///     Otherwise it may, and the copy has all writes that it had committed before the call.
+    package static func copy(
+        _ source: DataDirectory, to copy: DataDirectory, localID: MemberID, clusterID: UInt64,
+        includesV3: Bool, in fileSystem: any FileSystem & Sendable
+    ) throws(BootstrapError) {
+        do {
+            let database = includesV3 ? try openUnused(source, in: fileSystem) : nil
+            defer { database?.close() }
+            let state = try SourceState.read(source, withV2Keys: !includesV3, in: fileSystem)
+            let commit = try copyLog(
+                state, to: copy, localID: localID, clusterID: clusterID, includesV3: includesV3,
+                in: fileSystem)
+            if let database {
+                try write(database.committedSnapshot(), to: copy.database, in: fileSystem)
+            }
+            let copied = try Backend.open(
+                path: copy.database, in: fileSystem, buckets: V3State.buckets,
+                settings: Backend.Settings())
+            if includesV3 {
+                DatabaseRecords.replaceMembership(with: Cluster(), in: copied)
+            } else {
+                DatabaseRecords.setApplied(commit.index, commit.term, ConfState(), in: copied)
+                if let keys = state.v2Keys { V2KeysRecords.put(keys, in: copied) }
+            }
+            try copied.commit()
+            copied.close()
+        } catch {
+            throw error as? BootstrapError
+                ?? BootstrapError(description: "cannot copy \(source.root): \(error)")
+        }
+    }
+
+    private static func openUnused(
+        _ source: DataDirectory, in fileSystem: any FileSystem & Sendable
+    ) throws -> Backend {
+        do throws(BackendError) {
+            return try Backend.openReadOnly(
+                path: source.database, in: fileSystem, buckets: V3State.buckets)
+        } catch {
+            guard case .file(let file) = error, file.kind == .locked else { throw error }
+            throw BootstrapError(
+                description:
+                    "\(source.database) is in use: for --with-v3 stop the member first, or "
+                    + "save a running one with `etcdctl snapshot save`")
+        }
+    }
+
+    /// Returns the last committed entry.
+    private static func copyLog(
+        _ state: SourceState, to copy: DataDirectory, localID: MemberID, clusterID: UInt64,
+        includesV3: Bool, in fileSystem: any FileSystem
+    ) throws -> WALSnapshot {
+        let (snapshot, start) = (state.snapshot, state.start)
+        var contents = state.log
+        var version = try snapshot.map { try V2State().restore($0).get().version } ?? nil
+        for position in contents.entries.indices {
+            let entry = contents.entries[position]
+            let payload = entry.kind == .normal ? try EntryPayload.decode(entry.data) : .empty
+            version = payload.clusterVersion ?? version
+            if !payload.isCopied(includesV3: includesV3) {
+                contents.entries[position] = Entry(
+                    term: entry.term, index: entry.index, kind: .normal, data: .empty)
+            }
+        }
+        try fileSystem.createDirectory(copy.root, permissions: 0o700)
+        try fileSystem.createDirectory(copy.snapshots, permissions: 0o700)
+        if let release = version.flatMap({ SemanticVersion($0)?.settled }) {
+            try setLastRelease(release, in: copy, fileSystem)
+        }
+        if let snapshot {
+            try Snapshotter(fileSystem: fileSystem, directory: copy.snapshots).save(snapshot)
+        }
+        var metadata: [UInt8] = []
+        LogMetadata(nodeID: localID.rawValue, clusterID: clusterID).encode(into: &metadata)
+        let wal = try WAL.create(
+            fileSystem: fileSystem, directory: copy.log, metadata: Bytes(metadata),
+            segmentBytes: Limits.walSegmentBytes)
+        defer { wal.close() }
+        if snapshot != nil { try wal.saveSnapshot(start) }
+        try wal.append(
+            entries: contents.entries, hardState: contents.hardState, mustSync: true)
+        let commit = contents.hardState.commit
+        let term = contents.entries.last { $0.index <= commit }?.term ?? start.term
+        return WALSnapshot(index: commit, term: term)
+    }
+
+    private static func write(
+        _ image: BackendSnapshot, to path: String, in fileSystem: any FileSystem
+    ) throws {
+        let output = try fileSystem.open(path, .replace, permissions: 0o600)
+        defer { output.close() }
+        var part = [UInt8](repeating: 0, count: 1 << 20)
+        var offset = 0
+        while offset < image.imageBytes {
+            let count = try part.withUnsafeMutableBytes {
+                try image.readImage(at: offset, into: $0)
+            }
+            if count == 0 { break }
+            try output.write(Array(part.prefix(count)), at: offset)
+            ProcessedBytes.add(count)
+            offset += count
+        }
+        try output.sync()
+    }
+}
+
+/// The parts of a data directory that a copy needs, read while its member may run.
+private struct SourceState {
+    /// An attempt fails if the member saves a snapshot or removes a file at the wrong moment.
+    private static let attemptsMax = 20
+
+    let snapshot: Snapshot?
+    let start: WALSnapshot
+    /// Snapshots of clusters from version 3.6 on do not contain the keys.
+    private(set) var v2Keys: (status: V2KeysStatus, store: Bytes)?
+    private(set) var log: WALContents
+
+    static func read(
+        _ source: DataDirectory, withV2Keys: Bool, in fileSystem: any FileSystem
+    ) throws -> SourceState {
+        for _ in 1..<attemptsMax {
+            if let state = try? SourceState(source, withV2Keys, fileSystem) { return state }
+        }
+        return try SourceState(source, withV2Keys, fileSystem)
+    }
+
+    /// Reads the snapshot first and the log last. A member saves its keys before a snapshot, so
+    /// they are not older than it, and the log has all entries after them.
+    private init(_ source: DataDirectory, _ withV2Keys: Bool, _ fileSystem: any FileSystem) throws {
+        let files = Snapshotter(fileSystem: fileSystem, directory: source.snapshots)
+        let snapshot = try files.loadNewest(recordedIn: source.log).file
+        let start = WALSnapshot(
+            index: snapshot?.metadata.index ?? 0, term: snapshot?.metadata.term ?? 0,
+            confState: snapshot?.metadata.confState)
+        var keys: (status: V2KeysStatus, store: Bytes)?
+        if withV2Keys {
+            // A follower records a received snapshot before it replaces its database.
+            let received = DatabaseRecords.receivedPath(start.index, in: source.snapshots)
+            for path in [received, source.database] where keys == nil {
+                if path == received, try fileSystem.info(path) == nil { continue }
+                keys = try V2KeysRecords.load(unlocked: path, in: fileSystem)
+            }
+        }
+        var log = try WAL.read(fileSystem: fileSystem, directory: source.log, at: start)
+        // The keys contain only committed entries, which the log may not show as such yet.
+        if let status = keys?.status,
+            log.entries.contains(where: { $0.index == status.index && $0.term == status.term })
+        {
+            log.hardState.commit = max(log.hardState.commit, status.index)
+        }
+        if log.hardState.commit > log.entries.last?.index ?? start.index {
+            throw BootstrapError(
+                description: "\(source.log) lacks committed entries after the snapshot at index "
+                    + "\(start.index)")
+        }
+        (self.snapshot, self.start, v2Keys, self.log) = (snapshot, start, keys, log)
+    }
+}
+
+extension EntryPayload {
+    /// Whether a copy contains the request: not those that change the membership.
+    fileprivate func isCopied(includesV3: Bool) -> Bool {
+        switch self {
+        case .empty: return false
+        case .v2(let request): return ClusterRecords.member(publishingTo: request.path) == nil
+        case .internalRequest(let request):
+            switch request.kind {
+            case .v2(let request): return ClusterRecords.member(publishingTo: request.path) == nil
+            // Without the cluster version before them, these entries would have no effect.
+            case .v2Keys, .clusterVersionSet: return true
+            case .clusterMemberAttributesSet: return false
+            default: return includesV3
+            }
+        }
+    }
+
+    /// The cluster version that the request sets.
+    var clusterVersion: String? {
+        switch self {
+        case .v2(let request) where request.path == ClusterRecords.versionPath: request.value.text
+        case .internalRequest(let request):
+            if case .clusterVersionSet(let version) = request.kind { version } else { nil }
+        default: nil
+        }
+    }
+}

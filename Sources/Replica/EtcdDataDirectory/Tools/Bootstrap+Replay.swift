@@ -1,0 +1,78 @@
+//  Updates a copied database to the end of the log in its data directory: a database is committed
+//  ten times a second, the log with every write.
+
+import EtcdBackend
+import EtcdMembership
+import EtcdProto
+import EtcdStateMachine
+import EtcdWAL
+import Logging
+import Raft
+package import RuntimeCore
+
+extension Bootstrap {
+    /// Applies the requests of a log that `database` does not contain yet, as far as the log can be
+    /// read, including entries that are not known to be committed, as `forceNewCluster` does. Skips
+    /// the membership, which a restore creates from scratch. Never changes `source`.
+    ///
+    /// - Parameter source: the data directory from which the database was copied.
+    package static func replay(
+        _ source: DataDirectory, into database: String, in fileSystem: any FileSystem & Sendable
+    ) throws -> ReadableLog {
+        let backend = try Backend.open(
+            path: database, in: fileSystem, buckets: V3State.buckets,
+            settings: Backend.Settings())
+        defer { backend.close() }
+        let log = ReadableLog(source, for: StoredDatabase(backend), in: fileSystem)
+        // Even a database with the last entry lacks the v2 keys since the last snapshot.
+        guard log.snapshot != nil || !log.entries.isEmpty else { return log }
+        let v3State = try V3State(
+            backend: backend, confState: ConfState(), settings: V3State.Settings(),
+            random: RandomSource(seed: 0))
+        let v2State = V2State()
+        let version = try restoreV2Keys(before: log, from: backend, into: v2State)
+        let applier = Applier(
+            v3: v3State, v2State: v2State,
+            now: ClockReading(
+                monotonic: Instant(nanoseconds: 0), wall: WallTime(unixNanoseconds: 0)),
+            registry: ProposalRegistry(),
+            members: MemberDirectory(
+                localID: .none, clusterID: 0, cluster: Cluster(version: version)),
+            logger: Logger(label: "replay") { _ in SwiftLogNoOpLogHandler() }, maxLearners: 0,
+            timer: nil)
+        var replies = ReplyBatches()
+        for entry in log.entries where entry.kind == .normal {
+            if case .failed(let reason) = applier.apply(entry, &replies) {
+                throw BootstrapError(description: reason)
+            }
+        }
+        if let last = log.entries.last, last.index > v3State.appliedIndex {
+            v3State.noteApplied(last.index, last.term)
+        }
+        if v2State.isCurrent {
+            var records = V2KeysRecords()
+            records.save(v2State, at: log.last, v3State.appliedTerm, in: backend)
+        }
+        try v3State.commit()
+        return log
+    }
+
+    /// Restores the v2 keys as a start does, and returns the cluster version.
+    private static func restoreV2Keys(
+        before log: ReadableLog, from backend: Backend, into v2State: V2State
+    ) throws -> String? {
+        var cluster = DatabaseRecords.membership(in: backend, otherwise: Cluster())
+        if let snapshot = log.snapshot {
+            cluster = try v2State.restore(snapshot).get()
+        } else if log.start.index > 0 {
+            v2State.updateStatus { $0.outdate() }
+        }
+        // The log may have the keys of a damaged record.
+        if let record = try? V2KeysRecords.load(from: backend) {
+            try v2State.restore(
+                record, databaseIndex: DatabaseRecords.appliedIndex(in: backend),
+                membership: cluster)
+        }
+        return cluster.version
+    }
+}

@@ -1,0 +1,79 @@
+//  Creates the data directory of a new cluster from the database of a backup.
+
+import EtcdBackend
+import EtcdMVCC
+package import EtcdMembership
+import EtcdProto
+package import EtcdStateMachine
+import EtcdWAL
+package import Raft
+package import RuntimeCore
+
+extension Bootstrap {
+    /// Creates the files of an initial member of a new cluster. The database must already be at its
+    /// place in `directory`; the cluster starts with its content.
+    ///
+    /// The directories of all initial members must be created from the same database. Keys of both
+    /// APIs, leases, users and alarms are kept; the membership is replaced by the initial members.
+    ///
+    /// - Parameters:
+    ///   - initialMembers: include at least the local member.
+    ///   - revisionBump: the amount by which the newest revision is raised; may be 0.
+    /// - Returns: the reason if the v2 keys are missing because they are damaged.
+    @discardableResult
+    package static func restore(
+        _ directory: DataDirectory, in fileSystem: any FileSystem & Sendable, localID: MemberID,
+        initialMembers: [Member], revisionBump: UInt64
+    ) throws(BootstrapError) -> V2KeysDamage? {
+        let initialMembers = initialMembers.sorted { $0.id < $1.id }
+        // The state after the initial membership entries have been applied.
+        let metadata = SnapshotMetadata(
+            confState: ConfState(voters: initialMembers.map(\.id)),
+            index: LogIndex(UInt64(initialMembers.count)), term: 1)
+        do {
+            let backend = try Backend.open(
+                path: directory.database, in: fileSystem, buckets: V3State.buckets,
+                settings: Backend.Settings())
+            defer { backend.close() }
+            let cluster = Cluster(members: initialMembers)
+            DatabaseRecords.replaceMembership(with: cluster, in: backend)
+            let damage = adoptV2Keys(at: metadata, cluster, in: backend)
+            if revisionBump > 0 { _ = try RevisionBump.apply(revisionBump, to: backend) }
+            DatabaseRecords.setApplied(
+                metadata.index, metadata.term, metadata.confState, in: backend)
+            try backend.commit()
+            let opened = try createLog(
+                directory, in: fileSystem, localID: localID,
+                clusterID: clusterID(of: initialMembers.map(\.id)), initialMembers: initialMembers,
+                release: .etcd35, vote: initialMembers[0].id)
+            defer { opened.wal.close() }
+            try opened.snapshotter.save(
+                Snapshot(metadata: metadata, data: ClusterRecords.saved(cluster)))
+            try opened.wal.saveSnapshot(
+                WALSnapshot(
+                    index: metadata.index, term: metadata.term, confState: metadata.confState))
+            return damage
+        } catch let error as BootstrapError {
+            throw error
+        } catch {
+            throw BootstrapError(description: "\(error)")
+        }
+    }
+
+    /// Makes the v2 keys in the database those of the new cluster at its first snapshot.
+    private static func adoptV2Keys(
+        at metadata: SnapshotMetadata, _ cluster: Cluster, in backend: Backend
+    ) -> V2KeysDamage? {
+        do {
+            guard let record = try V2KeysRecords.load(from: backend) else { return nil }
+            let v2State = V2State()
+            try v2State.replace(
+                by: record.store, at: metadata.index, membership: cluster)
+            var records = V2KeysRecords()
+            records.save(v2State, at: metadata.index, metadata.term, in: backend)
+            return nil
+        } catch {
+            return V2KeysDamage(description: "\(error)")
+        }
+    }
+}

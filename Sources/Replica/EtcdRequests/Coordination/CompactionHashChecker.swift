@@ -1,0 +1,115 @@
+//  Compares hashes of compacted revisions (`--experimental-compact-hash-check-enabled`). This is
+//  cheap, because each member keeps the hashes of its last compactions.
+
+import EtcdMVCC
+import EtcdMembership
+import EtcdProto
+import EtcdServer
+import EtcdStateMachine
+package import Logging
+import Raft
+package import RuntimeCore
+
+/// Compares the hash of the latest compaction that all members know, periodically while this member
+/// leads. Raises the alarm for members that differ.
+package struct CompactionHashChecker: CoordinatedProcedure {
+    package typealias Outcome = Never
+
+    /// The timeout for a peer's hash, which it must compute if it has started since the compaction.
+    private static let timeoutMilliseconds: UInt64 = 7_000
+
+    package private(set) var wakeAt: Instant?
+    /// The latest revision with equal hashes on all members.
+    private(set) var checked: Int64 = 0
+    private let periodMilliseconds: UInt64
+    private let handler: RequestHandler
+    private let logger: Logger
+    /// One for each compaction that the check has yet to compare, the latest first.
+    private var polls: [HashPoll] = []
+    /// The number of compactions that the check has compared.
+    private var count = 0
+
+    package init(periodMilliseconds: UInt64, handler: RequestHandler, logger: Logger) {
+        self.periodMilliseconds = periodMilliseconds
+        self.handler = handler
+        self.logger = logger
+    }
+
+    package mutating func run(_ event: CoordinatorEvent, now: Instant) -> CoordinatorStep<Never> {
+        switch event {
+        case .wake:
+            // The first check follows a period after the start.
+            guard wakeAt != nil, handler.status.raftState == .leader else { return sleep(now) }
+            beginCheck()
+        case .response(let response): polls[0].add(response, logger: logger)
+        default: return .wait
+        }
+        while let poll = polls.first {
+            if let query = poll.nextQuery { return .ask(.peer(query)) }
+            polls.removeFirst()
+            count += 1
+            guard compare(poll) else { return sleep(now) }
+            if checked == poll.own.revision { break }
+        }
+        logger.info(
+            "finished compaction hash check", metadata: ["number-of-hashes-checked": "\(count)"])
+        return sleep(now)
+    }
+
+    private mutating func beginCheck() {
+        let (known, localID) = (handler.members.list, handler.members.localID)
+        logger.info("starting compact hash check", metadata: ["local-member-id": "\(localID)"])
+        let hashes = handler.v3.reader.compactionHashes.all.prefix { $0.revision > checked }
+        polls = hashes.map { hash in
+            HashPoll(
+                own: hash.response(at: hash.revision), among: known, localID: localID,
+                timeoutMilliseconds: Self.timeoutMilliseconds)
+        }.filter { !$0.peers.isEmpty }
+        count = 0
+        wakeAt = nil
+    }
+
+    private mutating func sleep(_ now: Instant) -> CoordinatorStep<Never> {
+        wakeAt = now.advanced(byMilliseconds: periodMilliseconds)
+        return .wait
+    }
+
+    /// Advances `checked` if all peers have the hash of this member. Returns false, and raises the
+    /// alarm, if a hash differs.
+    private mutating func compare(_ poll: HashPoll) -> Bool {
+        let (own, others) = (poll.own, poll.comparable)
+        for (peer, response) in others where response.hash != own.hash {
+            logger.error(
+                "Detected compaction hash mismatch",
+                metadata: [
+                    "leader-id": "\(handler.members.localID)", "leader-revision": "\(own.revision)",
+                    "leader-compact-revision": "\(own.compactRevision)",
+                    "leader-hash": "\(own.hash)", "peer-hash": "\(response.hash)",
+                    "peer-id": "\(peer.id)",
+                ])
+        }
+        let result = poll.comparison(with: others).result
+        guard result == .equal else {
+            HashPoll.raiseAlarm(
+                for: result, reason: "hashes of the compaction at \(own.revision) differ",
+                proposer: handler.proposer, logger: logger)
+            return false
+        }
+        if others.count == poll.peers.count {
+            logger.info(
+                "successfully checked hash on whole cluster",
+                metadata: [
+                    "number-of-peers-checked": "\(others.count)", "revision": "\(own.revision)",
+                ])
+            checked = own.revision
+        } else {
+            logger.warning(
+                "skipped revision in compaction hash check; was not able to check all peers",
+                metadata: [
+                    "number-of-peers-checked": "\(others.count)",
+                    "number-of-peers": "\(poll.peers.count)", "revision": "\(own.revision)",
+                ])
+        }
+        return true
+    }
+}

@@ -1,0 +1,93 @@
+//  Compares the hash of this member's keys with those of its peers before it serves clients.
+
+import EtcdMVCC
+package import EtcdMembership
+import EtcdProto
+package import Logging
+import Raft
+package import RuntimeCore
+
+/// Rejects the start of a member whose hash differs from a peer's at the same revision, unless a
+/// majority has the hash of this member. Ignores peers that do not respond or do not have the
+/// revision.
+package struct InitialCorruptionCheck: CoordinatedProcedure {
+    package typealias Outcome = Result<Void, Failure>
+
+    package struct Failure: Error, CustomStringConvertible {
+        package let description: String
+    }
+
+    private let known: [Member]
+    private let handler: RequestHandler
+    private let logger: Logger
+    private var start: Instant?
+    private var poll: HashPoll?
+
+    /// - Parameter known: the members according to the applied log.
+    package init(among known: [Member], handler: RequestHandler, logger: Logger) {
+        self.known = known
+        self.handler = handler
+        self.logger = logger
+    }
+
+    package var wakeAt: Instant? { nil }
+
+    private var localID: MemberID { handler.members.localID }
+
+    package mutating func run(_ event: CoordinatorEvent, now: Instant) -> CoordinatorStep<Outcome> {
+        switch event {
+        case .wake:
+            start = now
+            return .ask(.replica(.hash))
+        case .reply, .rejected:
+            guard let own = HashPoll.ownHash(in: event, of: localID, logger: logger) else { break }
+            let nanoseconds = now.nanoseconds(since: start ?? now)
+            poll = HashPoll(
+                own: own, among: known, localID: localID,
+                timeoutMilliseconds: HashPoll.peerTimeout(afterNanoseconds: nanoseconds))
+        case .response(let response): poll?.add(response, logger: logger)
+        case .termStarted, .lateResponse: return .wait
+        }
+        guard let poll else {
+            let reason =
+                "\(localID) cannot compute the hash of its keys, which the initial corruption "
+                + "check compares with those of peers"
+            return .finish(.failure(Failure(description: reason)))
+        }
+        if let query = poll.nextQuery { return .ask(.peer(query)) }
+        guard let reason = inconsistency(in: poll) else { return .finish(.success(())) }
+        let text = "\(localID) found data inconsistency with peers: \(reason)"
+        return .finish(.failure(Failure(description: text)))
+    }
+
+    /// Returns why the member must not start; otherwise logs the result.
+    private func inconsistency(in poll: HashPoll) -> String? {
+        let revision = poll.own.revision
+        let comparison = poll.comparison(with: poll.comparable)
+        switch comparison.result {
+        case .equal: break
+        case .differ(let wrong) where wrong.contains(localID):
+            return "a majority has another hash at revision \(revision). Move the data directory "
+                + "and any --wal-dir aside, and start with --join and --replace with this member's "
+                + "name: it then receives the keys of the majority"
+        case .differ(let wrong): poll.logOutvotedPeers(wrong, logger: logger)
+        case .undecided:
+            return "the hashes at revision \(revision) differ, and no majority shows which is "
+                + "right. Keep all data directories, and start this member again when the others "
+                + "run"
+        }
+        if comparison.count > 1 || (poll.peers.isEmpty && !known.isEmpty) {
+            logger.info(
+                "initial corruption checking passed; no corruption",
+                metadata: ["local-member-id": "\(localID)"])
+        } else {
+            logger.warning(
+                "initial corruption check incomplete; no peer returned a comparable hash",
+                metadata: [
+                    "local-member-id": "\(localID)", "peers": "\(poll.peers.count)",
+                    "revision": "\(revision)",
+                ])
+        }
+        return nil
+    }
+}

@@ -1,0 +1,69 @@
+//  Transfers leadership before a leader stops, so that the others need not wait for an election
+//  timeout.
+
+import EtcdMembership
+import EtcdServer
+package import Logging
+import Raft
+package import RuntimeCore
+
+/// Finishes when another member leads, or after the request timeout. The outcome is whether this
+/// member has handed its leadership over.
+package struct LeadershipTransfer: CoordinatedProcedure {
+    private enum Phase {
+        case starting
+        case transferring(deadline: Instant)
+        /// Followers forward proposals to this member until they know the new leader.
+        case lingering
+    }
+
+    private static let pollMilliseconds: UInt64 = 10
+
+    package private(set) var wakeAt: Instant?
+    private let handler: RequestHandler
+    private let heartbeatMilliseconds: UInt64
+    private let logger: Logger
+    private var phase = Phase.starting
+
+    package init(handler: RequestHandler, heartbeatMilliseconds: UInt64, logger: Logger) {
+        self.handler = handler
+        self.heartbeatMilliseconds = heartbeatMilliseconds
+        self.logger = logger
+    }
+
+    package mutating func run(_ event: CoordinatorEvent, now: Instant) -> CoordinatorStep<Bool> {
+        guard case .wake = event else { return .wait }
+        let localID = handler.members.localID
+        wakeAt = now.advanced(byMilliseconds: Self.pollMilliseconds)
+        switch phase {
+        case .starting:
+            guard handler.status.raftState == .leader else { return .finish(false) }
+            guard let target = handler.cluster.longestConnectedVoter else {
+                logger.info(
+                    "skipped leadership transfer; no other voter can be reached",
+                    metadata: ["local-member-id": "\(localID)"])
+                return .finish(false)
+            }
+            logger.info(
+                "leadership transfer starting",
+                metadata: ["local-member-id": "\(localID)", "transferee-member-id": "\(target)"])
+            handler.proposer.transferLeadership(to: target)
+            phase = .transferring(
+                deadline: now.advanced(byMilliseconds: handler.requestTimeoutMilliseconds))
+        case .transferring(let deadline):
+            let leader = handler.status.leader
+            if leader != localID, leader != .none {
+                logger.info(
+                    "leadership transfer finished",
+                    metadata: ["current-leader-member-id": "\(leader)"])
+                phase = .lingering
+                wakeAt = now.advanced(byMilliseconds: heartbeatMilliseconds)
+            } else if deadline <= now {
+                logger.warning("leadership transfer timed out; stopping without it")
+                return .finish(false)
+            }
+        case .lingering: return .finish(true)
+        }
+        return .wait
+    }
+}

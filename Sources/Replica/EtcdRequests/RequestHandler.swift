@@ -1,0 +1,87 @@
+//  The interface of the replica for front ends and simulated clients.
+
+import EtcdMVCC
+package import EtcdMembership
+package import EtcdProto
+package import EtcdServer
+package import EtcdStateMachine
+import Raft
+package import RuntimeCore
+
+/// The requests that a replica serves, by service, and the state that front ends read.
+///
+/// Everything here is thread-safe, and no call waits for a role. A result that needs one arrives at
+/// the caller's reply port.
+package final class RequestHandler: Sendable {
+    package let kv: KVRequests
+    package let watches: WatchRequests
+    package let leases: LeaseRequests
+    package let auth: AuthRequests
+    package let cluster: ClusterRequests
+    package let maintenance: MaintenanceRequests
+    package let versions: VersionRequests
+    package let v2: V2Requests
+
+    // What the services share.
+    package let proposer: Proposer
+    package let reads: LocalReads
+    package let access: AccessControl
+    package let passwords: PasswordWork
+    package let settings: ReplicaConfiguration
+    private let replica: Replica
+
+    package init(
+        _ replica: Replica, consensus: any Port<ConsensusInput>, apply: any Port<ApplyInput>,
+        pools: BlockingWorkPools, connectivity peers: any PeerConnectivity
+    ) {
+        self.replica = replica
+        settings = replica.configuration
+        access = AccessControl(replica)
+        proposer = Proposer(replica, access: access, consensus: consensus, peers: peers)
+        reads = LocalReads(replica, proposer: proposer, apply: apply, pools: pools)
+        passwords = PasswordWork(auth: replica.v3.auth, pool: pools.passwords)
+        let quota = QuotaCheck(replica, proposer: proposer)
+        kv = KVRequests(replica, proposer: proposer, access: access, reads: reads, quota: quota)
+        watches = WatchRequests(replica, apply: apply)
+        leases = LeaseRequests(replica, proposer: proposer, access: access, quota: quota)
+        versions = VersionRequests(replica, proposer: proposer, reads: reads, peers: peers)
+        auth = AuthRequests(replica, proposer: proposer, passwords: passwords, versions: versions)
+        cluster = ClusterRequests(replica, proposer: proposer, versions: versions, peers: peers)
+        maintenance = MaintenanceRequests(
+            replica, proposer: proposer, apply: apply, pool: pools.scans, peers: peers)
+        v2 = V2Requests(replica, proposer: proposer, quota: quota, apply: apply, peers: peers)
+    }
+
+    package var status: ReplicaStatus { replica.status }
+    package var members: MemberDirectory { replica.members }
+    package var v2State: V2State { replica.v2State }
+    package var v3: V3ReadState { replica.v3 }
+    package var clock: any Clock { replica.clock }
+
+    package var requestTimeoutMilliseconds: UInt64 { settings.requestTimeoutMilliseconds }
+
+    package func header(revision: Int64) -> ResponseHeader { replica.header(revision: revision) }
+
+    /// Why this member cannot apply writes although its cluster may; `nil` if it can.
+    package var writeFault: String? {
+        if let damage = status.damage { return "the \(damage.part.rawValue) is damaged" }
+        if status.isStorageFull { return "the disk is full" }
+        let limit = status.lastProgressAt?.advanced(byMilliseconds: requestTimeoutMilliseconds)
+        guard let limit, clock.monotonic() > limit else { return nil }
+        return "the member has stalled, probably because its disk does not respond"
+    }
+}
+
+extension Replica {
+    /// The header of a response that has no revision of its own.
+    var currentHeader: ResponseHeader { header(revision: v3.reader.currentRevision) }
+
+    func header(revision: Int64) -> ResponseHeader {
+        var header = ResponseHeader()
+        header.clusterID = members.clusterID
+        header.memberID = members.localID.rawValue
+        header.raftTerm = status.term.rawValue
+        header.revision = revision
+        return header
+    }
+}

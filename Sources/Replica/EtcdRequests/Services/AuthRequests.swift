@@ -1,0 +1,133 @@
+//  The v3 requests that change users and roles, and logins.
+
+import EtcdAuth
+import EtcdMembership
+package import EtcdProto
+import EtcdServer
+package import EtcdStateMachine
+import RuntimeCore
+
+/// The requests of the Auth service. The reply is `.v3(.auth)`.
+package final class AuthRequests: Sendable {
+    private let replica: Replica
+    private let proposer: Proposer
+    private let passwords: PasswordWork
+    private let versions: VersionRequests
+
+    init(_ replica: Replica, proposer: Proposer, passwords: PasswordWork, versions: VersionRequests)
+    {
+        self.replica = replica
+        self.proposer = proposer
+        self.passwords = passwords
+        self.versions = versions
+    }
+
+    private var v3: V3ReadState { replica.v3 }
+
+    /// Returns whether auth is enabled. Call it when a linearizable read is permitted.
+    package func status() -> AuthStatusResponse {
+        var response = AuthStatusResponse(
+            enabled: v3.auth.isEnabled, authRevision: v3.auth.revision)
+        response.header = replica.currentHeader
+        return response
+    }
+
+    /// Proposes any request of the Auth service that has no password.
+    package func propose(
+        _ kind: InternalRaftRequest.Kind, context: CallContext, address: ReplyAddress
+    ) -> Result<RequestID, ServerError> {
+        proposer.propose(kind, context, address)
+    }
+
+    /// Hashes the password in the background. Errors are delivered to `address` as well. As in
+    /// etcd, a hash in the request is ignored, and the password may be empty.
+    package func addUser(
+        _ request: AuthUserAddRequest, context: CallContext, for requester: PasswordRequester,
+        address: ReplyAddress
+    ) {
+        if request.options?.noPassword == true {
+            // etcd 3.3 would accept the empty password for this user.
+            if let error = versions.versionError("a user without a password", needs: .etcd34) {
+                return address.deliver(.v3(.failure(error)))
+            }
+            var request = request
+            request.password = passwordForLog(nil)
+            request.hashedPassword = ""
+            return proposeOrReply(.authUserAdd(request), context, address)
+        }
+        passwords.hash(request.password, for: requester, address: address) { [self] hash in
+            var request = request
+            request.password = passwordForLog(request.password)
+            request.hashedPassword = hash
+            proposeOrReply(.authUserAdd(request), context, address)
+        }
+    }
+
+    /// Like `addUser`. Without a password, the user gets the hash of the request; if that is empty
+    /// as well, no password is valid.
+    package func changePassword(
+        _ request: AuthUserChangePasswordRequest, context: CallContext,
+        for requester: PasswordRequester, address: ReplyAddress
+    ) {
+        if request.password.isEmpty {
+            var request = request
+            request.password = passwordForLog(nil)
+            return proposeOrReply(.authUserChangePassword(request), context, address)
+        }
+        passwords.hash(request.password, for: requester, address: address) { [self] hash in
+            var request = request
+            request.password = passwordForLog(request.password)
+            request.hashedPassword = hash
+            proposeOrReply(.authUserChangePassword(request), context, address)
+        }
+    }
+
+    /// Returns the field `password` of a log entry, which is normally empty. Members of etcd before
+    /// 3.5 know no other field, and would make the empty password valid.
+    ///
+    /// - Parameter password: `nil` if the request has none.
+    private func passwordForLog(_ password: String?) -> String {
+        guard replica.members.clusterRelease ?? versions.oldestRelease < .etcd35 else { return "" }
+        return password ?? AuthStore.makeUnknownPassword()
+    }
+
+    /// Proposes a request, or delivers the error to `address`.
+    private func proposeOrReply(
+        _ kind: InternalRaftRequest.Kind, _ context: CallContext, _ address: ReplyAddress
+    ) {
+        guard case .failure(let error) = proposer.propose(kind, context, address) else { return }
+        address.deliver(.v3(.failure(error)))
+    }
+
+    // MARK: Logging in
+
+    /// Proposes a login whose password `PasswordWork` has found correct.
+    package func authenticate(_ login: Login, address: ReplyAddress)
+        -> Result<RequestID, ServerError>
+    {
+        var request = InternalAuthenticateRequest()
+        request.name = login.name
+        request.simpleToken = v3.auth.makeTokenPrefix()
+        return proposer.propose(.authenticate(request), CallContext(), address)
+    }
+
+    /// The response to an applied login. `nil` if users or roles have changed since the password
+    /// was compared; the caller must then repeat the login.
+    package func token(of login: Login, applied: AuthenticateResponse)
+        -> Result<AuthenticateResponse, ServerError>?
+    {
+        let revision = login.revision
+        guard v3.auth.revision == revision else { return nil }
+        guard case .signed = v3.auth.tokens else {
+            return applied.token.isEmpty ? .failure(.auth(.authFailed)) : .success(applied)
+        }
+        do throws(AuthError) {
+            var response = applied
+            response.token = try v3.auth.sign(
+                login.name, revision: revision, now: replica.clock.now().wall)
+            return .success(response)
+        } catch {
+            return .failure(.auth(error))
+        }
+    }
+}

@@ -1,0 +1,172 @@
+//  The v3 key-value requests. Writes go through the log; reads are served by the event loop that
+//  received them, after a ReadIndex barrier if they must be linearizable.
+
+import EtcdAuth
+import EtcdMVCC
+import EtcdMembership
+package import EtcdProto
+import EtcdServer
+package import EtcdStateMachine
+import Raft
+import RuntimeCore
+
+/// How a transaction is served.
+package enum TxnStart: Sendable {
+    /// `.v3(.txn)` will arrive.
+    case proposed(RequestID)
+    /// The transaction changes nothing: call `readTxn`.
+    case read(ReadStart)
+}
+
+/// The requests of the KV service. The reply to a write is `.v3`.
+package final class KVRequests: Sendable {
+    private let replica: Replica
+    private let proposer: Proposer
+    private let access: AccessControl
+    private let reads: LocalReads
+    private let quota: QuotaCheck
+    /// The checks of requests that need no state.
+    package let checks: RequestChecks
+
+    init(
+        _ replica: Replica, proposer: Proposer, access: AccessControl, reads: LocalReads,
+        quota: QuotaCheck
+    ) {
+        self.replica = replica
+        self.proposer = proposer
+        self.access = access
+        self.reads = reads
+        self.quota = quota
+        checks = RequestChecks(
+            serverVersion: replica.configuration.serverVersion,
+            operationsMax: replica.configuration.maxTxnOperations)
+    }
+
+    private var v3: V3ReadState { replica.v3 }
+
+    // MARK: Writes
+
+    package func put(_ request: PutRequest, context: CallContext, address: ReplyAddress)
+        -> Result<RequestID, ServerError>
+    {
+        if let rejection = checks.check(request) { return .failure(rejection) }
+        guard quota.admits(cost: BackendQuota.cost(request)) else {
+            return .failure(.databaseSpaceExceeded)
+        }
+        return proposer.propose(.put(request), context, address)
+    }
+
+    package func deleteRange(
+        _ request: DeleteRangeRequest, context: CallContext, address: ReplyAddress
+    ) -> Result<RequestID, ServerError> {
+        if let rejection = checks.check(request) { return .failure(rejection) }
+        return proposer.propose(.deleteRange(request), context, address)
+    }
+
+    package func compact(
+        _ request: CompactionRequest, context: CallContext, address: ReplyAddress
+    ) -> Result<RequestID, ServerError> {
+        if let rejection = access.adminPermissionError(context) { return .failure(rejection) }
+        return proposer.propose(.compaction(request), context, address)
+    }
+
+    /// - Parameter address: evaluated only if the transaction is proposed.
+    package func txn(
+        _ request: TxnRequest, context: CallContext, address: @autoclosure () -> ReplyAddress
+    ) -> Result<TxnStart, ServerError> {
+        if let rejection = checks.check(request) { return .failure(rejection) }
+        if RequestChecks.isReadOnly(request) {
+            return reads.startRead(isLocal: RequestChecks.isSerializable(request)).map { .read($0) }
+        }
+        let cost = BackendQuota.cost(request)
+        if cost > 0, !quota.admits(cost: cost) { return .failure(.databaseSpaceExceeded) }
+        return proposer.propose(.txn(request), context, address()).map { .proposed($0) }
+    }
+
+    /// Whether `rangeRevisionError` must be called before the transaction is proposed.
+    ///
+    /// Members of etcd before 3.7 check the ranges of a transaction only if they have proposed it,
+    /// and otherwise apply its writes. If this member proposed a transaction that it then rejects,
+    /// their keys would differ from its own.
+    package func mustCheckRanges(_ request: TxnRequest) -> Bool {
+        RequestChecks.hasRangeRevisions(request) && !RequestChecks.isReadOnly(request)
+            && (replica.members.clusterRelease ?? .etcd35) < .etcd37
+    }
+
+    /// Returns an error if a range of the transaction has a compacted or future revision. Call it
+    /// when a linearizable read is permitted.
+    package func rangeRevisionError(_ request: TxnRequest, context: CallContext) -> ServerError? {
+        if let rejection = access.rejection(context, { $0.rejection(of: request) }) {
+            return rejection
+        }
+        do throws(MVCCError) {
+            try v3.reader.checkRanges(of: request)
+            return nil
+        } catch {
+            return ServerError(error)
+        }
+    }
+
+    // MARK: Reads
+
+    /// Returns when the range may be read. Permissions are checked only then, by `readRange`: this
+    /// member may not have applied all changes that precede the request.
+    package func range(_ request: RangeRequest) -> Result<ReadStart, ServerError> {
+        if let rejection = checks.check(request) { return .failure(rejection) }
+        return reads.startRead(isLocal: request.serializable)
+    }
+
+    /// Reads on the calling thread. Call it when `range` permits it.
+    ///
+    /// - Parameters:
+    ///   - bytesMax: the limit of keys and values; the error beyond it is `responseTooLarge`.
+    ///   - countsAll: as for `StoreReader.range`.
+    package func readRange(
+        _ request: RangeRequest, context: CallContext, bytesMax: Int = Limits.maxResponseBytes,
+        countsAll: Bool = true
+    ) -> Result<RangeResponse, ServerError> {
+        // Permissions may change while the read is executed.
+        let authRevision = v3.auth.revision
+        if let rejection = access.rejection(context, { $0.rejection(of: request) }) {
+            return .failure(rejection)
+        }
+        let start = replica.clock.monotonic()
+        do throws(MVCCError) {
+            v3.metrics.ranges.add()
+            var response = try v3.reader.range(
+                request, maxResponseBytes: bytesMax, countsAll: countsAll)
+            v3.metrics.rangesSucceeded.observe(
+                nanoseconds: replica.clock.monotonic().nanoseconds(since: start))
+            if v3.auth.isEnabled, v3.auth.revision != authRevision {
+                return .failure(.auth(.revisionOld))
+            }
+            response.header = replica.header(revision: response.header?.revision ?? 0)
+            return .success(response)
+        } catch {
+            v3.metrics.rangesFailed.observe(
+                nanoseconds: replica.clock.monotonic().nanoseconds(since: start))
+            return .failure(ServerError(error))
+        }
+    }
+
+    /// Executes a transaction without writes on the calling thread. Call it when `txn` permits it.
+    package func readTxn(_ request: TxnRequest, context: CallContext)
+        -> Result<TxnResponse, ServerError>
+    {
+        let authRevision = v3.auth.revision
+        if let rejection = access.rejection(context, { $0.rejection(of: request) }) {
+            return .failure(rejection)
+        }
+        do throws(MVCCError) {
+            var response = try v3.reader.readTxn(request, maxResponseBytes: Limits.maxResponseBytes)
+            if v3.auth.isEnabled, v3.auth.revision != authRevision {
+                return .failure(.auth(.revisionOld))
+            }
+            response.header = replica.header(revision: response.header?.revision ?? 0)
+            v3.metrics.count(request, succeeded: response.succeeded)
+            return .success(response)
+        } catch {
+            return .failure(ServerError(error))
+        }
+    }
+}

@@ -1,0 +1,81 @@
+//  The v3 lease requests. Grants and revocations go through the log; `LeaseQuery` renews leases.
+
+import EtcdAuth
+import EtcdLease
+package import EtcdProto
+import EtcdServer
+package import EtcdStateMachine
+package import RuntimeCore
+
+/// The requests of the Lease service. The reply to a grant or a revocation is `.v3`.
+package final class LeaseRequests: Sendable {
+    private let replica: Replica
+    private let proposer: Proposer
+    private let access: AccessControl
+    private let quota: QuotaCheck
+
+    init(_ replica: Replica, proposer: Proposer, access: AccessControl, quota: QuotaCheck) {
+        self.replica = replica
+        self.proposer = proposer
+        self.access = access
+        self.quota = quota
+    }
+
+    private var v3: V3ReadState { replica.v3 }
+
+    /// Assigns an id if the request has none.
+    package func grant(
+        _ request: LeaseGrantRequest, context: CallContext, address: ReplyAddress
+    ) -> Result<RequestID, ServerError> {
+        var request = request
+        if let rejection = access.authenticationError(context) { return .failure(rejection) }
+        while request.id == 0 { request.id = Int64(proposer.makeID().rawValue & UInt64(Int64.max)) }
+        guard quota.admits(cost: BackendQuota.costOfLease) else {
+            return .failure(.databaseSpaceExceeded)
+        }
+        return proposer.propose(.leaseGrant(request), context, address)
+    }
+
+    package func revoke(
+        _ request: LeaseRevokeRequest, context: CallContext, address: ReplyAddress
+    ) -> Result<RequestID, ServerError> {
+        if let rejection = access.authenticationError(context) { return .failure(rejection) }
+        return proposer.propose(.leaseRevoke(request), context, address)
+    }
+
+    /// Returns the leases that this member knows. The caller checks `listError` first.
+    package func list() -> LeaseLeasesResponse {
+        var response = LeaseLeasesResponse()
+        response.header = replica.currentHeader
+        response.leases = v3.lessor.leases().map { LeaseStatus(id: $0) }
+        return response
+    }
+
+    // MARK: Permissions (Protocol/grpc-v3.md 8)
+
+    /// Renewing a lease requires write permission for all its keys.
+    package func renewalError(_ id: Int64, _ context: CallContext) -> ServerError? {
+        guard v3.auth.isEnabled else { return nil }
+        return access.authenticationError(context)
+            ?? access.rejection(context) { $0.writeError(toLease: id) }
+    }
+
+    /// Returns an error if the caller may not read these keys, which another member returned.
+    package func readError(_ keys: [Bytes], _ context: CallContext) -> ServerError? {
+        guard v3.auth.isEnabled, !keys.isEmpty else { return nil }
+        return access.rejection(context) { $0.rejection(.read, ofKeys: keys) }
+    }
+
+    /// The list contains all leases, so it requires read permission for the keys of each.
+    package func listError(_ context: CallContext) -> ServerError? {
+        guard v3.auth.isEnabled else { return nil }
+        let leases = v3.lessor.leases()
+        return access.authenticationError(context)
+            ?? access.rejection(context) { checks in
+                for lease in leases {
+                    if let rejection = checks.readError(ofLease: lease) { return rejection }
+                }
+                return nil
+            }
+    }
+}

@@ -1,0 +1,163 @@
+//  The v3 maintenance requests: status, alarms, hashes, defragmentation, the database as a file.
+
+import EtcdBackend
+package import EtcdBackupPolicy
+import EtcdMVCC
+import EtcdMembership
+package import EtcdProto
+import EtcdServer
+package import EtcdStateMachine
+import Raft
+import RuntimeCore
+
+/// The requests of the Maintenance service, apart from downgrades. A method that returns only an
+/// optional error has no request id, so its caller cannot unregister it.
+package final class MaintenanceRequests: Sendable {
+    private let replica: Replica
+    private let proposer: Proposer
+    private let apply: any Port<ApplyInput>
+    private let scans: BoundedExecutor
+    private let peers: any PeerConnectivity
+
+    init(
+        _ replica: Replica, proposer: Proposer, apply: any Port<ApplyInput>,
+        pool: any BackgroundPool, peers: any PeerConnectivity
+    ) {
+        self.replica = replica
+        self.proposer = proposer
+        self.apply = apply
+        self.peers = peers
+        scans = BoundedExecutor(on: pool, limit: Limits.scansMax)
+    }
+
+    private var settings: ReplicaConfiguration { replica.configuration }
+    private var status: ReplicaStatus { replica.status }
+    private var v3: V3ReadState { replica.v3 }
+
+    /// Available on learners as well.
+    package func statusResponse() -> StatusResponse {
+        var response = StatusResponse()
+        // Read first, so that the revision in the header includes this entry.
+        response.raftAppliedIndex = status.applied.rawValue
+        response.header = replica.currentHeader
+        response.version = settings.serverVersion.description
+        response.dbSize = Int64(v3.backend.sizeBytes)
+        response.dbSizeInUse = Int64(v3.backend.inUseBytes)
+        response.leader = status.leader.rawValue
+        response.raftIndex = status.committed.rawValue
+        response.raftTerm = status.term.rawValue
+        response.isLearner = replica.members.isLocalLearner
+        if status.leader == .none { response.errors.append(ServerError.noLeader.text) }
+        // The text form of the message. Until 3.6, it ends with a space.
+        let end = settings.serverVersion < .etcd37 ? " " : ""
+        for alarm in v3.alarms.list(.none) {
+            response.errors.append("memberID:\(alarm.memberID) alarm:\(alarm.alarm.name)\(end)")
+        }
+        if settings.serverVersion >= .etcd36 {
+            let downgrade = v3.downgrade
+            response.storageVersion = v3.schemaVersion?.description ?? ""
+            response.dbSizeQuota = v3.quota.setting
+            response.downgradeInfo = DowngradeInfo(
+                enabled: downgrade.isEnabled, targetVersion: downgrade.targetVersion)
+        }
+        return response
+    }
+
+    /// Reply: `.v3(.alarm)`.
+    package func alarm(_ request: AlarmRequest, context: CallContext, address: ReplyAddress)
+        -> Result<RequestID, ServerError>
+    {
+        proposer.propose(.alarm(request), context, address)
+    }
+
+    /// Proposes a new branch of the backups. There is no reply: the next attempt to make a backup
+    /// proposes it again if it is lost.
+    package func propose(_ branch: HistoryBranch) {
+        proposer.proposeInternal(HistoryChange(branch: branch).request)
+    }
+
+    /// Proposes the id of the history if a member lacks it, as after it has run etcd. Assigns one
+    /// if all lack it. Call it on the leader, when the peers have just reported theirs.
+    ///
+    /// Waits until all members run this program, because an absent one may have an id.
+    package func shareHistory() {
+        // Before the id, which an entry may set in between.
+        let applied = status.applied
+        var ids = [v3.historyID]
+        for member in replica.members.list where member.id != replica.members.localID {
+            guard peers.activeSince(member.id) != nil, let id = peers.history(of: member.id)
+            else { return }
+            ids.append(id)
+        }
+        let known = Set(ids.map(\.value)).subtracting([0])
+        guard ids.contains(where: { !$0.hasBeginning }), known.count <= 1,
+            !known.isEmpty || !ids.contains(where: \.hasBeginning)
+        else { return }
+        let id = known.first ?? History.value(from: Bytes("\(proposer.makeID().rawValue)"))
+        proposer.proposeInternal(HistoryChange(id: id, known: applied).request)
+    }
+
+    /// Starts a leadership transfer; the caller observes `status.leader` until it is `target`.
+    package func moveLeader(to target: UInt64) -> ServerError? {
+        guard status.raftState == .leader else { return .notLeader }
+        let target = MemberID(target)
+        guard let member = replica.members.member(target), !member.isLearner else {
+            return .badLeaderTransferee
+        }
+        proposer.transferLeadership(to: target)
+        return nil
+    }
+
+    // MARK: Hashes, computed in the background
+
+    /// Reply: `.v3(.hashKV)`.
+    package func hashKV(_ request: HashKVRequest, address: ReplyAddress) -> ServerError? {
+        let isAccepted = scans.submit { [self] in
+            let result: Result<V3Result, ServerError>
+            let start = replica.clock.monotonic()
+            do throws(MVCCError) {
+                var response = try v3.reader.hashKV(at: request.revision)
+                v3.metrics.keyHashes.observe(
+                    nanoseconds: replica.clock.monotonic().nanoseconds(since: start))
+                response.header = replica.header(revision: response.header?.revision ?? 0)
+                if settings.serverVersion < .etcd36 { response.hashRevision = 0 }
+                response.isOfCopy = v3.isCopy
+                result = .success(.hashKV(response))
+            } catch {
+                result = .failure(ServerError(error))
+            }
+            address.deliver(.v3(result))
+        }
+        return isAccepted ? nil : .tooManyRequests
+    }
+
+    /// Reply: `.v3(.hash)`.
+    package func hash(address: ReplyAddress) -> ServerError? {
+        let isAccepted = scans.submit { [self] in
+            var response = HashResponse()
+            response.header = replica.currentHeader
+            let start = replica.clock.monotonic()
+            response.hash = v3.backend.view().hash(ignoring: DatabaseRecords.isVolatile)
+            v3.metrics.hashes.observe(
+                nanoseconds: replica.clock.monotonic().nanoseconds(since: start))
+            address.deliver(
+                .v3(v3.backend.damage == nil ? .success(.hash(response)) : .failure(.damaged)))
+        }
+        return isAccepted ? nil : .tooManyRequests
+    }
+
+    // MARK: The database as a file
+
+    /// Defragments this member's database while reads and writes continue. Reply:
+    /// `.v3(.defragment)`.
+    package func defragment(address: ReplyAddress) -> ServerError? {
+        if status.isStopping { return .stopped }
+        return apply.post(.defragment(address)) ? nil : .tooManyRequests
+    }
+
+    /// Pins the present state of the database, so that it can be copied. Reply: `.database`.
+    package func openDatabase(address: ReplyAddress) -> ServerError? {
+        if status.isStopping { return .stopped }
+        return apply.post(.openDatabase(address)) ? nil : .tooManyRequests
+    }
+}

@@ -1,0 +1,147 @@
+//  Requests for the v2 keys, and the decisions that keep these keys equal on all members while
+//  members without them come and go (V2Keys.md).
+
+import EtcdMembership
+package import EtcdProto
+import EtcdServer
+package import EtcdStateMachine
+package import EtcdV2Store
+import Raft
+package import RuntimeCore
+
+/// Reads and writes of the v2 keys.
+package final class V2Requests: Sendable {
+    private let replica: Replica
+    private let proposer: Proposer
+    private let quota: QuotaCheck
+    private let apply: any Port<ApplyInput>
+    private let peers: any PeerConnectivity
+
+    init(
+        _ replica: Replica, proposer: Proposer, quota: QuotaCheck, apply: any Port<ApplyInput>,
+        peers: any PeerConnectivity
+    ) {
+        self.replica = replica
+        self.proposer = proposer
+        self.quota = quota
+        self.apply = apply
+        self.peers = peers
+    }
+
+    private var members: MemberDirectory { replica.members }
+    private var v2State: V2State { replica.v2State }
+
+    /// Reads the local v2 keys.
+    package func get(_ path: Bytes, recursive: Bool, sorted: Bool) -> Result<V2Event, V2Error> {
+        v2State.get(path, recursive: recursive, sorted: sorted, now: replica.clock.now().wall)
+    }
+
+    /// Why v2 writes are rejected; `nil` if they are not.
+    package var writeError: ServerError? {
+        if !v2State.isWritable { return v2State.status.writeError }
+        return reasonToSuspend.map { .v2KeysSuspended($0) }
+    }
+
+    /// Proposes a v2 write. The reply is `.v2` or `.failed`; without an address there is none.
+    package func propose(_ request: V2Request, address: ReplyAddress?)
+        -> Result<RequestID, ServerError>
+    {
+        if let error = writeError { return .failure(error) }
+        guard quota.admits(request) else { return .failure(.databaseSpaceExceeded) }
+        let (id, release) = (proposer.makeID(), members.clusterRelease)
+        var request = request
+        request.id = id.rawValue
+        let data =
+            release.hasV2KeysEntries
+            ? proposer.encode(.v2Keys(.request(request)), id) : request.entry(in: release)
+        return proposer.propose(id, data, address: address)
+    }
+
+    // MARK: Equal copies
+
+    /// Suspends v2 writes while a member cannot store them, and makes all copies equal again after
+    /// the last such member has left. Call it every few seconds on every member.
+    ///
+    /// While the v2 API is not in use, no entry is needed: `writeError` rejects the first write.
+    /// So the log of a cluster with members of etcd contains nothing that its tools do not know.
+    package func checkCopies() {
+        // Until then, the apply role may not have restored the keys.
+        guard replica.status.applied > 0 else { return }
+        let reason = reasonToSuspend
+        v2State.publish(rejectsBareRequests: reason != nil)
+        guard members.clusterRelease.hasV2KeysEntries else { return }
+        let keys = v2State.status
+        if keys.suspension == nil {
+            if let reason {
+                if v2State.isInUse { proposer.proposeInternal(.v2Keys(.suspend(reason: reason))) }
+            } else if !keys.isCurrent, needsV2Keys {
+                let name = members.local.map { $0.isStarted ? $0.name : "\($0.id)" } ?? "a member"
+                proposer.proposeInternal(
+                    .v2Keys(.suspend(reason: "\(name) has no current copy of them")))
+            }
+        } else if reason == nil, replica.status.leads(at: replica.clock.monotonic()),
+            let best = bestCopy(keys)
+        {
+            if best == members.localID {
+                _ = apply.post(.proposeV2KeysContent)
+            } else {
+                proposer.transferLeadership(to: best)
+            }
+        }
+    }
+
+    /// Whether this member needs a current copy: the cluster has v2 keys, or its own clients could
+    /// write the first one.
+    private var needsV2Keys: Bool {
+        if v2State.isInUse { return true }
+        if replica.configuration.servesV2, names(ofMembersWith: .unknown) == nil { return true }
+        return members.list.contains { member in
+            guard case .stored(let lastChange, _) = peers.v2Keys(of: member.id) else {
+                return false
+            }
+            return lastChange > 0
+        }
+    }
+
+    /// Names the members that cannot store v2 keys, as far as this one knows; `nil` if there are
+    /// none.
+    private var reasonToSuspend: String? {
+        if let names = names(ofMembersWith: .unsupported) {
+            return "etcd 3.6 and later cannot store them, and runs on \(names)"
+        }
+        // A bare request stops such a member, which must be known before the first one.
+        if v2State.isOfLoweredCluster, !members.clusterRelease.hasV2KeysEntries,
+            let names = names(ofMembersWith: .unknown)
+        {
+            return "the release that runs on \(names) is not known yet"
+        }
+        return nil
+    }
+
+    /// The names of other members; `nil` if there are none.
+    private func names(ofMembersWith keys: PeerV2Keys) -> String? {
+        let found = members.list.filter {
+            $0.id != members.localID && peers.v2Keys(of: $0.id) == keys
+        }
+        if found.isEmpty { return nil }
+        return found.map { $0.isStarted ? $0.name : "\($0.id)" }.joined(separator: ", ")
+    }
+
+    /// Returns the member that should replace the copies of the others; `nil` if a member has not
+    /// reported its copy, or cannot lead.
+    ///
+    /// - Parameter own: the status of this member.
+    private func bestCopy(_ own: V2KeysStatus) -> MemberID? {
+        var best = (id: members.localID, lastChange: own.lastChange, isCurrent: own.isCurrent)
+        var canLead = true
+        for member in members.list where member.id != members.localID {
+            guard case .stored(let lastChange, let isCurrent) = peers.v2Keys(of: member.id)
+            else { return nil }
+            // A current copy contains everything.
+            if best.isCurrent || !isCurrent && lastChange <= best.lastChange { continue }
+            best = (member.id, lastChange, isCurrent)
+            canLead = !member.isLearner
+        }
+        return canLead ? best.id : nil
+    }
+}

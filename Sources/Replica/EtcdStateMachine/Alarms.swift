@@ -1,0 +1,103 @@
+//  Alarms that members or operators raise and disarm (Protocol/grpc-v3.md 10): stored in the
+//  database, identical on every member.
+
+package import EtcdBackend
+package import EtcdMembership
+package import EtcdProto
+package import Raft
+import RuntimeCore
+import Synchronization
+
+/// The set of active alarms. Only the apply role changes it; any thread may read it.
+package final class Alarms: Sendable {
+    static let bucket = Bucket(name: Bytes("alarm"), number: 3, isSequential: false)
+
+    /// Sorted by kind, then member.
+    private let active = Mutex<[AlarmMember]>([])
+    /// Alarms that clients or other members have raised since the start.
+    private let raisedByClients = Mutex<[AlarmMember]>([])
+
+    package init() {}
+
+    /// Returns the active alarms of this kind; all of them for `.none`.
+    package func list(_ kind: AlarmType) -> [AlarmMember] {
+        active.withLock { $0.filter { kind == .none || $0.alarm == kind } }
+    }
+
+    package var isOutOfSpace: Bool { isActive(.nospace) }
+    package var isCorrupt: Bool { isActive(.corrupt) }
+
+    private func isActive(_ kind: AlarmType) -> Bool {
+        active.withLock { $0.contains { $0.alarm == kind } }
+    }
+
+    package func contains(_ alarm: AlarmMember) -> Bool { active.withLock { $0.contains(alarm) } }
+
+    /// The request that raises the alarm for a full database; `nil` if `member` has raised it.
+    package func noSpaceRequest(of member: MemberID) -> InternalRaftRequest.Kind? {
+        let alarm = AlarmMember(memberID: member.rawValue, alarm: .nospace)
+        if contains(alarm) { return nil }
+        return .alarm(
+            AlarmRequest(action: .activate, memberID: alarm.memberID, alarm: alarm.alarm))
+    }
+
+    /// The requests that disarm the alarms for a full database which this member may end: the one
+    /// that it has raised itself, and those of members that have left the cluster or belonged to
+    /// the cluster of a restored snapshot. An alarm that a client has raised stays.
+    package func spaceRequests(among members: MemberDirectory) -> [InternalRaftRequest.Kind] {
+        list(.nospace).filter { alarm in
+            let id = MemberID(alarm.memberID)
+            if members.isRemoved(id) { return true }
+            if raisedByClients.withLock({ $0.contains(alarm) }) { return false }
+            return id == members.localID || members.member(id) == nil
+        }.map { .alarm(AlarmRequest(action: .deactivate, memberID: $0.memberID, alarm: .nospace)) }
+    }
+
+    // MARK: apply role
+
+    func activate(_ alarm: AlarmMember, byClient: Bool, in backend: Backend) {
+        if byClient {
+            raisedByClients.withLock { if !$0.contains(alarm) { $0.append(alarm) } }
+        }
+        let isNew = active.withLock { active in
+            guard !active.contains(alarm) else { return false }
+            active.append(alarm)
+            active.sort { Alarms.order($0) < Alarms.order($1) }
+            return true
+        }
+        if isNew { backend.put(Alarms.bucket, key: Alarms.key(alarm), value: .empty) }
+    }
+
+    /// Returns false if the alarm was not active.
+    func deactivate(_ alarm: AlarmMember, in backend: Backend) -> Bool {
+        let wasActive = active.withLock { active in
+            guard let position = active.firstIndex(of: alarm) else { return false }
+            active.remove(at: position)
+            return true
+        }
+        raisedByClients.withLock { raised in raised.removeAll { $0 == alarm } }
+        if wasActive { backend.delete(Alarms.bucket, key: Alarms.key(alarm)) }
+        return wasActive
+    }
+
+    /// Replaces all alarms by those of the database. Skips records that cannot be decoded.
+    package func recover(from backend: Backend) {
+        var found: [AlarmMember] = []
+        backend.scan(Alarms.bucket, from: .empty, to: nil) { key, _ in
+            if let alarm = try? AlarmMember(decoding: Bytes(Array(key))) { found.append(alarm) }
+            return true
+        }
+        found.sort { Alarms.order($0) < Alarms.order($1) }
+        active.withLock { $0 = found }
+    }
+
+    private static func key(_ alarm: AlarmMember) -> Bytes {
+        var bytes: [UInt8] = []
+        alarm.encode(into: &bytes)
+        return Bytes(bytes)
+    }
+
+    private static func order(_ alarm: AlarmMember) -> (Int64, UInt64) {
+        (Int64(alarm.alarm.rawValue), alarm.memberID)
+    }
+}

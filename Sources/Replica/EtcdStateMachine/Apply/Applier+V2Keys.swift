@@ -1,0 +1,162 @@
+//  Applies v2 requests and the entries that keep the v2 keys equal on all members (V2Keys.md).
+
+import EtcdMembership
+import EtcdProto
+import EtcdV2Store
+import Logging
+import Raft
+import RuntimeCore
+
+extension Applier {
+    /// Applies a request in the form that etcd before 3.6 writes and reads.
+    func applyBare(
+        _ request: V2Request, at index: LogIndex, _ replies: inout ReplyBatches
+    ) throws -> Outcome {
+        v2State.noteBareRequest(at: index)
+        if request.method == .put, request.previousExists == nil, !comparesPrevious(request) {
+            if let id = ClusterRecords.member(publishingTo: request.path) {
+                return try publish(request, of: id, at: index)
+            }
+            if request.path == ClusterRecords.versionPath {
+                return try setVersion(request.value.text, at: index)
+            }
+        }
+        apply(request, at: index, &replies)
+        return .none
+    }
+
+    func apply(
+        _ change: V2KeysEntry, of entry: Entry, _ replies: inout ReplyBatches
+    ) -> Outcome {
+        v2State.noteKeysEntry(at: entry.index)
+        // After a downgrade, members of etcd 3.5 ignore these entries.
+        let isObsolete = !members.clusterRelease.hasV2KeysEntries
+        switch change {
+        case .request(let request) where isObsolete:
+            let error = ServerError.other("etcdserver: cluster version changed; repeat the request")
+            reply(to: request, .failed(error), &replies)
+        case .request(let request):
+            apply(request, at: entry.index, &replies)
+        case .suspend(let reason):
+            let status = v2State.status
+            if isObsolete || entry.index <= status.index || status.suspension != nil { break }
+            v2State.updateStatus { $0.suspension = reason }
+            logger.warning(
+                "v2 keys can only be read from now on", metadata: ["reason": "\(reason)"])
+        case .content(let store, let term):
+            // In another term, requests may have been applied since the store was saved.
+            if isObsolete || entry.index <= v2State.status.index || entry.term != term { break }
+            replaceStore(by: store, at: entry.index, &replies)
+        }
+        return .none
+    }
+
+    private func replaceStore(
+        by compressed: Bytes, at index: LogIndex, _ replies: inout ReplyBatches
+    ) {
+        do {
+            let store = Bytes(try Gzip.decompressed(compressed, bytesMax: Limits.v2StoreBytesMax))
+            let ended = try v2State.replace(by: store, at: index, membership: members.snapshot)
+            for watch in ended { replies.add(watch, .v2WatchEnded) }
+            logger.info(
+                "v2 keys are equal on all members, and can be changed",
+                metadata: ["size-bytes": "\(store.count)", "index": "\(index)"])
+        } catch {
+            // All members reject it alike.
+            logger.error("cannot read the v2 keys of the leader", metadata: ["error": "\(error)"])
+        }
+    }
+
+    /// Applies a request of a client, or one that removes expired keys.
+    private func apply(
+        _ request: V2Request, at index: LogIndex, _ replies: inout ReplyBatches
+    ) {
+        let keys = v2State.status
+        guard index > keys.index else { return }
+        if let error = keys.writeError { return reply(to: request, .failed(error), &replies) }
+        if request.method == .expireKeys {
+            v2State.change(at: index) {
+                $0.deleteExpired(upTo: WallTime(unixNanoseconds: request.time))
+            }
+            return
+        }
+        let result: Result<V2Event, V2Error>
+        var rejection: V2Error?
+        do throws(V2Error) {
+            result = .success(
+                try v2State.change(at: index) { store throws(V2Error) in
+                    try write(request, to: store)
+                })
+        } catch {
+            result = .failure(error)
+            rejection = error
+        }
+        timer?.applied(
+            AppliedOperation(request.method), rejection: rejection,
+            request: RequestText.applied(request))
+        reply(
+            to: request,
+            .v2(result, raftIndex: raft.committed.rawValue, raftTerm: raft.term.rawValue),
+            &replies)
+    }
+
+    /// Only the member that proposed a request can have a client waiting for it.
+    private func reply(to request: V2Request, _ reply: Reply, _ replies: inout ReplyBatches) {
+        guard request.id >> 48 == members.localID.rawValue & 0xFFFF,
+            let address = registry.take(request.id)
+        else { return }
+        replies.add(address, reply)
+    }
+
+    private func comparesPrevious(_ request: V2Request) -> Bool {
+        request.previousIndex > 0 || !request.previousValue.isEmpty
+    }
+
+    /// Executes the store operation that a request stands for (Protocol/http-v2.md 2.1).
+    private func write(_ request: V2Request, to store: V2Store) throws(V2Error) -> V2Event {
+        let now = now.wall
+        let expiration =
+            request.expiration == 0 ? nil : WallTime(unixNanoseconds: request.expiration)
+        let refresh = request.refresh ?? false
+        switch request.method {
+        case .post:
+            return try store.create(
+                request.path, isDirectory: request.isDirectory, value: request.value,
+                unique: true, expiration: expiration, now: now)
+        case .put:
+            if request.previousExists == false {
+                return try store.create(
+                    request.path, isDirectory: request.isDirectory, value: request.value,
+                    unique: false, expiration: expiration, now: now)
+            }
+            if comparesPrevious(request) {
+                return try store.compareAndSwap(
+                    request.path, previousValue: request.previousValue,
+                    previousIndex: request.previousIndex, value: request.value,
+                    expiration: expiration, refresh: refresh, now: now)
+            }
+            if request.previousExists == true {
+                return try store.update(
+                    request.path, value: request.value, expiration: expiration, refresh: refresh,
+                    now: now)
+            }
+            return try store.set(
+                request.path, isDirectory: request.isDirectory, value: request.value,
+                expiration: expiration, refresh: refresh, now: now)
+        case .delete:
+            if comparesPrevious(request) {
+                return try store.compareAndDelete(
+                    request.path, previousValue: request.previousValue,
+                    previousIndex: request.previousIndex, now: now)
+            }
+            return try store.delete(
+                request.path, isDirectory: request.isDirectory, recursive: request.recursive,
+                now: now)
+        case .quorumGet:
+            return try store.get(
+                request.path, recursive: request.recursive, sorted: request.sorted, now: now)
+        case .get, .expireKeys, .other:
+            throw V2Error(.raftInternal, cause: ServerError.unknownMethod.text)
+        }
+    }
+}

@@ -1,0 +1,341 @@
+//  Applies committed log entries and replies to the clients that wait for them.
+
+import EtcdAuth
+import EtcdMVCC
+package import EtcdMembership
+package import EtcdProto
+import EtcdV2Store
+package import Logging
+package import Raft
+package import RuntimeCore
+
+/// Applies one entry at a time. The resulting state depends only on the previous state and the
+/// entry.
+package struct Applier {
+    package enum Outcome {
+        case none
+        /// The request that publishes this member's attributes after this start.
+        case published
+        /// The cluster version; `isLower` if there was a higher one.
+        case clusterVersion(isLower: Bool)
+        /// A downgrade was enabled or cancelled.
+        case downgrade
+        /// A committed membership change, with or without effect. Consensus must be notified. The
+        /// `PeerChange` may concern the local member, too.
+        case membership(ConfChangeV2, PeerChange?)
+        /// This release cannot apply the entry; continuing would make members differ.
+        case failed(String)
+        /// Reply when the compaction is finished.
+        case compacting(ReplyAddress, CompactionResponse)
+        /// The database has outgrown its quota.
+        case outgrewQuota
+    }
+
+    /// The v3 state. Entries that its database already contained at the start are skipped.
+    let v3: V3State
+    let v2State: V2State
+    package var now: ClockReading
+
+    let registry: ProposalRegistry
+    let members: MemberDirectory
+    /// The term and the commit index of this member, for the headers of replies.
+    package var raft: (term: Term, committed: LogIndex) = (0, 0)
+    let logger: Logger
+    let maxLearners: Int
+    /// The id of the request that publishes this member's attributes after this start.
+    package var announcementID: UInt64?
+    /// `nil` while a tool applies entries.
+    package let timer: ApplyTimer?
+
+    package init(
+        v3: V3State, v2State: V2State, now: ClockReading, registry: ProposalRegistry,
+        members: MemberDirectory, logger: Logger, maxLearners: Int, timer: ApplyTimer?
+    ) {
+        (self.v3, self.v2State, self.now, self.registry) = (v3, v2State, now, registry)
+        (self.members, self.logger, self.maxLearners) = (members, logger, maxLearners)
+        self.timer = timer
+    }
+
+    package func apply(_ entry: Entry, _ replies: inout ReplyBatches) -> Outcome {
+        v3.noteInHistory(entry)
+        switch entry.kind {
+        case .normal:
+            do {
+                return try applyNormal(entry, &replies)
+            } catch {
+                return .failed("log entry \(entry.index): \(error)")
+            }
+        case .confChange:
+            do {
+                let change = try ConfChange(decoding: entry.data)
+                return try applyMembership(change, at: entry.index, &replies)
+            } catch {
+                return .failed("log entry \(entry.index): bad membership change: \(error)")
+            }
+        case .confChangeV2:
+            do {
+                let change = try ConfChangeV2(decoding: entry.data)
+                return .membership(change, nil)
+            } catch {
+                return .failed("log entry \(entry.index): bad membership change: \(error)")
+            }
+        }
+    }
+
+    private func applyNormal(_ entry: Entry, _ replies: inout ReplyBatches) throws -> Outcome {
+        let payload: EntryPayload
+        do {
+            payload = try EntryPayload.decode(entry.data)
+        } catch {
+            return .failed("log entry \(entry.index): cannot be read: \(error)")
+        }
+        switch payload {
+        case .empty:
+            return .none
+        case .v2(let request):
+            return try applyBare(request, at: entry.index, &replies)
+        case .internalRequest(let request):
+            switch request.kind {
+            case .v2(let inner):
+                return try applyBare(inner, at: entry.index, &replies)
+            case .v2Keys(let change):
+                return apply(change, of: entry, &replies)
+            case .clusterVersionSet(let version):
+                return try setVersion(version, at: entry.index)
+            case .clusterMemberAttributesSet(let id, let attributes):
+                var member = Member(id: MemberID(id), peerURLs: [])
+                member.name = attributes.name
+                member.clientURLs = attributes.clientURLs
+                try setAttributes(of: member, json: Bytes(member.attributesJSON), at: entry.index)
+                return announced(by: request.id)
+            case .range(let range):
+                guard let change = HistoryChange(range) else {
+                    return applyV3(request, at: entry.index, &replies)
+                }
+                v3.history.apply(change, at: entry.index, applied: v3.appliedIndex)
+                return .none
+            case .other(LogVersion.testField, _) where v3.settings.serverVersion >= .etcd36:
+                return .none
+            case .other(let field, _):
+                return .failed(
+                    "log entry \(entry.index): request kind \(field) cannot be applied by this "
+                        + "release")
+            default:
+                return applyV3(request, at: entry.index, &replies)
+            }
+        }
+    }
+
+    /// Entries that the database already contains have no effect, and no client waits for them.
+    private func applyV3(
+        _ request: InternalRaftRequest, at index: LogIndex, _ replies: inout ReplyBatches
+    ) -> Outcome {
+        guard index > v3.appliedIndex else { return .none }
+        let id = request.id
+        let isOwn = id >> 48 == members.localID.rawValue & 0xFFFF
+        let address = isOwn ? registry.take(id) : nil
+        let sender = AuthInfo(
+            username: request.header?.username ?? "", revision: request.header?.authRevision ?? 0)
+        let applier = V3Applier(
+            v3State: v3, members: members, term: raft.term, now: now.monotonic, index: index,
+            sender: sender, maxResponseBytes: address == nil ? 0 : Limits.maxResponseBytes,
+            isInternal: isOwn && address == nil)
+        switch applier.apply(request.kind) {
+        case .now(let result):
+            if case .failure(let error) = result {
+                note(request, error)
+            } else {
+                note(request, nil)
+                if case .authEnable = request.kind { v3.auth.warnAboutSimpleTokens(logger) }
+            }
+            if let address { replies.add(address, .v3(result)) }
+            if case .downgradeInfoSet = request.kind { return .downgrade }
+            return .none
+        case .outgrewQuota:
+            note(request, .databaseSpaceExceeded)
+            if let address { replies.add(address, .v3(.failure(.databaseSpaceExceeded))) }
+            return .outgrewQuota
+        case .afterCompaction(let response):
+            note(request, nil)
+            return address.map { .compacting($0, response) } ?? .none
+        case .failed(let reason):
+            if let address { replies.add(address, .failed(.stopped)) }
+            return .failed("log entry \(index): \(reason)")
+        }
+    }
+
+    /// Records metrics of a request, and logs changes of alarms.
+    private func note(_ request: InternalRaftRequest, _ error: ServerError?) {
+        if let operation = AppliedOperation(request.kind) {
+            timer?.applied(operation, rejection: error, request: RequestText.applied(request))
+        }
+        guard case .alarm(let alarm) = request.kind, error == nil, alarm.action != .get,
+            alarm.alarm != .none
+        else { return }
+        logger.warning(
+            alarm.action == .activate ? "alarm raised" : "alarm disarmed",
+            metadata: [
+                "alarm": "\(alarm.alarm.name)", "from": "\(String(alarm.memberID, radix: 16))",
+            ])
+    }
+
+    // MARK: member attributes, cluster version
+
+    func publish(_ request: V2Request, of id: MemberID, at index: LogIndex) throws -> Outcome {
+        var member = Member(id: id, peerURLs: [])
+        do throws(MemberFormatError) {
+            try member.readAttributes(request.value)
+        } catch {
+            return .failed("attributes of member \(id): \(error)")
+        }
+        try setAttributes(of: member, json: request.value, at: index)
+        return announced(by: request.id)
+    }
+
+    /// Tells the attributes of this start from those of earlier starts, which the log replays.
+    private func announced(by request: UInt64) -> Outcome {
+        request == announcementID ? .published : .none
+    }
+
+    private func setAttributes(of member: Member, json: Bytes, at index: LogIndex) throws {
+        // The member may have been removed after it proposed its attributes.
+        guard members.member(member.id) != nil else { return }
+        members.update {
+            $0.setAttributes(name: member.name, clientURLs: member.clientURLs, of: member.id)
+        }
+        try updateRecords(at: index) {
+            try ClusterRecords.setAttributes(json, of: member.id, in: v2State, now: now.wall)
+        }
+        recordInDatabase(member.id, at: index)
+    }
+
+    func setVersion(_ version: String, at index: LogIndex) throws -> Outcome {
+        let previous = members.clusterVersion
+        let previousRelease = members.clusterRelease
+        members.update { $0.version = version }
+        try updateRecords(at: index) {
+            try ClusterRecords.setVersion(version, in: v2State, now: now.wall)
+            // No entry ends a suspension in such clusters: members of 3.5 would ignore it.
+            if !members.clusterRelease.hasV2KeysEntries {
+                v2State.updateStatus { $0.suspension = nil }
+            }
+        }
+        if let previousRelease, let release = members.clusterRelease, release < previousRelease {
+            v2State.noteDowngrade()
+        }
+        if index > v3.appliedIndex {
+            DatabaseRecords.setClusterVersion(version, in: v3.backend)
+        }
+        logger.info(
+            previous == nil ? "set initial cluster version" : "updated cluster version",
+            metadata: ["cluster-version": "\(version)", "from": "\(previous ?? "none")"])
+        guard let previousRelease, let release = members.clusterRelease else {
+            return .clusterVersion(isLower: false)
+        }
+        return .clusterVersion(isLower: release < previousRelease)
+    }
+
+    /// Changes the membership records in the v2 store, unless it already contains the entry.
+    private func updateRecords(at index: LogIndex, _ body: () throws -> Void) rethrows {
+        if index > v2State.status.index { try body() }
+    }
+
+    // MARK: membership changes
+
+    private func applyMembership(
+        _ change: ConfChange, at index: LogIndex, _ replies: inout ReplyBatches
+    ) throws -> Outcome {
+        let context = try change.context.isEmpty ? nil : ConfChangeContext(json: change.context)
+        let address = registry.take(change.id)
+        do throws(MembershipError) {
+            try members.snapshot.validate(change, context: context, maxLearners: maxLearners)
+        } catch {
+            logger.warning(
+                "membership change has no effect",
+                metadata: ["node": "\(change.node)", "reason": "\(error)"])
+            if let address { replies.add(address, .failed(serverError(error))) }
+            // Raft must still apply the change, as one that concerns no member.
+            var nothing = change
+            nothing.node = .none
+            return .membership(ConfChangeV2(nothing), nil)
+        }
+        let effect = try record(change, context, at: index)
+        recordInDatabase(change.node, at: index)
+        if let address { replies.add(address, .members(members.list)) }
+        return .membership(ConfChangeV2(change), effect)
+    }
+
+    /// Updates the member's record in the database to match the directory.
+    private func recordInDatabase(_ id: MemberID, at index: LogIndex) {
+        guard index > v3.appliedIndex else { return }
+        if let member = members.member(id) {
+            DatabaseRecords.set(member, in: v3.backend)
+        } else if members.isRemoved(id) {
+            DatabaseRecords.remove(id, from: v3.backend)
+        }
+        DatabaseRecords.removeUnknownMembers(
+            to: members.snapshot, from: v3.backend, logger: logger)
+    }
+
+    /// Applies a valid change to the store and the directory.
+    private func record(
+        _ change: ConfChange, _ context: ConfChangeContext?, at index: LogIndex
+    ) throws -> PeerChange? {
+        switch change.kind {
+        case .addNode, .addLearnerNode:
+            if context?.isPromotion == true {
+                members.update { $0.promote(change.node) }
+                if let promoted = members.member(change.node) {
+                    try updateRecords(at: index) {
+                        try ClusterRecords.update(promoted, in: v2State, now: now.wall)
+                    }
+                }
+                logger.info("promoted member", metadata: ["member": "\(change.node)"])
+                return nil
+            }
+            var member = context?.member ?? Member(id: change.node, peerURLs: [])
+            guard member.id == change.node else {
+                throw ClusterRecordError(
+                    description: "it adds \(change.node), but describes member \(member.id)")
+            }
+            member.isLearner = change.kind == .addLearnerNode
+            members.update { $0.add(member) }
+            try updateRecords(at: index) {
+                try ClusterRecords.add(member, to: v2State, now: now.wall)
+            }
+            logger.info(
+                "added member",
+                metadata: [
+                    "added-peer-id": "\(member.id)",
+                    "added-peer-peer-urls": "\(member.peerURLs)",
+                ])
+            return .add(member)
+        case .updateNode:
+            members.update { $0.setPeerURLs(context?.member.peerURLs ?? [], of: change.node) }
+            guard let updated = members.member(change.node) else { return nil }
+            try updateRecords(at: index) {
+                try ClusterRecords.update(updated, in: v2State, now: now.wall)
+            }
+            logger.info("updated member", metadata: ["member": "\(change.node)"])
+            return .update(updated)
+        case .removeNode:
+            members.update { $0.remove(change.node) }
+            try updateRecords(at: index) {
+                try ClusterRecords.remove(change.node, from: v2State, now: now.wall)
+            }
+            logger.info("removed member", metadata: ["removed-remote-peer-id": "\(change.node)"])
+            return .remove(change.node)
+        }
+    }
+
+    private func serverError(_ rejection: MembershipError) -> ServerError {
+        switch rejection {
+        case .removed(let id): .memberIDRemoved(id.rawValue)
+        case .exists: .memberIDExists
+        case .unknown(let id): .memberNotFound(id.rawValue)
+        case .peerURLExists: .peerURLExists
+        case .notLearner: .memberNotLearner
+        case .tooManyLearners: .tooManyLearners
+        }
+    }
+}

@@ -1,0 +1,238 @@
+//  Applies one committed v3 request at a time, and creates the response. The result is the same on
+//  every member, errors included. Only quota errors may differ, because the sizes of the databases
+//  do.
+
+import EtcdAuth
+import EtcdBackend
+import EtcdLease
+package import EtcdMVCC
+import EtcdMembership
+import EtcdProto
+import Raft
+import RuntimeCore
+
+struct V3Applier {
+    enum Response {
+        case now(Result<V3Result, ServerError>)
+        /// Respond when the compaction in progress is finished and committed.
+        case afterCompaction(CompactionResponse)
+        /// Executed, but the database has outgrown its quota: this member must raise the alarm.
+        case outgrewQuota
+        /// The request is unknown or the state corrupt; continuing would make members differ.
+        case failed(String)
+    }
+
+    let v3State: V3State
+    let members: MemberDirectory
+    let term: Term
+    let now: Instant
+    let index: LogIndex
+    /// The user in the header of the log entry.
+    let sender: AuthInfo
+    /// 0 if no client of this member waits: the response then omits keys and values.
+    let maxResponseBytes: Int
+    /// This member has proposed the request itself, and not for a client.
+    let isInternal: Bool
+
+    func apply(_ kind: InternalRaftRequest.Kind) -> Response {
+        if let rejection = rejection(of: kind) { return .now(.failure(rejection)) }
+        return switch kind {
+        case .put(let request): perform(cost: BackendQuota.cost(request)) { try put(request) }
+        case .txn(let request): perform(cost: BackendQuota.cost(request)) { try txn(request) }
+        case .deleteRange(let request): perform { try deleteRange(request) }
+        case .range(let request): perform { try range(request) }
+        case .compaction(let request): compact(request)
+        case .leaseGrant(let request):
+            perform(cost: BackendQuota.costOfLease) { try grant(request) }
+        case .leaseRevoke(let request): perform { try revoke(request) }
+        case .leaseCheckpoint(let request): .now(leaseCheckpoint(request))
+        case .alarm(let request): .now(alarm(request))
+        case .downgradeInfoSet(let request): .now(downgrade(request))
+        default: applyAuth(kind).map { .now($0) } ?? .failed("a request of no kind")
+        }
+    }
+
+    /// Executes a request for keys or leases, unless an alarm forbids it. One that exceeds this
+    /// member's quota still takes effect, so that all members keep the same state. But this member
+    /// responds with an error, and raises the alarm NOSPACE.
+    ///
+    /// - Parameter cost: the bytes that it adds; `nil` if the quota does not apply.
+    private func perform(cost: Int? = nil, _ body: () throws -> V3Result) -> Response {
+        if v3State.alarms.isCorrupt { return .now(.failure(.corrupt)) }
+        if cost ?? 0 > 0, v3State.alarms.isOutOfSpace {
+            return .now(.failure(.databaseSpaceExceeded))
+        }
+        let inUse = v3State.views.backend.inUseBytes
+        let fits = cost.map { v3State.views.quota.admits(cost: $0, inUse: inUse) } ?? true
+        defer { v3State.publishEvents() }
+        do {
+            let result = try body()
+            return fits ? .now(.success(result)) : .outgrewQuota
+        } catch {
+            return response(to: error, fits: fits)
+        }
+    }
+
+    private func response(to error: any Error, fits: Bool) -> Response {
+        switch error {
+        case MVCCError.corrupt, MVCCError.unavailable: .failed("\(error)")
+        case MVCCError.responseTooLarge where !fits: .outgrewQuota
+        case let error as MVCCError: .now(.failure(ServerError(error)))
+        case let error as LeaseError: .now(.failure(ServerError(error)))
+        default: .failed("\(error)")
+        }
+    }
+
+    // MARK: keys
+
+    private func put(_ request: PutRequest) throws -> V3Result {
+        v3State.views.metrics.count(request)
+        var response = try v3State.store.put(
+            request, leases: v3State.attachments, maxResponseBytes: maxResponseBytes)
+        complete(&response.header)
+        return .put(response)
+    }
+
+    private func txn(_ request: TxnRequest) throws -> V3Result {
+        var response = try v3State.store.txn(
+            request, leases: v3State.attachments, maxResponseBytes: maxResponseBytes)
+        v3State.views.metrics.count(request, succeeded: response.succeeded)
+        complete(&response.header)
+        return .txn(response)
+    }
+
+    private func deleteRange(_ request: DeleteRangeRequest) throws -> V3Result {
+        v3State.views.metrics.deletes.add()
+        var response = try v3State.store.deleteRange(
+            request, leases: v3State.attachments, maxResponseBytes: maxResponseBytes)
+        complete(&response.header)
+        return .deleteRange(response)
+    }
+
+    /// Old servers sent reads through the log.
+    private func range(_ request: RangeRequest) throws -> V3Result {
+        // No client waits here, and a read changes nothing.
+        if maxResponseBytes == 0 { return .range(RangeResponse()) }
+        var response = try v3State.store.reader.range(request, maxResponseBytes: maxResponseBytes)
+        complete(&response.header)
+        return .range(response)
+    }
+
+    private func compact(_ request: CompactionRequest) -> Response {
+        if v3State.alarms.isCorrupt { return .now(.failure(.corrupt)) }
+        do throws(MVCCError) {
+            try v3State.store.beginCompaction(at: request.revision)
+        } catch {
+            return .now(.failure(ServerError(error)))
+        }
+        var response = CompactionResponse()
+        complete(&response.header)
+        return request.physical ? .afterCompaction(response) : .now(.success(.compaction(response)))
+    }
+
+    // MARK: leases
+
+    private func grant(_ request: LeaseGrantRequest) throws -> V3Result {
+        var response = LeaseGrantResponse()
+        response.id = request.id
+        response.ttl = try v3State.lessor.grant(
+            id: request.id, ttl: request.ttl, to: v3State.backend, now: now)
+        v3State.views.metrics.leasesGranted.add()
+        v3State.views.metrics.leaseTTL.observe(Double(response.ttl))
+        complete(&response.header)
+        return .leaseGrant(response)
+    }
+
+    private func revoke(_ request: LeaseRevokeRequest) throws -> V3Result {
+        let keys = try v3State.lessor.keys(of: request.id)
+        try v3State.store.deleteKeys(keys, leases: v3State.attachments)
+        v3State.lessor.remove(request.id, from: v3State.backend)
+        v3State.views.metrics.leasesRevoked.add()
+        var response = LeaseRevokeResponse()
+        complete(&response.header)
+        return .leaseRevoke(response)
+    }
+
+    private func leaseCheckpoint(_ request: LeaseCheckpointRequest)
+        -> Result<V3Result, ServerError>
+    {
+        // From 3.6 on, all members save them. Earlier releases would restore a lease without its
+        // full time.
+        let persists =
+            (members.clusterRelease ?? .etcd35) >= .etcd36
+            || v3State.settings.persistsLeaseCheckpoints
+        for each in request.checkpoints {
+            v3State.lessor.checkpoint(
+                id: each.id, remainingTTL: each.remainingTTL, backend: v3State.backend,
+                persists: persists)
+        }
+        return .success(.leaseCheckpoint)
+    }
+
+    // MARK: alarms, downgrade
+
+    private func alarm(_ request: AlarmRequest) -> Result<V3Result, ServerError> {
+        var response = AlarmResponse()
+        let alarm = AlarmMember(memberID: request.memberID, alarm: request.alarm)
+        switch request.action {
+        case .get:
+            response.alarms = v3State.alarms.list(request.alarm)
+        case .activate where request.alarm != .none:
+            v3State.alarms.activate(alarm, byClient: !isInternal, in: v3State.backend)
+            response.alarms = [alarm]
+        case .deactivate:
+            if v3State.alarms.deactivate(alarm, in: v3State.backend) {
+                response.alarms = [alarm]
+            }
+        default:
+            break
+        }
+        complete(&response.header)
+        return .success(.alarm(response))
+    }
+
+    private func downgrade(_ request: DowngradeInfoSetRequest) -> Result<V3Result, ServerError> {
+        v3State.set(
+            DowngradeState(
+                targetVersion: request.enabled ? request.ver : "", isEnabled: request.enabled))
+        var response = DowngradeResponse()
+        complete(&response.header)
+        response.version = members.clusterVersion ?? ""
+        return .success(.downgrade(response))
+    }
+
+    /// Sets the ids and the term, and the revision unless the store has set it.
+    func complete(_ header: inout ResponseHeader?) {
+        var full = header ?? ResponseHeader()
+        full.clusterID = members.clusterID
+        full.memberID = members.localID.rawValue
+        full.raftTerm = term.rawValue
+        if full.revision == 0 { full.revision = v3State.store.reader.currentRevision }
+        header = full
+    }
+}
+
+extension ServerError {
+    package init(_ error: MVCCError) {
+        switch error {
+        case .compacted: self = .compacted
+        case .futureRevision: self = .futureRevision
+        case .leaseNotFound: self = .leaseNotFound
+        case .keyNotFound: self = .keyNotFound
+        case .responseTooLarge(let bytesMax): self = .responseTooLarge(bytesMax: bytesMax)
+        // A member that installs a snapshot is behind for a moment: clients retry.
+        case .unavailable: self = .timeoutWaitingForApply
+        case .corrupt: self = .damaged
+        }
+    }
+
+    init(_ error: LeaseError) {
+        switch error {
+        case .notFound: self = .leaseNotFound
+        case .exists: self = .leaseExists
+        case .ttlTooLarge: self = .leaseTTLTooLarge
+        case .notPrimary: self = .notPrimaryLessor
+        case .corrupt(let reason): self = .other(reason)
+        }
+    }
+}

@@ -1,0 +1,62 @@
+//  The size limit of the database's content. etcd limits the size of the file, which contains free
+//  pages as well (Protocol/operations.md 5.3).
+
+package import EtcdProto
+import RuntimeCore
+
+/// The size limit of the database's content, and the cost of requests. A value; the caller provides
+/// the number of bytes in use.
+package struct BackendQuota: Sendable, Hashable {
+    /// etcd's default, also used for a setting of 0.
+    package static let defaultBytes: Int64 = 2 << 30
+    private static let leaseBytes = 64
+    private static let recordOverheadBytes = 256
+
+    /// The limit as clients see it: negative for none.
+    package let setting: Int64
+    /// `nil` means no limit.
+    package var bytes: Int64? { setting < 0 ? nil : setting }
+
+    /// - Parameter setting: `quota-backend-bytes`: 0 for the default, negative for no limit.
+    package init(setting: Int64) {
+        self.setting = setting == 0 ? BackendQuota.defaultBytes : setting
+    }
+
+    /// Whether there is room for a request of this cost.
+    package func admits(cost: Int, inUse: Int) -> Bool {
+        guard let bytes else { return true }
+        return Int64(inUse) + Int64(cost) < bytes
+    }
+
+    /// Whether the alarm for a full database may end: a tenth of the quota is free, and enough for
+    /// two requests of the default limit. Otherwise the next request could raise it again.
+    package func hasRoom(inUse: Int) -> Bool {
+        guard let bytes else { return true }
+        let margin = min(bytes / 2, max(bytes / 10, 2 * Int64(Limits.requestBytesMax)))
+        return Int64(inUse) < bytes - margin
+    }
+
+    /// Whether automatic compaction in mode `quota` must free space: half of the quota is in use. A
+    /// member of etcd in the same cluster, whose file does not shrink, is then still below it.
+    package func needsCompaction(inUse: Int) -> Bool {
+        guard let bytes else { return false }
+        return Int64(inUse) > bytes / 2
+    }
+
+    /// The bytes that a put counts against the quota.
+    package static func cost(_ request: PutRequest) -> Int {
+        recordOverheadBytes + request.key.count + request.value.count
+    }
+
+    /// The larger of the two branches. Puts of nested transactions are not counted, as in etcd.
+    package static func cost(_ request: TxnRequest) -> Int {
+        func sum(_ operations: [RequestOp]) -> Int {
+            operations.reduce(0) { sum, operation in
+                if case .put(let put)? = operation.request { sum + cost(put) } else { sum }
+            }
+        }
+        return max(sum(request.success), sum(request.failure))
+    }
+
+    package static let costOfLease = leaseBytes
+}

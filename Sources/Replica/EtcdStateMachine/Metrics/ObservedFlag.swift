@@ -1,0 +1,27 @@
+//  A flag that notifies an observer of its changes. Usable from any thread.
+
+import Synchronization
+
+package final class ObservedFlag: Sendable {
+    private struct State {
+        var isSet = false
+        var observer: (@Sendable (Bool) -> Void)?
+    }
+
+    private let state = Mutex(State())
+
+    var isSet: Bool { state.withLock { $0.isSet } }
+
+    package func set(_ isSet: Bool) {
+        let observer = state.withLock { state in
+            state.isSet = isSet
+            return state.observer
+        }
+        observer?(isSet)
+    }
+
+    /// - Parameter observer: replaces the previous one. Called on the thread that sets the flag.
+    package func observe(_ observer: @escaping @Sendable (Bool) -> Void) {
+        state.withLock { $0.observer = observer }
+    }
+}

@@ -1,0 +1,171 @@
+//  Replaces the v2 keys: by those of a snapshot, of the database, or of the leader. Which of them
+//  are current is described in V2Keys.md.
+
+package import EtcdMembership
+import EtcdV2Store
+package import Raft
+package import RuntimeCore
+import Synchronization
+
+/// A saved store cannot be read.
+package struct RestoreError: Error, Sendable, CustomStringConvertible {
+    package let description: String
+}
+
+extension V2State {
+    /// Adopts the v2 keys of a snapshot and ends all watches. Returns the membership in it.
+    ///
+    /// Snapshots of etcd from 3.6 on contain the membership only. The present keys then stay, but
+    /// are outdated. Follow with `restore(_:databaseIndex:membership:)`.
+    ///
+    /// Use in the apply role, or before the roles start.
+    ///
+    /// - Parameter endWatch: called for each address that receives no more events.
+    package func restore(
+        _ snapshot: Snapshot, endWatch: (ReplyAddress) -> Void = { _ in }
+    ) -> Result<Cluster, RestoreError> {
+        let outcome = content.withLock {
+            content -> Result<(Cluster, [ReplyAddress]), RestoreError> in
+            let store = V2Store()
+            let cluster: Cluster
+            do {
+                try store.recover(snapshot.data)
+                cluster = try ClusterRecords.cluster(in: store)
+            } catch {
+                return .failure(RestoreError(description: "\(error)"))
+            }
+            let release = cluster.version.flatMap { SemanticVersion($0) }
+            let isWhole = !ClusterRecords.isMembershipOnly(store)
+            if isWhole || !release.hasV2KeysEntries && !ClusterRecords.hasKeys(content.store) {
+                content.store.replace(by: store)
+                content.status = V2KeysStatus()
+                content.status.lastChange = snapshot.metadata.index
+                noteBareRequest(at: isWhole ? snapshot.metadata.index : 0)
+            } else {
+                content.status.outdate()
+                ClusterRecords.match(cluster, in: content.store)
+            }
+            content.status.index = snapshot.metadata.index
+            content.status.term = snapshot.metadata.term
+            return .success((cluster, endWatches(&content)))
+        }
+        return outcome.map { cluster, ended in
+            ended.forEach(endWatch)
+            return cluster
+        }
+    }
+
+    /// Chooses between the present keys, which are those of the newest snapshot, and those in the
+    /// database, which are usually newer.
+    ///
+    /// - Parameters:
+    ///   - record: the content of the database.
+    ///   - databaseIndex: the applied index of the database.
+    ///   - membership: as of the snapshot.
+    /// - Returns: the addresses of the watches that this has ended.
+    @discardableResult
+    package func restore(
+        _ record: (status: V2KeysStatus, store: Bytes), databaseIndex: LogIndex,
+        membership: Cluster
+    ) throws(RestoreError) -> [ReplyAddress] {
+        try content.withLock { content throws(RestoreError) in
+            let saved = V2Store()
+            do throws(V2FormatError) {
+                try saved.recover(record.store)
+            } catch {
+                throw RestoreError(description: "\(error)")
+            }
+            noteDatabase(contains: saved.savedBytes)
+            let present = content.status
+            var status = record.status
+            // The saved keys may belong to another log, if etcd has created a new one for this
+            // database.
+            let isOfThisLog =
+                status.index <= databaseIndex
+                && (status.index != present.index || status.term == present.term)
+            if isOfThisLog, status.index >= present.index {
+                if !status.isCurrent, !present.isCurrent, present.lastChange > status.lastChange {
+                    return []
+                }
+            } else {
+                let isNewer =
+                    present.isCurrent
+                    ? ClusterRecords.hasKeys(saved)
+                        && ClusterRecords.isMembershipOnly(content.store)
+                    : min(status.lastChange, present.index) > present.lastChange
+                guard isNewer else { return [] }
+                status.lastChange = min(status.lastChange, present.index)
+                (status.index, status.term) = (present.index, present.term)
+                status.outdate()
+                ClusterRecords.match(membership, in: saved)
+            }
+            content.store.replace(by: saved)
+            content.status = status
+            // The request may be an entry of another, longer log.
+            noteBareRequest(at: max(min(status.lastBareRequest, status.index), lastBareRequest))
+            return endWatches(&content)
+        }
+    }
+
+    /// Marks the copy as not current if it is that of a snapshot with the membership only.
+    ///
+    /// Call after `restore` in a cluster whose version was lowered below 3.6. An etcd from 3.6 on
+    /// may have written the snapshot; members of 3.5 write the same if they have no keys.
+    package func rejectMembershipOnly(at index: LogIndex) {
+        content.withLock { content in
+            guard content.status.isCurrent, content.status.lastChange == index,
+                ClusterRecords.isMembershipOnly(content.store)
+            else { return }
+            content.status.outdate()
+            content.status.lastChange = 0
+            publishValues(of: content)
+        }
+    }
+
+    /// Replaces the keys by the leader's, which all members receive with the entry at `index`.
+    ///
+    /// - Returns: the addresses of the watches that this has ended.
+    @discardableResult
+    package func replace(
+        by saved: Bytes, at index: LogIndex, membership: Cluster
+    ) throws(RestoreError) -> [ReplyAddress] {
+        try content.withLock { content throws(RestoreError) in
+            let store = V2Store()
+            do throws(V2FormatError) {
+                try store.recover(saved)
+            } catch {
+                throw RestoreError(description: "\(error)")
+            }
+            ClusterRecords.match(membership, in: store)
+            content.store.replace(by: store)
+            content.status.suspension = nil
+            content.status.isCurrent = true
+            content.status.lastChange = index
+            return endWatches(&content)
+        }
+    }
+
+    /// Completes the replay of the entries that the restored store already contains.
+    ///
+    /// - Parameter term: the term of the last of them. Another one than that of the saved status
+    ///   shows that the store belongs to another log.
+    package func finishReplay(in term: Term, membership: Cluster) {
+        content.withLock { content in
+            if content.status.term == term { return }
+            content.status.outdate()
+            // Indexes of another log cannot be compared. With the lowest one, any member that has
+            // changed its keys in this log counts as having a newer copy.
+            content.status.lastChange = min(content.status.lastChange, 1)
+            ClusterRecords.match(membership, in: content.store)
+            publishValues(of: content)
+        }
+    }
+
+    private func endWatches(_ content: inout Content) -> [ReplyAddress] {
+        let addresses = content.watchers.sorted { $0.key < $1.key }.map(\.value)
+        content.watchers.removeAll()
+        publishValues(of: content)
+        _ = content.store.takeDeliveries()
+        return addresses
+    }
+}

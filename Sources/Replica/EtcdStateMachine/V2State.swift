@@ -1,0 +1,226 @@
+//  The v2 key tree, shared between the apply role, which writes it, and the event loops, which read
+//  and watch it directly: passing a read to another thread would cost more than the read itself.
+
+import EtcdMembership
+package import EtcdV2Store
+package import Raft
+package import RuntimeCore
+import Synchronization
+
+/// The v2 store and the reply addresses of its watchers, guarded by one lock.
+package final class V2State: Sendable {
+    struct Content {
+        let store: V2Store
+        var watchers: [V2WatchID: ReplyAddress] = [:]
+        var status = V2KeysStatus()
+    }
+
+    private static let authSwitch = Bytes("/2/enabled")
+
+    let content: Mutex<Content>
+    // Copies of values in `content`, which are read without its lock. Every request reads
+    // `requiresAuth`, and the apply role must not wait for readers to learn `expiration`.
+    private let requiresAuth = Atomic<Bool>(false)
+    private let expiration = Atomic<Int64>(.max)
+    /// Set by `change`, reset by `publishChanges`.
+    private let isChanged = Atomic<Bool>(false)
+    private let writable = Atomic<Bool>(true)
+    private let bareRequest = Atomic<UInt64>(0)
+    private let keysEntry = Atomic<UInt64>(0)
+    private let unreadable = Atomic<Bool>(false)
+    private let lowered = Atomic<Bool>(false)
+    /// `V2Store.savedBytes` of the store, and of its copy in the database.
+    private let size = Atomic<Int>(0)
+    private let sizeInDatabase = Atomic<Int>(0)
+
+    package init() {
+        content = Mutex(Content(store: V2Store()))
+    }
+
+    /// What the store contains, and whether it accepts requests.
+    package var status: V2KeysStatus { content.withLock { $0.status } }
+    /// Takes no lock.
+    package var isWritable: Bool { writable.load(ordering: .acquiring) }
+    package var mode: V2KeysMode { isWritable ? .writable : .suspended }
+    package var isCurrent: Bool { status.isCurrent }
+    package var lastChange: LogIndex { status.lastChange }
+
+    /// The last entry with a bare request, which etcd from 3.6 on cannot read.
+    package var lastBareRequest: LogIndex { LogIndex(bareRequest.load(ordering: .relaxed)) }
+    func noteBareRequest(at index: LogIndex) {
+        bareRequest.store(index.rawValue, ordering: .relaxed)
+    }
+
+    /// The last `V2KeysEntry`, which etcd ignores.
+    package var lastKeysEntry: LogIndex { LogIndex(keysEntry.load(ordering: .relaxed)) }
+    func noteKeysEntry(at index: LogIndex) { keysEntry.store(index.rawValue, ordering: .relaxed) }
+
+    /// Whether the store contains keys or users, or the log a `V2KeysEntry`.
+    package var isInUse: Bool {
+        lastKeysEntry > 0 || content.withLock { ClusterRecords.hasKeys($0.store) }
+    }
+
+    /// Whether a member is known that fails if its log contains a bare v2 request.
+    package var rejectsBareRequests: Bool { unreadable.load(ordering: .relaxed) }
+    package func publish(rejectsBareRequests: Bool) {
+        unreadable.store(rejectsBareRequests, ordering: .relaxed)
+    }
+
+    /// Whether the cluster version has ever been lowered. Below 3.6, members of later releases can
+    /// then be present, which fail on bare requests.
+    package var isOfLoweredCluster: Bool { lowered.load(ordering: .relaxed) }
+    package func noteDowngrade() { lowered.store(true, ordering: .relaxed) }
+
+    /// What saving the keys would add to the database; negative if it would free space.
+    package var unsavedBytes: Int {
+        size.load(ordering: .relaxed) - sizeInDatabase.load(ordering: .relaxed)
+    }
+
+    /// Call when the database has received the present store.
+    func noteSaved() { noteDatabase(contains: content.withLock { $0.store.savedBytes }) }
+    package func noteDatabase(contains bytes: Int) {
+        sizeInDatabase.store(bytes, ordering: .relaxed)
+    }
+
+    /// Whether a request for `path` would cost out of proportion to its size.
+    package func hasCostlyParents(_ path: Bytes) -> Bool {
+        // A short path cannot be deep enough, so most requests take no lock here.
+        path.count > 64 && content.withLock { $0.store.hasCostlyParents(path) }
+    }
+
+    /// The node at `path` on this member, which may be behind the leader.
+    package func get(_ path: Bytes, recursive: Bool, sorted: Bool, now: WallTime)
+        -> Result<V2Event, V2Error>
+    {
+        content.withLock { content in
+            do throws(V2Error) {
+                try content.rejectIfOutdated()
+                return .success(
+                    try content.store.get(path, recursive: recursive, sorted: sorted, now: now))
+            } catch {
+                return .failure(error)
+            }
+        }
+    }
+
+    /// Whether auth is enabled for the v2 API. Takes no lock.
+    package var isAuthEnabled: Bool { requiresAuth.load(ordering: .relaxed) }
+
+    /// The value of a file, for internal use. Not included in the statistics.
+    package func peek(_ path: Bytes) -> Bytes? {
+        content.withLock { $0.store.peek(path)?.value }
+    }
+
+    /// Updates the values that are read without the lock. Call with the lock held.
+    func publishValues(of content: Content) {
+        let isOn = content.store.peek(V2State.authSwitch)?.value == Bytes("true")
+        requiresAuth.store(isOn, ordering: .relaxed)
+        expiration.store(content.store.nextExpiration?.unixNanoseconds ?? .max, ordering: .relaxed)
+        size.store(content.store.savedBytes, ordering: .relaxed)
+        writable.store(content.status.isWritable, ordering: .releasing)
+    }
+
+    /// Starts a watch, or returns its event from the history. Later events arrive at `address` as
+    /// `Reply.v2Watch`, followed by `Reply.v2WatchEnded` if the server ends the watch.
+    package func watch(
+        _ path: Bytes, recursive: Bool, stream: Bool, since: UInt64, address: ReplyAddress
+    ) -> Result<(start: V2WatchStart, storeIndex: UInt64), V2Error> {
+        content.withLock { content in
+            do throws(V2Error) {
+                try content.rejectIfOutdated()
+                let start = try content.store.watch(
+                    path, recursive: recursive, stream: stream, since: since)
+                if case .waiting(let id, _) = start {
+                    content.watchers[id] = address
+                }
+                return .success((start, content.store.currentIndex))
+            } catch {
+                return .failure(error)
+            }
+        }
+    }
+
+    package func cancelWatch(_ id: V2WatchID) {
+        content.withLock { content in
+            content.store.cancelWatch(id)
+            content.watchers[id] = nil
+        }
+    }
+
+    package var currentIndex: UInt64 { content.withLock { $0.store.currentIndex } }
+    package var statistics: V2Statistics { content.withLock { $0.store.statistics } }
+    package var watcherCount: Int { content.withLock { $0.store.watcherCount } }
+
+    /// The body of `/v2/stats/store`.
+    package func statisticsJSON() -> [UInt8] {
+        content.withLock { content in
+            var bytes: [UInt8] = []
+            content.store.writeStatisticsJSON(into: &bytes)
+            return bytes
+        }
+    }
+
+    /// Runs `body` under the lock: readers wait, and see all of its changes or none.
+    ///
+    /// Apply role only. Call `publishChanges` after a group of changes.
+    package func change<Value: Sendable, Failure: Error>(
+        _ body: (V2Store) throws(Failure) -> Value
+    ) throws(Failure) -> Value {
+        defer { isChanged.store(true, ordering: .relaxed) }
+        return try content.withLock { content throws(Failure) in try body(content.store) }
+    }
+
+    /// Like `change`, for the request of the entry at `index`.
+    func change<Value: Sendable, Failure: Error>(
+        at index: LogIndex, _ body: (V2Store) throws(Failure) -> Value
+    ) throws(Failure) -> Value {
+        defer { isChanged.store(true, ordering: .relaxed) }
+        return try content.withLock { content throws(Failure) in
+            content.status.lastChange = index
+            return try body(content.store)
+        }
+    }
+
+    /// Updates the status. Apply role only.
+    package func updateStatus(_ body: (inout V2KeysStatus) -> Void) {
+        content.withLock { content in
+            body(&content.status)
+            publishValues(of: content)
+        }
+    }
+
+    /// The status, and the number of changes of the store.
+    var statusAndStoreIndex: (V2KeysStatus, UInt64) {
+        content.withLock { ($0.status, $0.store.currentIndex) }
+    }
+
+    /// Updates `isAuthEnabled` and `nextExpiration`, and calls `deliver` for each watch event, if
+    /// there were changes since the last call. Apply role only.
+    package func publishChanges(deliver: (ReplyAddress, AddressedReply) -> Void) {
+        // Without this check, v3 writes would wait for readers of the v2 store.
+        guard isChanged.exchange(false, ordering: .relaxed) else { return }
+        content.withLock { content in
+            publishValues(of: content)
+            for delivery in content.store.takeDeliveries() {
+                guard let address = content.watchers[delivery.watch] else { continue }
+                if delivery.isLast { content.watchers[delivery.watch] = nil }
+                let reply: Reply = delivery.event.map { .v2Watch($0) } ?? .v2WatchEnded
+                deliver(address, AddressedReply(token: address.token, reply: reply))
+            }
+        }
+    }
+
+    /// When the next node expires; in the distant future if none does. Takes no lock.
+    package var nextExpiration: WallTime {
+        WallTime(unixNanoseconds: expiration.load(ordering: .relaxed))
+    }
+
+    /// Encodes the store in etcd's snapshot format.
+    package func save() -> [UInt8] { content.withLock { $0.store.save() } }
+}
+
+extension V2State.Content {
+    func rejectIfOutdated() throws(V2Error) {
+        if let error = status.readError { throw V2Error(.raftInternal, cause: error) }
+    }
+}

@@ -1,0 +1,314 @@
+//  The v3 state of one replica: database, revisions, watches, leases and alarms. The apply role
+//  owns it; any thread may read a part of it.
+
+package import EtcdAuth
+package import EtcdBackend
+package import EtcdLease
+package import EtcdMVCC
+package import EtcdMembership
+package import Raft
+package import RuntimeCore
+import Synchronization
+
+/// The part of the v3 state that event loops and background threads may read.
+package final class V3ReadState: Sendable {
+    /// One object for the lifetime of the member; a received snapshot replaces its content.
+    package let reader: StoreReader
+    package let backend: BackendViews
+    package let lessor: Lessor
+    package let alarms: Alarms
+    package let auth: AuthStore
+    package let quota: BackendQuota
+    package let metrics = V3Metrics()
+    private let downgradeState = Mutex(DowngradeState())
+    private let schema = Mutex<SemanticVersion?>(nil)
+    fileprivate let historyRecord = Mutex(HistoryRecord())
+    /// Closed watch streams whose `.close` found the queue of the apply role full.
+    private let lostCloses = Mutex<[UInt64]>([])
+
+    init(
+        reader: StoreReader, backend: BackendViews, lessor: Lessor, alarms: Alarms,
+        auth: AuthStore, quota: BackendQuota
+    ) {
+        self.reader = reader
+        self.backend = backend
+        self.lessor = lessor
+        self.alarms = alarms
+        self.auth = auth
+        self.quota = quota
+    }
+
+    package var downgrade: DowngradeState { downgradeState.withLock { $0 } }
+
+    package var history: History { historyRecord.withLock { $0.history } }
+    package var historyID: HistoryID { history.id }
+
+    /// Whether the database has come from a peer, and no comparison has confirmed it since.
+    package var isCopy: Bool { historyRecord.withLock { $0.isCopy } }
+    /// Durable with the next commit.
+    package func confirmCopy() { historyRecord.withLock { $0.isCopy = false } }
+
+    /// The release whose schema the database has; `nil` until it is known.
+    package var schemaVersion: SemanticVersion? { schema.withLock { $0 } }
+
+    func set(_ downgrade: DowngradeState) { downgradeState.withLock { $0 = downgrade } }
+    package func set(schemaVersion: SemanticVersion?) { schema.withLock { $0 = schemaVersion } }
+
+    package func noteLostClose(of stream: UInt64) { lostCloses.withLock { $0.append(stream) } }
+
+    package func takeLostCloses() -> [UInt64] {
+        lostCloses.withLock { streams in
+            defer { streams = [] }
+            return streams
+        }
+    }
+}
+
+/// The v3 state. Created before the roles start, then owned by the apply role.
+package final class V3State {
+    package struct Settings: Sendable {
+        package var quotaBytes: Int64
+        package var compactionBatch: Int
+        package var compactionPauseMilliseconds: UInt64
+        package var minimumLeaseSeconds: Int64
+        package var checkpointsLeases: Bool
+        package var persistsLeaseCheckpoints: Bool
+        package var watchProgressMilliseconds: UInt64
+        package var commitMilliseconds: UInt64
+        package var commitOperations: Int
+        package var bcryptCost: Int
+        /// Bytes that may wait in memory while the disk is full; beyond this, the member stops.
+        package var backlogBytesMax: Int
+        /// Free space that the database file may keep, however small it is.
+        package var freeBytesMax: Int
+        /// The memory that this process and its part of the page cache may use.
+        package var memoryBytes: Int
+        /// The pause between two saves of the key index, and the least number of changes for one.
+        package var indexSaveMilliseconds: UInt64 = 10_000
+        package var indexChangesMin = 100_000
+        /// The size of the part that is saved every tenth of a second.
+        package var indexStepBytes = 4 << 20
+        /// The pause between two passes of the scrub; 0 for no scrub.
+        package var scrubMilliseconds: UInt64 = 0
+        package var tokens: TokenKind
+        /// The release of etcd whose behaviour the member has.
+        package var serverVersion: SemanticVersion
+
+        package init(
+            quotaBytes: Int64 = 0, compactionBatch: Int = 1_000,
+            compactionPauseMilliseconds: UInt64 = 10, minimumLeaseSeconds: Int64 = 2,
+            checkpointsLeases: Bool = false, persistsLeaseCheckpoints: Bool = false,
+            watchProgressMilliseconds: UInt64 = 600_000,
+            commitMilliseconds: UInt64 = 100, commitOperations: Int = 10_000,
+            bcryptCost: Int = 10, backlogBytesMax: Int = Limits.databaseBacklogBytesMax,
+            freeBytesMax: Int = Limits.databaseFreeBytesMax, memoryBytes: Int = .max,
+            tokens: TokenKind = .simple(seconds: 300), serverVersion: SemanticVersion = .etcd37
+        ) {
+            self.quotaBytes = quotaBytes
+            self.compactionBatch = compactionBatch
+            self.compactionPauseMilliseconds = compactionPauseMilliseconds
+            self.minimumLeaseSeconds = minimumLeaseSeconds
+            self.checkpointsLeases = checkpointsLeases
+            self.persistsLeaseCheckpoints = persistsLeaseCheckpoints
+            self.watchProgressMilliseconds = watchProgressMilliseconds
+            self.commitMilliseconds = commitMilliseconds
+            self.commitOperations = commitOperations
+            self.bcryptCost = bcryptCost
+            self.backlogBytesMax = backlogBytesMax
+            self.freeBytesMax = freeBytesMax
+            self.memoryBytes = memoryBytes
+            self.tokens = tokens
+            self.serverVersion = serverVersion
+        }
+    }
+
+    package let settings: Settings
+    package let backend: Backend
+    package let store: MVCCStore
+    package let hub: WatchHub
+    package let lessor: Lessor
+    package let alarms: Alarms
+    package let auth: AuthStore
+    let attachments: LessorAttachments
+    package let views: V3ReadState
+    /// The last entry whose effects the database, or its buffer, contains.
+    package private(set) var appliedIndex: LogIndex
+    package private(set) var appliedTerm: Term
+    package private(set) var confState: ConfState
+    /// True while the configuration after a membership change is not known, because a commit would
+    /// record a wrong one.
+    package var holdsCommits = false
+    private let mark: AppliedMark
+    /// Other threads read it from `views`.
+    package var history = History() {
+        didSet { views.historyRecord.withLock { $0.history = history } }
+    }
+
+    package static var buckets: [Bucket] {
+        Lessor.buckets + AuthStore.buckets + [
+            StoreBuckets.key, StoreBuckets.meta, Alarms.bucket, DatabaseRecords.cluster,
+            DatabaseRecords.members,
+            DatabaseRecords.removedMembers, V2KeysRecords.bucket,
+        ]
+    }
+
+    /// Reads the state from `backend`. Throws if any part of it cannot be read.
+    ///
+    /// - Parameter files: where the key index is saved; `nil` to neither save nor use it.
+    package init(
+        backend: Backend, confState: ConfState, settings: Settings, random: RandomSource,
+        savedIndex files: IndexFiles? = nil
+    ) throws {
+        self.settings = settings
+        self.backend = backend
+        self.confState = confState
+        var storeSettings = MVCCStore.Settings()
+        storeSettings.keysOnlyIncludesLeases = settings.serverVersion < .etcd37
+        storeSettings.savedChangesMin = settings.indexChangesMin
+        storeSettings.savedStepBytes = settings.indexStepBytes
+        store = try MVCCStore.open(
+            backend: backend, settings: storeSettings, savedIn: files, random: random)
+        lessor = Lessor(
+            settings: Lessor.Settings(
+                minimumTTLSeconds: settings.minimumLeaseSeconds,
+                checkpoints: settings.checkpointsLeases))
+        alarms = Alarms()
+        auth = AuthStore(bcryptCost: settings.bcryptCost, tokens: settings.tokens)
+        attachments = LessorAttachments(lessor: lessor)
+        hub = WatchHub(
+            history: store.reader,
+            settings: WatchHub.Settings(
+                progressMilliseconds: settings.watchProgressMilliseconds), random: random)
+        appliedIndex = DatabaseRecords.appliedIndex(in: backend)
+        appliedTerm = DatabaseRecords.appliedTerm(in: backend)
+        views = V3ReadState(
+            reader: store.reader, backend: backend.views, lessor: lessor, alarms: alarms,
+            auth: auth, quota: BackendQuota(setting: settings.quotaBytes))
+        mark = AppliedMark()
+        try auth.recover(from: backend)
+        try recoverSideState()
+        installHook()
+    }
+
+    private func recoverSideState() throws {
+        try lessor.recover(from: backend)
+        // Without leases, there is no need to visit all keys.
+        if lessor.count > 0 {
+            for each in store.leaseAttachments() { lessor.attach(each.key, to: each.lease) }
+        }
+        alarms.recover(from: backend)
+        let record = HistoryRecord(in: backend)
+        views.historyRecord.withLock { $0 = record }
+        history = record.history
+        views.set(DatabaseRecords.downgrade(in: backend))
+        views.set(schemaVersion: DatabaseRecords.schemaVersion(in: backend))
+        // Their readers would take a damaged page for missing records.
+        for bucket in [
+            DatabaseRecords.members, DatabaseRecords.removedMembers, V2KeysRecords.bucket,
+        ] {
+            backend.scan(bucket, from: .empty, to: nil) { _, _ in true }
+        }
+        try rejectDamage()
+        noteApplied(appliedIndex, appliedTerm)
+        mark.confState = confState
+    }
+
+    /// A corrupt page reads like the end of its bucket, so that records would be missing.
+    private func rejectDamage() throws(BackendError) {
+        if let damage = backend.views.damage { throw damage }
+    }
+
+    private func installHook() {
+        // The applied index is in the same commit as the effects of its entry (Ordering.md, *index
+        // with its effects*).
+        let mark = mark
+        let backend = backend
+        backend.beforeCommit = { [unowned backend, views] in
+            guard mark.index.rawValue > 0 else { return }
+            DatabaseRecords.setApplied(mark.index, mark.term, mark.confState, in: backend)
+            views.historyRecord.withLock { $0 }.write(at: mark.index, in: backend)
+        }
+    }
+
+    // MARK: progress
+
+    package func noteApplied(_ index: LogIndex, _ term: Term) {
+        if index > appliedIndex { (appliedIndex, appliedTerm) = (index, term) }
+        mark.index = appliedIndex
+        mark.term = appliedTerm
+    }
+
+    /// Continues the history with the next entry.
+    func noteInHistory(_ entry: Entry) {
+        if entry.index == 1, appliedIndex == 0 { history.id.origin = History.emptyOrigin }
+        if history.isChanged(by: entry) { history.note(entry) }
+    }
+
+    package func set(_ confState: ConfState) {
+        self.confState = confState
+        mark.confState = confState
+        holdsCommits = false
+    }
+
+    func set(_ downgrade: DowngradeState) {
+        DatabaseRecords.setDowngrade(downgrade, in: backend)
+        views.set(downgrade)
+    }
+
+    /// Notifies the watchers of the events of the last write.
+    func publishEvents() {
+        let events = store.takeEvents()
+        if !events.isEmpty { hub.notify(revision: store.reader.currentRevision, events) }
+    }
+
+    /// Makes everything applied so far durable, together with the applied index.
+    package func commit() throws(BackendError) {
+        precondition(!holdsCommits)
+        try backend.commit()
+    }
+
+    // MARK: snapshots
+
+    /// Replaces the state by the database at `path`, which belongs to the snapshot with `metadata`.
+    package func restore(from path: String, metadata: SnapshotMetadata) throws {
+        store.willReplace()
+        try backend.replaceFile(with: path)
+        // Reads all auth records once to find corrupt pages: incomplete permissions must never take
+        // effect.
+        for bucket in AuthStore.buckets {
+            backend.scan(bucket, from: .empty, to: nil) { _, _ in true }
+        }
+        try rejectDamage()
+        // Before the keys, so that no client can read them with the previous permissions.
+        try auth.recover(from: backend)
+        try store.restore()
+        hub.replaceHistory(store.reader)
+        confState = metadata.confState
+        holdsCommits = false
+        appliedIndex = DatabaseRecords.appliedIndex(in: backend)
+        appliedTerm = DatabaseRecords.appliedTerm(in: backend)
+        HistoryRecord.markCopy(backend)
+        try recoverSideState()
+    }
+}
+
+@available(*, unavailable)
+extension V3State: Sendable {}
+
+/// The values that the next commit records. A class, because the backend's hook refers to it.
+private final class AppliedMark {
+    var index: LogIndex = 0
+    var term: Term = 0
+    var confState = ConfState()
+}
+
+/// Adapts the lessor to the store's protocol, since the two modules do not import each other.
+final class LessorAttachments: LeaseAttachments {
+    private let lessor: Lessor
+
+    init(lessor: Lessor) { self.lessor = lessor }
+
+    func contains(_ lease: Int64) -> Bool { lessor.contains(lease) }
+    func attach(_ key: Bytes, to lease: Int64) { lessor.attach(key, to: lease) }
+    func detach(_ key: Bytes, from lease: Int64) { lessor.detach(key, from: lease) }
+}
