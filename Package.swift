@@ -99,8 +99,7 @@ let package = Package(
     dependencies: [
         .package(url: "https://github.com/apple/swift-collections", from: "1.6.0"),
         .package(url: "https://github.com/apple/swift-nio", from: "2.101.2"),
-        // One release exactly, because we replace a private function of its BoringSSL.
-        .package(url: "https://github.com/apple/swift-nio-ssl", exact: "2.37.6"),
+        .package(url: "https://github.com/apple/swift-nio-ssl", from: "2.37.6"),
         .package(url: "https://github.com/apple/swift-certificates", from: "1.21.1"),
         .package(url: "https://github.com/apple/swift-asn1", from: "1.7.4"),
         .package(url: "https://github.com/apple/swift-log", from: "1.16.2"),
@@ -229,7 +228,7 @@ folder(
             "EtcdAdmission",
             [
                 "EtcdAuth", "EtcdDataDirectory", "EtcdMVCC", "EtcdMembership", "EtcdProto",
-                "EtcdServer", "EtcdStateMachine", "Raft", "RuntimeCore", logging,
+                "EtcdRequests", "EtcdServer", "EtcdStateMachine", "Raft", "RuntimeCore", logging,
             ], isSmall: true),
     ])
 
@@ -342,9 +341,9 @@ folder(
             [
                 "EtcdAdmission", "EtcdAuth", "EtcdBackend", "EtcdClient", "EtcdConfig",
                 "EtcdDataDirectory", "EtcdDiscovery", "EtcdGRPC", "EtcdHTTPClient",
-                "EtcdHTTPServer", "EtcdMembership", "EtcdNet", "EtcdProto", "EtcdServer",
-                "EtcdService", "EtcdStateMachine", "EtcdTLS", "EtcdTransport", "Raft",
-                "RuntimeCore", "RuntimePosix", logging,
+                "EtcdHTTPServer", "EtcdMembership", "EtcdNet", "EtcdPeerServices", "EtcdProto",
+                "EtcdRequests", "EtcdServer", "EtcdService", "EtcdStateMachine", "EtcdTLS",
+                "EtcdTransport", "Raft", "RuntimeCore", "RuntimePosix", logging,
             ] + nio, isSmall: true),
     ])
 
@@ -457,7 +456,13 @@ folder(
         .executableTarget(
             name: "etcd-sim", dependencies: ["Simulator"], path: "Tests/Simulation/SimulatorRunner",
             swiftSettings: settings),
-        tests("SimulationTests", ["Simulator", "EtcdProto", "RuntimeCore"]),
+        tests(
+            "SimulationTests",
+            [
+                "EtcdAdmission", "EtcdDataDirectory", "EtcdMembership", "EtcdProto", "EtcdRequests",
+                "EtcdServer", "EtcdStateMachine", "EtcdWAL", "RuntimeCore", "RuntimePosix",
+                "Simulator",
+            ]),
     ])
 
 folder(
@@ -507,14 +512,20 @@ folder(
 folder(
     "Tests/Replica",
     [
+        tests(
+            "EtcdAdmissionTests",
+            [
+                "EtcdAdmission", "EtcdDataDirectory", "EtcdMembership", "EtcdServer",
+                "EtcdStateMachine", "Raft", "RuntimeCore", logging,
+            ]),
         tests("EtcdMembershipTests", ["EtcdMembership", "Raft", "RuntimeCore"]),
         tests(
             "EtcdServerTests",
             [
-                "EtcdAdmission", "EtcdAuth", "EtcdBackend", "EtcdBackupPolicy", "EtcdDataDirectory",
-                "EtcdLease", "EtcdMVCC", "EtcdMembership", "EtcdProto", "EtcdRequests",
-                "EtcdServer", "EtcdStateMachine", "EtcdV2Store", "EtcdWAL", "Raft", "RuntimeCore",
-                "Simulator", logging,
+                "EtcdAuth", "EtcdBackend", "EtcdBackupPolicy", "EtcdDataDirectory", "EtcdLease",
+                "EtcdMVCC", "EtcdMembership", "EtcdProto", "EtcdRequests", "EtcdServer",
+                "EtcdStateMachine", "EtcdV2Store", "EtcdWAL", "Raft", "RuntimeCore", "Simulator",
+                logging,
             ]),
     ])
 
@@ -619,9 +630,8 @@ folder(
         tests(
             "EtcdStartupTests",
             [
-                "EtcdAdmission", "EtcdDataDirectory", "EtcdMembership", "EtcdNet", "EtcdServer",
-                "EtcdService", "EtcdStartup", "EtcdStateMachine", "Raft", "RuntimeCore",
-                "Simulator", nioTesting,
+                "EtcdAdmission", "EtcdDataDirectory", "EtcdMembership", "EtcdNet", "EtcdService",
+                "EtcdStartup", "EtcdStateMachine", "Raft", "RuntimeCore", "Simulator", nioTesting,
             ] + nio),
     ])
 

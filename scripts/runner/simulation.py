@@ -6,7 +6,8 @@ import re
 import commands
 
 PROGRAM = ".build/release/etcd-sim"
-RUNS = ["--mutations --seeds 150", "--found-bugs --seeds 40", "--seeds 300", "--damage --seeds 200"]
+RUNS = ["--mutations --seeds 150", "--found-bugs --seeds 40", "--seeds 300", "--damage --seeds 200",
+        "--operator --seeds 200"]
 # A run takes a minute at most, unless a seed hangs.
 RUN_SECONDS = 900
 

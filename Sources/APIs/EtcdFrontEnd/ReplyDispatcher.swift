@@ -241,14 +241,14 @@ package final class ReplyDispatchers: Sendable {
         for dispatcher in all { dispatcher.eventLoop.execute { dispatcher.endResponses() } }
     }
 
-    /// Ends the streams of clients while the member is left behind, so that the clients try
+    /// Ends the streams of clients while the apply role has stalled, so that the clients try
     /// another one. Runs until the task is cancelled.
     ///
     /// New streams are served until the next check, so that a client that knows no other member can
     /// still renew its leases.
-    package func endStreams(whileLeftBehind status: ReplicaStatus) async {
+    package func endStreams(whileApplyHasStalled status: ReplicaStatus) async {
         while (try? await Task.sleep(for: .seconds(2))) != nil {
-            guard status.isLeftBehind else { continue }
+            guard status.hasApplyStalled else { continue }
             for dispatcher in all {
                 dispatcher.eventLoop.execute { dispatcher.endStalledResponses() }
             }

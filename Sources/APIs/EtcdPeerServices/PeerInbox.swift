@@ -1,7 +1,6 @@
 //  Passes events of the peer transport to the roles.
 
 package import EtcdMembership
-import EtcdRequests
 package import EtcdServer
 package import EtcdTransport
 package import Raft

@@ -39,9 +39,9 @@ package struct PeerRelay: QueryRelay, PromotionRelay, PeerStatusSource {
         case .lease(.timeToLive(let id, let withKeys), let leader):
             client.timeToLive(id, withKeys: withKeys, at: leader, on: loop, timeout: limit)
                 .map { .lease($0) }.recover { .failed(ServerError(relayed: $0)) }
-        case .hash(let member, let revision, let timeout):
+        case .hash(let member, let request, let timeout):
             client.hashKV(
-                revision: revision, at: member.peerURLs, on: loop,
+                request, at: member.peerURLs, on: loop,
                 timeout: .milliseconds(Int64(clamping: timeout))
             ).map { .hash($0) }
         case .status(let member): status(of: member, on: loop).map { .status($0) }

@@ -68,7 +68,7 @@ package struct ReplicaPeerServices: PeerServices {
         }
     }
 
-    package func hashKV(revision: Int64, done: @escaping Done<HashKVResponse>) {
+    package func hashKV(_ request: HashKVRequest, done: @escaping Done<HashKVResponse>) {
         let reply = ReplyFuture(loop, limit: nil)
         reply.whenReplied { reply in
             switch reply {
@@ -80,7 +80,6 @@ package struct ReplicaPeerServices: PeerServices {
             default: done(.failure(.timeout))
             }
         }
-        let request = HashKVRequest(revision: revision)
         if let error = handler.maintenance.hashKV(request, address: reply.address) {
             reply.complete(.failed(error))
         }

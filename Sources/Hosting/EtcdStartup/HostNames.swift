@@ -12,7 +12,7 @@ enum HostNames {
     static func comparison(
         of urls: [String], logger: Logger, pause: Duration = .seconds(1),
         resolve: (String) -> [String] = HostAddresses.resolve
-    ) async -> (String, String) -> Bool {
+    ) async -> @Sendable (String, String) -> Bool {
         let hosts = urls.compactMap { try? ConfigURL($0) }.filter(\.hostNeedsAddress).map(\.host)
         var addresses: [String: [String]] = [:]
         for attempt in 0..<30 {

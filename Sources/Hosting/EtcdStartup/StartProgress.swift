@@ -1,10 +1,8 @@
 //  Reports how far a member's start is, if it takes long.
 
-import EtcdHTTPClient
 import EtcdMembership
 package import EtcdServer
 package import EtcdService
-package import EtcdTransport
 package import Logging
 package import NIOCore
 import Raft
@@ -44,37 +42,19 @@ package struct StartProgress: Sendable {
         return try body()
     }
 
-    /// Reports what the started member waits for until it serves clients.
-    package func reportWaiting(
-        of replica: Replica, transport: PeerTransport, until isServing: () -> Bool
-    ) async {
+    /// Reports how far the started member has caught up, until it serves clients.
+    package func reportCatchingUp(of replica: Replica, until isServing: () -> Bool) async {
         while (try? await Task.sleep(for: .seconds(Self.seconds))) != nil, !isServing() {
-            // `JoinCompletion` reports the progress of learners.
-            if replica.members.local?.isLearner == true { continue }
             let status = replica.status
-            if status.leader != .none {
-                report(
-                    "catching up with the cluster",
-                    [
-                        "applied-index": "\(status.applied)",
-                        "committed-index": "\(status.committed)",
-                    ])
-                continue
-            }
-            let missing = replica.members.list.filter {
-                $0.id != replica.members.localID && transport.activeSince($0.id) == nil
-            }
-            var metadata: Logger.Metadata = [
-                "not-connected": .array(missing.map { "\($0.peerURLs.joined(separator: ","))" })
-            ]
-            let lookups = missing.flatMap(\.peerURLs).compactMap(HostLookup.problem)
-            if !lookups.isEmpty { metadata["error"] = "\(lookups.joined(separator: "; "))" }
-            report("waiting for a majority of the members", metadata)
+            // `PromotionDriver` reports the progress of learners.
+            if replica.members.isLocalLearner || status.leader == .none { continue }
+            let text = "catching up with the cluster"
+            logger.info(
+                "\(text)",
+                metadata: [
+                    "applied-index": "\(status.applied)", "committed-index": "\(status.committed)",
+                ])
+            systemd.status(text)
         }
-    }
-
-    private func report(_ text: String, _ metadata: Logger.Metadata) {
-        logger.info("\(text)", metadata: metadata)
-        systemd.status(text)
     }
 }

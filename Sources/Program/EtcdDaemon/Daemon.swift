@@ -44,7 +44,7 @@ package enum Daemon {
             QueuedLog.reportFailure(message)
             return exitCode
         case .run(var config, let notices):
-            if ProcessRestart.ignoresForce { config.forceNewCluster = false }
+            if ProcessRestart.hasIgnoredForce { config.forceNewCluster = false }
             return await run(config, notices: notices)
         }
     }
@@ -77,8 +77,8 @@ package enum Daemon {
             let member = try await MemberService(
                 starting: config, systemd: systemd, clock: clock, log: sink, logger: logger)
             return await member.runUntilStopped()
-        } catch is ProcessRestart {
-            return ProcessRestart.run(systemd: systemd, logger: logger)
+        } catch let restart as ProcessRestart {
+            return restart.run(systemd: systemd, logger: logger)
         } catch let full as DiscoveryClusterFull {
             return await fallBack(config, full, systemd: systemd, logger: logger)
         } catch {
@@ -127,7 +127,9 @@ package enum Daemon {
 
     /// Reports why the start has failed, and returns the exit code.
     private static func fail(_ error: any Error, systemd: ServiceManager, logger: Logger) -> Int32 {
-        logger.critical("cannot start", metadata: ["error": "\(error)"])
+        var metadata: Logger.Metadata = ["error": "\(error)"]
+        metadata["situation"] = (error as? BootstrapError)?.obstacle.map { "\($0.rawValue)" }
+        logger.critical("cannot start", metadata: metadata)
         systemd.status("cannot start: \(error)")
         return (error as? BootstrapError)?.exitCode ?? 1
     }

@@ -9,7 +9,7 @@ enum ServiceChoice: String, Sendable {
     case member, proxy
 
     /// An existing data directory takes precedence over the settings, as in etcd.
-    /// `DataDirectoryCheck` rejects a directory with both.
+    /// `DirectoryAccess` rejects a directory with both.
     static func of(_ config: ServerConfig, in files: PosixFileSystem, logger: Logger)
         -> ServiceChoice
     {

@@ -55,7 +55,7 @@ package final class ProxyService: Sendable {
             config, servesPeers: false, inherited: systemd.inheritedSockets, logger: logger)
         let files = PosixFileSystem()
         let file = ProxyClusterFile(directory: "\(config.dataDirectory)/proxy")
-        try DataDirectoryCheck.run(
+        try DirectoryAccess.run(
             DataDirectory(root: config.dataDirectory, walDirectory: ""), in: files, logger: logger)
         try files.createDirectory(file.directory, permissions: 0o700)
         let tls = try MemberTLS.open(config, directory: file.directory, logger: logger)

@@ -195,11 +195,14 @@ package struct HashKVRequest: ProtobufMessage {
     package static let messageName = "etcdserverpb.HashKVRequest"
 
     package var revision: Int64 = 0
+    /// The log index of the comparison for which a member asks; 0 for none. Only members tell each
+    /// other that; it is not part of the message.
+    package var comparison: UInt64 = 0
 
     package init() {}
 
-    package init(revision: Int64 = 0) {
-        self.revision = revision
+    package init(revision: Int64 = 0, comparison: UInt64 = 0) {
+        (self.revision, self.comparison) = (revision, comparison)
     }
 
     package mutating func visit<V: FieldVisitor>(_ visitor: inout V) {
@@ -221,6 +224,9 @@ package struct HashKVResponse: ProtobufMessage {
     /// Whether the database has come from another member, and no comparison has confirmed it since.
     /// Only members tell each other that; it is not part of the message.
     package var isOfCopy = false
+    /// Hashes of the state that has no revisions, as of the entry of the requested comparison, by
+    /// the name of each part. They are not part of the message either.
+    package var parts: [String: UInt32] = [:]
 
     package init() {}
 

@@ -108,7 +108,7 @@ extension Core {
             return
         }
         // The transferee would not know that the last leader was replaced early.
-        guard cautionTicks == 0 else {
+        guard oldLeaderTicks == 0 else {
             deferredTransferee = transferee
             return
         }

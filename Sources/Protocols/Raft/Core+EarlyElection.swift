@@ -41,8 +41,8 @@ extension Core {
     /// A candidate repeats its vote requests, too. If the leader is alive, the voters may have
     /// ignored them, and the candidate's term deposes that leader, which can then vote.
     mutating func tickEarlyElection() {
-        if cautionTicks > 0 { cautionTicks -= 1 }
-        if cautionTicks == 0, deferredTransferee != .none {
+        if oldLeaderTicks > 0 { oldLeaderTicks -= 1 }
+        if oldLeaderTicks == 0, deferredTransferee != .none {
             transferLeadership(to: exchange(&deferredTransferee, with: .none))
         }
         if raftState == .candidate, earlyTerm == term, durableTerm == term {
@@ -87,7 +87,7 @@ extension Core {
     /// Whether a request must be ignored because its candidate would be elected early without
     /// knowing it. A transfer is safe: a leader that was elected early defers it.
     func isPremature(_ request: Message) -> Bool {
-        cautionTicks > 0 && (request.kind == .vote || request.kind == .preVote)
+        oldLeaderTicks > 0 && (request.kind == .vote || request.kind == .preVote)
             && request.context != Self.earlyContext && request.context != Self.transferContext
     }
 
@@ -109,6 +109,6 @@ extension Core {
     mutating func endSuspicion() {
         guard suspicion != nil else { return }
         suspicion = nil
-        cautionTicks = max(cautionTicks, settings.electionTicks - electionElapsed)
+        oldLeaderTicks = max(oldLeaderTicks, settings.electionTicks - electionElapsed)
     }
 }

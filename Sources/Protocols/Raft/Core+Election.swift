@@ -203,7 +203,7 @@ extension Core {
         raftState = .leader
         leader = id
         // A voter may have heard from the old leader later than this member.
-        if earlyTerm == term { cautionTicks = settings.electionTicks }
+        if earlyTerm == term { oldLeaderTicks = settings.electionTicks }
         if let own = tracker.position(of: id) {
             tracker.members[own].becomeReplicate()
             tracker.members[own].recentActive = true

@@ -60,10 +60,11 @@ struct Core: ~Copyable {
     /// replacement or the election timeout.
     var suspicion: LeaderSuspicion?
     /// The ticks for which a leader that was replaced early may still consider itself one.
-    var cautionTicks = 0
+    var oldLeaderTicks = 0
     /// The last term in which this member has campaigned early.
     var earlyTerm = Term(0)
-    /// Leader only: the target of a transfer that waits for the end of `cautionTicks`, or `.none`.
+    /// Leader only: the target of a transfer that waits for the end of `oldLeaderTicks`, or
+    /// `.none`.
     var deferredTransferee = MemberID.none
     /// The hard state of the last `Ready` that became durable.
     var durableTerm: Term

@@ -24,4 +24,9 @@ package struct Member: Sendable, Hashable {
 
     /// A member is started once it has published a name.
     package var isStarted: Bool { !name.isEmpty }
+
+    /// The name and id, for messages.
+    package var title: String { isStarted ? "\(name) (\(id))" : "\(id)" }
+
+    package func hasAny(of urls: [String]) -> Bool { peerURLs.contains(where: urls.contains) }
 }

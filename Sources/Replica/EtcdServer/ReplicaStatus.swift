@@ -22,7 +22,7 @@ package final class ReplicaStatus: Sendable {
     private let undisputedValue = Atomic<Bool>(false)
     private let leadsUntilValue = Atomic<UInt64>(0)
     private let lastProgressValue = Atomic<UInt64>(0)
-    private let leftBehindValue = Atomic<Bool>(false)
+    private let applyStalledValue = Atomic<Bool>(false)
     private let slowDiskValue = Atomic<UInt64>(0)
     private let durableLogValue = Mutex<DurableLog?>(nil)
     private let watchBacklogValue = Atomic<Int>(0)
@@ -69,7 +69,7 @@ package final class ReplicaStatus: Sendable {
     }
     /// This member has applied nothing for the time limit of a request, while another one leads and
     /// does better. Its clients should move.
-    package var isLeftBehind: Bool { leftBehindValue.load(ordering: .relaxed) }
+    package var hasApplyStalled: Bool { applyStalledValue.load(ordering: .relaxed) }
     /// How long writes of the log take while they stay slow or one hangs; otherwise 0.
     package var slowDiskMilliseconds: UInt64 { slowDiskValue.load(ordering: .relaxed) }
     /// When this member last lost its leader; `nil` if it never did.
@@ -180,7 +180,9 @@ package final class ReplicaStatus: Sendable {
         lastProgressValue.store(instant.nanoseconds, ordering: .relaxed)
     }
 
-    func publish(isLeftBehind: Bool) { leftBehindValue.store(isLeftBehind, ordering: .relaxed) }
+    func publish(hasApplyStalled: Bool) {
+        applyStalledValue.store(hasApplyStalled, ordering: .relaxed)
+    }
 
     func publish(slowDiskMilliseconds: UInt64) {
         slowDiskValue.store(slowDiskMilliseconds, ordering: .relaxed)

@@ -20,6 +20,7 @@ package final class V3ReadState: Sendable {
     package let auth: AuthStore
     package let quota: BackendQuota
     package let metrics = V3Metrics()
+    package let comparisons = ComparisonPoints()
     private let downgradeState = Mutex(DowngradeState())
     private let schema = Mutex<SemanticVersion?>(nil)
     fileprivate let historyRecord = Mutex(HistoryRecord())

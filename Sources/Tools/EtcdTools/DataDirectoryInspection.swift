@@ -63,7 +63,7 @@ package struct DataDirectoryInspection {
         try checkStart()
         let repair = RepairFiles(directory, in: files)
         if let damage = repair.record.damage, trustsPeers || !damage.isFromPeers {
-            add(.damage, repair.recordPath, "the member has recorded damage: \(damage)")
+            add(.damage, directory.admission, "the member has recorded damage: \(damage)")
         }
         guard damages > 0, !isRemoved, log != nil || database != nil else { return }
         remedy = Remedy(

@@ -23,7 +23,7 @@ struct QuorumRecovery {
     func run() throws(ToolError) -> [String] {
         let survey = try DataDirectoryInspection(directory, trustsPeers: false)
         if !survey.canStart {
-            throw ToolError(DirectoryCheck.text(survey) + "Nothing was changed.")
+            throw ToolError(CheckCommand.text(survey) + "Nothing was changed.")
         }
         do {
             var opened = try directory.showingProgress("reading") { () throws(BootstrapError) in
@@ -39,11 +39,7 @@ struct QuorumRecovery {
                 &opened, applied: applied, peerURLs: peerURLs ?? [], movesTo: peerURLs,
                 requestID: SystemEntropy.seed())
             opened.wal.close()
-            let repair = RepairFiles(directory, in: PosixFileSystem())
-            if repair.record.damage != nil { try repair.note(nil) }
-            if repair.record.conflict != nil || repair.record.wasAhead {
-                try repair.note(conflict: nil)
-            }
+            try RepairFiles(directory, in: PosixFileSystem()).continueAlone()
             try Ownership.restore(directory)
             return report(result, local: opened.localID, before: before)
         } catch {
@@ -72,22 +68,8 @@ struct QuorumRecovery {
     func returnToPeers() throws(ToolError) -> [String] {
         _ = try DataDirectoryInspection(directory)
         let repair = RepairFiles(directory, in: PosixFileSystem())
-        let origin = repair.origin()
-        let others = origin.members.filter { $0.id != origin.localID }
-        guard let clusterID = origin.clusterID, !others.isEmpty else {
-            throw ToolError(
-                "\(directory.root) names no other members. Move it aside, and start the member "
-                    + "with --join. Nothing was changed.")
-        }
-        var rejoin = Rejoin(
-            formerID: .none, clusterID: clusterID, peerURLs: others.flatMap(\.peerURLs),
-            isLearner: origin.members.contains { $0.id == origin.localID && $0.isLearner })
-        rejoin.hasBegun = true
         do {
-            try repair.setAllAside(
-                for: StorageDamage(
-                    .log, "an operator has given these files up", evidence: .mismatch),
-                as: rejoin, at: CivilDate(SystemClock().now().wall).unixSeconds)
+            try repair.giveUp(at: CivilDate(SystemClock().now().wall).unixSeconds)
             try Ownership.restore(directory)
         } catch {
             throw error as? ToolError ?? ToolError("\(error)")

@@ -46,7 +46,7 @@ package enum RecoveryTools {
         let commands = [
             ToolProgram.completion,
             Defragmentation.command,
-            DirectoryCheck.command,
+            CheckCommand.command,
             HashKV.command,
             QuorumRecovery.command,
             StorageMigration.command,

@@ -340,7 +340,7 @@ def test_replace(release, swapped, closing):
     lost.kill()
     late = joining(cluster, closing(harness.Member("late")), "--replace", lost.name).wait_ready()
     assert_held(late, release)
-    harness.eventually(lambda: not os.path.exists(f"{late.data_dir}/member/replacement"), 40,
+    harness.eventually(lambda: not os.path.exists(f"{late.data_dir}/member/admission"), 40,
                        "the end of the replacement")
     first, second = cluster.alive()
     assert sorted(m["name"] for m in late.members()) == [first.name, second.name, "late"]

@@ -372,7 +372,7 @@ def test_killed_while_replacing(newcomer):
             shutil.rmtree(pathlib.Path(member.data_dir, "member", name), ignore_errors=True)
         wait_voter(member.start())
         assert names(first) == ["infra0", "infra1", "infra2", "new"]
-        harness.eventually(lambda: not pathlib.Path(member.data_dir, "member/replacement").exists(),
+        harness.eventually(lambda: not pathlib.Path(member.data_dir, "member/admission").exists(),
                            10, "the end of the record")
 
 

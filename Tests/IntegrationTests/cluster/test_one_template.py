@@ -235,20 +235,6 @@ def test_emptied_with_state_new(three):
     assert call(lagging, "Range", key="acknowledged").count == 1
 
 
-def test_rejected_pre_vote_leaves_a_new_log_untouched(three):
-    """With a higher term, the member would pass for one that has had a leader, and skip the check of the
-    test above at its next start."""
-    first, second, late = configure(three, "new")
-    serve(first, second)
-    for member in (first, second):
-        member.kill()
-    second.start(extra=["--election-timeout=50000", "--initial-election-tick-advance=false"])
-    harness.eventually(lambda: second.log().count("listening for peer traffic") == 2, 30, "the restart")
-    late.start()
-    harness.eventually(lambda: late.log().count("is starting a new election") >= 3, 30, "three pre-votes")
-    assert "at term 2" not in late.log()
-
-
 def test_emptied_with_state_existing(three):
     """etcd starts so under the old id. The start succeeds here as well, but under a new one."""
     member = form(configure(three, "new"))[0]

@@ -57,7 +57,8 @@ final class FakeServices: PeerServices {
         done(Self.failure(id.rawValue).map { .failure($0) } ?? .success(members))
     }
 
-    func hashKV(revision: Int64, done: @escaping Done<HashKVResponse>) {
+    func hashKV(_ request: HashKVRequest, done: @escaping Done<HashKVResponse>) {
+        let revision = request.revision
         let hash = HashKVResponse(
             header: ResponseHeader(clusterID: 1, memberID: 2, revision: 3), hash: 1_104_811_212,
             compactRevision: -1, hashRevision: revision)

@@ -160,7 +160,8 @@ struct PeerServicesTests {
                 await peerFailure(leader.promote(1, token: nil, at: urls, on: loop, timeout: time))
                     == missing)
             #expect(
-                await peerFailure(leader.hashKV(revision: 1, at: urls, on: loop, timeout: time))
+                await peerFailure(
+                    leader.hashKV(HashKVRequest(revision: 1), at: urls, on: loop, timeout: time))
                     == missing)
             let downgrade = leader.downgradeEnabled(at: urls, on: loop, timeout: time)
             #expect(try await downgrade.get() == false)
@@ -205,7 +206,7 @@ struct PeerServiceClientTests {
             client.promote(id, token: token, at: urls, on: loop, timeout: time)
         }
         func hashKV(_ revision: Int64) -> EventLoopFuture<HashKVResponse> {
-            client.hashKV(revision: revision, at: urls, on: loop, timeout: time)
+            client.hashKV(HashKVRequest(revision: revision), at: urls, on: loop, timeout: time)
         }
     }
 

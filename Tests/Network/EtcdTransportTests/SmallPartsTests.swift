@@ -44,11 +44,9 @@ struct SmallPartsTests {
             etcd_network_peer_sent_bytes_total{To="c3"} 7
             etcd_server_id{server_id="a1"} 1
             """
-        let expected = PeerReport(member: 0xa1, receivedBytes: [0: 56, 0xb2: 1_234_567])
-        #expect(PeerReport(metrics: Array(page.utf8)) == expected)
-        let own = PeerReport(member: 1, process: .max, receivedBytes: [2: 3])
-        #expect(PeerReport(metrics: Array(own.text.utf8)) == own)
-        #expect(PeerReport(metrics: Array("404 page not found\n".utf8)) == nil)
+        let expected = PeerTraffic(member: 0xa1, receivedBytes: [0: 56, 0xb2: 1_234_567])
+        #expect(PeerTraffic(metrics: Array(page.utf8)) == expected)
+        #expect(PeerTraffic(metrics: Array("404 page not found\n".utf8)) == nil)
     }
 
     @Test("the response of a probe is decoded")

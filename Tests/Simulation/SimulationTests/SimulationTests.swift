@@ -17,14 +17,11 @@ struct SimulationTests {
         #expect(first.steps == second.steps)
     }
 
-    @Test("machines with equal settings form one cluster, and use no id twice")
-    func formation() {
-        for seed in UInt64(1)...30 { #expect(FormationSimulation.run(seed: seed) == nil) }
-    }
-
-    @Test("a bug in the forming of a cluster is found", arguments: FormationSimulation.Bug.allCases)
-    func formationBug(_ bug: FormationSimulation.Bug) {
-        #expect((UInt64(1)...100).contains { FormationSimulation.run(seed: $0, bug: bug) != nil })
+    @Test("a run with an operator violates no guarantee, and can be repeated")
+    func operatorSeed() {
+        let (first, second) = (OperatorSimulation.run(seed: 2), OperatorSimulation.run(seed: 2))
+        #expect(first.violation == nil && first.answered > 0)
+        #expect(first.digest == second.digest)
     }
 
     @Test(

@@ -69,15 +69,3 @@ struct Checkers {
         entry.data.withUnsafeBytes { FNV1a.hash($0) } ^ entry.kind.rawValue
     }
 }
-
-extension SimulatedCluster {
-    /// All members of a run have one history, so the transport must never keep two of them apart.
-    func checkHistory(
-        of sender: MemberID, at target: SimulatedMember, _ process: SimulatedMember.Process
-    ) throws {
-        guard let theirs = member(sender)?.process?.replica.v3.historyID,
-            theirs.differs(from: process.replica.v3.historyID)
-        else { return }
-        throw Violation(description: "m\(target.number) takes \(sender) for another history")
-    }
-}

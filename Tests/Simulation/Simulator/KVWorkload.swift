@@ -196,7 +196,7 @@ struct KVWorkload {
         switch (error, rejection) {
         case (let error?, let rejection?) where error.text == rejection: return false
         case (.stopped?, _): return false
-        case (.damaged?, _) where member.repair.wasDamaged: return false
+        case (.damaged?, _) where member.damage.wasDamaged: return false
         case (_, let rejection?):
             throw Violation(
                 description: "m\(member.number) must refuse \(sender.username) a read with "

@@ -1,6 +1,7 @@
 //  All members under one scheduler, which runs the roles, gives each a part of its messages, and
 //  delivers their output.
 
+import EtcdAdmission
 import EtcdBackend
 import EtcdDataDirectory
 import EtcdMVCC
@@ -18,7 +19,7 @@ enum SimulationEvent {
     /// The delivery of an encoded message.
     ///
     /// A snapshot is delivered with its database.
-    case deliver(to: MemberID, from: MemberID, Bytes, database: Bytes?)
+    case deliver(to: Int, from: Int, Bytes, database: Bytes?)
     /// Work in a process beside its roles: in the background, or for a procedure.
     case work(member: Int, process: Int, () throws -> Void)
     case snapshotOutcome(at: Int, peer: MemberID, succeeded: Bool)
@@ -48,7 +49,10 @@ final class SimulatedCluster {
     var network: SimulatedNetwork
     var trace: Trace
     var checkers: Checkers
+    /// That of the initial members, unless they form their cluster with `auto`.
     let clusterID: UInt64
+    /// `nil` unless an operator makes mistakes.
+    var custody: Custody?
     /// An operator cancels every downgrade.
     var cancelsDowngrades = false
     /// When a member last wrote v2 requests in the form that etcd from 3.6 on cannot read.
@@ -64,48 +68,61 @@ final class SimulatedCluster {
         trace = Trace(isVerbose: isVerbose)
         checkers = Checkers(plan: plan)
         let initialMembers = ClusterFormation.initialMembers(
-            (0..<plan.memberCount).map { ("m\($0)", SimulatedCluster.url($0)) }, token: "sim")
+            (0..<plan.memberCount).map { ("m\($0)", SimulatedCluster.url($0)) },
+            token: SimulatedCluster.token)
         clusterID = EtcdMembership.clusterID(of: initialMembers.map(\.id))
         network = SimulatedNetwork(random: self.random.split())
         trace.add(time.now, nil, plan.summary)
         for number in 0..<plan.memberCount {
             let founder = initialMembers.first { $0.name == "m\(number)" }!
-            try addMember(
-                id: founder.id, initialMembers: initialMembers,
-                release: plan.releases.founder(number))
+            let member = addMachine(id: founder.id, release: plan.releases.founder(number))
+            member.settings.initialMembers = initialMembers
+            agenda.plan(.restart(number), at: time.now)
         }
         agenda.plan(.interruption, at: time.now + 1_000_000_000)
         if plan.releases.kind != .undecided { agenda.plan(.versionCheck, at: time.now) }
     }
 
+    static let token = "sim"
+
     static func url(_ number: Int) -> String { "http://m\(number):2380" }
 
-    /// Adds a member with an empty disk, or with the name and the disk of `former`, and starts it.
-    ///
-    /// - Parameter initialMembers: of a new cluster; empty if the member joins the running one.
-    func addMember(
-        id: MemberID, initialMembers: [Member] = [], release: Release = .newest,
-        former: SimulatedMember? = nil
-    ) throws {
+    /// Starts the member that an operator has added to the running cluster.
+    func addMember(id: MemberID, release: Release = .newest) throws {
+        let member = addMachine(id: id, release: release)
+        member.wasAdded = true
+        try start(member)
+    }
+
+    /// Adds a machine with an empty disk, and does not start it.
+    func addMachine(id: MemberID = .none, release: Release = .newest) -> SimulatedMember {
         let (skew, drift) = (plan.clockSkewMilliseconds, plan.clockDriftPerMille)
         let clock = SimulatedClock(
             time: time, wallOffset: Int64(random.below(2 * skew + 1) - skew) * 1_000_000,
             driftPerMille: random.below(2 * drift + 1) - drift)
         if drift > 0 { occurrences[.driftingClock] += 1 }
+        let number = members.count
+        var settings = AdmissionSettings(
+            directory: SimulatedMember.directory,
+            newcomer: Newcomer(
+                name: "m\(number)", peerURLs: [Self.url(number)], endpoints: [], replaces: "",
+                promotes: true, maxLearners: 1, electionMilliseconds: 1_000))
+        // Otherwise a failed read would be damage.
+        settings.repairs = plan.damage != nil || !plan.hasOneHistory
+        (settings.repairLimit, settings.segmentBytes) = (1_000, plan.segmentBytes)
         let member = SimulatedMember(
-            number: members.count, id: id,
-            origin: SimulatedMember.Origin(clusterID: clusterID, initialMembers: initialMembers),
-            release: release, time: time, clock: clock, plan: plan, random: random.split())
-        if let former {
-            (member.name, member.peerURL) = (former.name, former.peerURL)
-            member.disk.restore(from: former.disk)
-        }
+            number: number, id: id, settings: settings, release: release, time: time, clock: clock,
+            plan: plan, random: random.split())
         members.append(member)
-        trace.add(time.now, member.number, "is \(id), \(release)")
-        try start(member)
+        trace.add(time.now, number, "is \(id), \(release)")
+        return member
     }
 
-    func member(_ id: MemberID) -> SimulatedMember? { members.first { $0.id == id } }
+    /// Returns the machine that has this id; of several, one that runs.
+    func member(_ id: MemberID) -> SimulatedMember? {
+        members.first { $0.id == id && $0.isRunning } ?? members.first { $0.id == id }
+    }
+
     /// The members that run and are not paused.
     var running: [SimulatedMember] { members.filter(\.isResponsive) }
 
@@ -162,9 +179,11 @@ final class SimulatedCluster {
     {
         switch event {
         case .deliver(let to, let from, let bytes, let database):
-            guard let target = member(to), let process = process(of: target.number, for: event)
-            else { return }
-            try deliver(bytes, database, from: from, to: target, process)
+            if !members[to].isRunning {
+                members[to].start?.local.noteCaller([members[from].peerURL])
+            }
+            guard let process = process(of: to, for: event) else { return }
+            try deliver(bytes, database, from: members[from], to: members[to], process)
         case .work(let number, let incarnation, let work):
             guard let process = process(of: number, incarnation: incarnation, for: event)
             else { return }
@@ -211,17 +230,17 @@ final class SimulatedCluster {
         var inputs = somePrefix(of: process.mailboxes.consensus)
         var outputs: [ConsensusOutput] = []
         translate(&inputs, of: member)
-        process.consensus.run(inputs, now: member.clock.now(), outputs: &outputs)
+        process.roles.consensus.run(inputs, now: member.clock.now(), outputs: &outputs)
         observe(outputs, of: member)
         process.router.route(outputs)
-        try checkers.observe(process.replica.status, of: member)
+        if plan.hasOneHistory { try checkers.observe(process.replica.status, of: member) }
     }
 
     private func runLog(of member: SimulatedMember, _ process: SimulatedMember.Process) {
         var inputs: [LogInput] = []
         var outputs: [LogOutput] = []
         process.mailboxes.log.drain(into: &inputs)
-        process.log.run(inputs, now: member.clock.now(), outputs: &outputs)
+        process.roles.log.run(inputs, now: member.clock.now(), outputs: &outputs)
         let end = time.now + diskLatency() + slowness(of: member, outputs)
         process.block(.log, until: end)
         agenda.plan(
@@ -231,16 +250,17 @@ final class SimulatedCluster {
     private func runApply(of member: SimulatedMember, _ process: SimulatedMember.Process) throws {
         var inputs = somePrefix(of: process.mailboxes.apply)
         var outputs: [ApplyOutput] = []
-        for case .entries(let entries) in inputs {
+        for case .entries(let entries) in inputs where plan.hasOneHistory {
             occurrences[.largeValue] += entries.count {
                 $0.data.count >= 1 << 20 && $0.index > checkers.highestCommitted
             }
             try checkers.applied(entries, by: member, now: time.now)
         }
         let takesSnapshot = inputs.contains { if case .restore = $0 { true } else { false } }
+        let replaced = takesSnapshot ? custody?.keys(of: process) : nil
         let moment = sabotage(&inputs, of: member, at: member.clock.now())
         let received = try interpret(&inputs, by: member)
-        process.apply.run(inputs, now: moment, outputs: &outputs)
+        process.roles.apply.run(inputs, now: moment, outputs: &outputs)
         if member.diskFaults.crashImage != nil { return }
         if let received { process.replaceUnknownBucket(by: received) }
         if takesSnapshot { sabotage(process.v2State, of: member) }
@@ -248,7 +268,10 @@ final class SimulatedCluster {
         interruptHealing(of: member, outputs)
         process.router.route(try outputs.map { try member.release.translate($0) })
         try dispatch(from: member, process)
-        try checkApplied(by: member, process, takesSnapshot: takesSnapshot)
+        if let replaced { try custody?.check(replaced, after: "a snapshot", on: member) }
+        if plan.hasOneHistory {
+            try checkApplied(by: member, process, takesSnapshot: takesSnapshot)
+        }
     }
 
     /// Takes a random part of the messages, as if the others had arrived later.
@@ -328,24 +351,13 @@ final class SimulatedCluster {
         _ event: ReplicaEvent, of member: SimulatedMember, _ process: SimulatedMember.Process
     ) throws {
         switch event {
-        case .published: process.isPublished = true
+        case .published:
+            process.isPublished = true
+            acceptClients(on: member)
         case .termStarted: try process.procedures.versionMonitor?.run(.termStarted)
-        case .removed:
-            trace.add(time.now, member.number, "removed; stops")
-            (member.isRetired, member.wasRemoved) = (true, true)
-            member.kill()
+        case .removed: try stopRoles(of: member, .removed("a membership change removed it"))
         case .failed(let reason):
-            if plan.damage != nil, let damage = process.replica.status.damage {
-                return try withdraw(member, damage)
-            }
-            guard reason.contains(SimulatedDisk.rejection) else {
-                throw Violation(description: "m\(member.number) cannot continue: \(reason)")
-            }
-            trace.add(time.now, member.number, "stops: \(reason)")
-            occurrences[.stopAfterError] += 1
-            member.kill()
-            refuseConnections(to: member)
-            planRestart(of: member)
+            try stopRoles(of: member, .failed(BootstrapError(description: reason)))
         }
     }
 
@@ -363,9 +375,9 @@ final class SimulatedCluster {
         // A snapshot without its database is not sent.
         let isLost =
             plan.lossOneIn > 0 && random.oneIn(plan.lossOneIn) || isSnapshot && database == nil
-        guard
+        guard let target = receiver(message.to, of: member),
             let arrival = network.arrival(
-                from: member.id, to: message.to, at: time.now + delay, isLost: isLost)
+                from: member, to: target, at: time.now + delay, isLost: isLost)
         else {
             occurrences[.lostMessage] += 1
             // The transport notices some losses, but not all.
@@ -379,7 +391,7 @@ final class SimulatedCluster {
             return
         }
         agenda.plan(
-            .deliver(to: message.to, from: member.id, Bytes(bytes), database: database),
+            .deliver(to: target.number, from: member.number, Bytes(bytes), database: database),
             at: arrival)
         if isSnapshot {
             agenda.plan(
@@ -394,18 +406,21 @@ final class SimulatedCluster {
     }
 
     private func deliver(
-        _ bytes: Bytes, _ database: Bytes?, from: MemberID, to target: SimulatedMember,
+        _ bytes: Bytes, _ database: Bytes?, from sender: SimulatedMember,
+        to target: SimulatedMember,
         _ process: SimulatedMember.Process
     ) throws {
-        // The checks of the transport before a message is delivered.
-        if process.replica.members.isRemoved(from) { return }
-        try checkHistory(of: from, at: target, process)
         let message: Message
         do {
             message = try Message(decoding: bytes)
         } catch {
             throw Violation(description: "a member sent what cannot be read: \(error)")
         }
+        // The checks of the transport before a message is delivered.
+        let from = message.from
+        guard message.to == target.id, !process.replica.members.isRemoved(from),
+            try admits(sender, as: from, at: target)
+        else { return }
         if let snapshot = message.snapshot, let database = sabotage(database, for: target) {
             // Durable before the message is delivered; a full disk rejects it.
             let path = DatabaseRecords.receivedPath(
@@ -417,7 +432,7 @@ final class SimulatedCluster {
         }
         process.received[from] = ((process.received[from]?.bytes ?? 0) + bytes.count, time.now)
         process.connectivity.set(from, Instant(nanoseconds: 0))
-        if let sender = member(from) { process.connectivity.note(sender) }
+        if sender.id == from { process.connectivity.note(sender) }
         if !process.mailboxes.consensus.post(.messages([message])) {
             occurrences[.droppedMessage] += 1
         }
@@ -427,7 +442,7 @@ final class SimulatedCluster {
 
     /// Kills the process of a member, or cuts the power of its machine, between two runs of roles.
     func crash(_ member: SimulatedMember, restartAfter nanoseconds: UInt64) throws {
-        if let process = member.process {
+        if let process = member.process, plan.hasOneHistory {
             try checkers.oracle.checkState(of: process, member: member.number, "before a crash")
         }
         end(member, "between two runs")
@@ -435,6 +450,10 @@ final class SimulatedCluster {
     }
 
     func crashAtDisk(_ member: SimulatedMember) {
+        if member.start?.local.isRepairing == true, !member.isRunning {
+            occurrences[.crashInRepair] += 1
+        }
+        if !member.isRunning { occurrences[.crashInStart] += 1 }
         end(member, "at an operation of its disk")
         planRestart(of: member)
     }
@@ -450,39 +469,6 @@ final class SimulatedCluster {
     func planRestart(of member: SimulatedMember) {
         let pause = UInt64(1 + random.below(1_000)) * 1_000_000
         agenda.plan(.restart(member.number), at: time.now + pause)
-    }
-
-    /// Starts a member that is down. A start that fails is a violation, unless the disk is full or
-    /// has reported an error.
-    func start(_ member: SimulatedMember) throws {
-        guard !member.isRunning, !member.isRetired else { return }
-        if plan.damage != nil, try !resumeRepair(of: member) { return }
-        member.disk.liesAboutSync = plan.mutation == .syncDoesNothing && member.number == 0
-        if random.oneIn(4) { planDiskFault(of: member, inStart: true) }
-        do {
-            if try member.start() { occurrences[.tornLog] += 1 }
-        } catch {
-            if plan.damage != nil, let damage = error.damage {
-                return try beginRepair(of: member, damage)
-            }
-            let isFull = member.disk.capacity != .max && error.description.contains("No space")
-            guard isFull || error.description.contains(SimulatedDisk.rejection) else {
-                throw Violation(description: "m\(member.number) cannot start: \(error)")
-            }
-            trace.add(time.now, member.number, "cannot start: \(error)")
-            member.kill()
-            return planRestart(of: member)
-        }
-        if member.diskFaults.crashImage != nil {
-            occurrences[.crashInStart] += 1
-            return crashAtDisk(member)
-        }
-        if plan.damage != nil, try !checkLog(of: member) { return }
-        trace.add(time.now, member.number, "starts")
-        for peer in members { peer.process?.connectivity.disconnect(member.id) }
-        try checkers.restarted(member)
-        try checkIdentity(of: member)
-        try startProcedures(of: member)
     }
 
     /// Ends all faults, and starts the members that are down. Pauses end by themselves.

@@ -1,6 +1,7 @@
-//  A member with its disk, clock, roles and mailboxes. The roles are those of production; the
-//  scheduler runs them.
+//  A machine with its disk, clock and settings, and the process on it. The roles are those of
+//  production; the scheduler runs them.
 
+import EtcdAdmission
 import EtcdDataDirectory
 package import EtcdMembership
 import EtcdRequests
@@ -96,7 +97,20 @@ final class SimulatedMember {
         case consensus, log, apply
     }
 
-    /// The state of a process.
+    final class Roles {
+        var consensus: ConsensusRole
+        var log: LogRole
+        var apply: ApplyRole
+
+        init(consensus: consuming ConsensusRole, log: consuming LogRole, apply: consuming ApplyRole)
+        {
+            self.consensus = consensus
+            self.log = log
+            self.apply = apply
+        }
+    }
+
+    /// The replica of a process.
     final class Process {
         /// The number of the start, so that events of an earlier process can be ignored.
         let incarnation: Int
@@ -116,9 +130,9 @@ final class SimulatedMember {
         let background = SimulatedBackground()
         let connectivity = SimulatedConnectivity()
         let procedures = ProcedureHost()
-        var consensus: ConsensusRole
-        var log: LogRole
-        var apply: ApplyRole
+        /// They exist from `startRoles` on.
+        private(set) var roles: Roles!
+        private var opened: OpenedLog?
         /// By role, the time of the run before which it cannot run: it is paused, or waits for the
         /// disk.
         private(set) var blockedUntil: [UInt64] = [0, 0, 0]
@@ -139,8 +153,9 @@ final class SimulatedMember {
 
         init(
             incarnation: Int, replica: Replica, opened: OpenedLog, database: V3State,
-            mailboxes: RoleMailboxes, diskFaults: DiskFaults, random: RandomSource
+            mailboxes: RoleMailboxes
         ) {
+            self.opened = opened
             self.incarnation = incarnation
             self.replica = replica
             self.mailboxes = mailboxes
@@ -159,12 +174,17 @@ final class SimulatedMember {
                 consensus: CountingPort(port: mailboxes.consensusPort, rejections: rejections),
                 apply: CountingPort(port: mailboxes.applyPort, rejections: rejections),
                 pools: BlockingWorkPools(background), connectivity: connectivity)
-            consensus = replica.makeConsensusRole(
+        }
+
+        func startRoles(diskFaults: DiskFaults, random: RandomSource) {
+            guard let opened = opened.take() else { preconditionFailure("the roles have started") }
+            let consensus = replica.makeConsensusRole(
                 Replica.ConsensusStart(opened), random: random)
-            log = replica.makeLogRole(wal: opened.wal, snapshotter: opened.snapshotter) {
+            let log = replica.makeLogRole(wal: opened.wal, snapshotter: opened.snapshotter) {
                 [router] in if diskFaults.crashImage == nil { router.releaseReplies(upTo: $0) }
             }
-            apply = replica.makeApplyRole(v3: database, peers: connectivity)
+            let apply = replica.makeApplyRole(v3: v3State, peers: connectivity)
+            roles = Roles(consensus: consensus, log: log, apply: apply)
         }
 
         func block(_ role: RoleName, until end: UInt64) {
@@ -177,21 +197,33 @@ final class SimulatedMember {
         }
     }
 
-    /// What the first start of a member is told.
-    struct Origin {
-        let clusterID: UInt64
-        /// Empty if the member joins a running cluster.
-        var initialMembers: [Member] = []
-    }
-
     static let directory = DataDirectory(root: "/data", walDirectory: "")
 
     let number: Int
-    let id: MemberID
-    let origin: Origin
-    lazy var peerURL = SimulatedCluster.url(number)
-    lazy var name = "m\(number)"
-    var repair = RepairProgress()
+    /// That of the files which it has opened last; before that, the one that it is expected to get.
+    var id: MemberID
+    /// Those of the next start.
+    var settings: AdmissionSettings
+    /// Whether an operator has added it with `member add`, and takes its settings from the cluster.
+    var wasAdded = false
+    /// Whether it has what a cluster with users demands of a join.
+    var hasLogin = true
+    /// The process, from its start on; `nil` while the machine runs none.
+    var start: Start?
+    /// Why the last process has exited, until the roles run again.
+    var refusal: BootstrapError?
+    /// Whether the next start is the restart of a process by itself.
+    var restartsItself = false
+    /// Why it has waited or exited last.
+    var lastReason = ""
+    var damage = DamageHistory()
+    /// Its last report with an offer, for a planted bug.
+    var lastOffer: PeerReport?
+    /// The messages that the admission has logged on this machine.
+    var logged: Set<String> = []
+    /// The machines to which a join cannot connect, and those that cannot connect to it.
+    var hidden: Set<Int> = []
+    var blocked: Set<Int> = []
     let disk = SimulatedDisk()
     let diskFaults: DiskFaults
     let time: VirtualTime
@@ -217,12 +249,12 @@ final class SimulatedMember {
     private var respondedUpTo: LogIndex = 0
 
     init(
-        number: Int, id: MemberID, origin: Origin, release: Release, time: VirtualTime,
+        number: Int, id: MemberID, settings: AdmissionSettings, release: Release, time: VirtualTime,
         clock: SimulatedClock, plan: SimulationPlan, random: RandomSource
     ) {
         self.number = number
         self.id = id
-        self.origin = origin
+        self.settings = settings
         self.release = release
         self.time = time
         self.clock = clock
@@ -235,41 +267,30 @@ final class SimulatedMember {
     /// Whether the member runs and is not paused.
     var isResponsive: Bool { process.map { $0.pausedUntil <= time.now } ?? false }
 
-    /// Starts a process, which creates the member's files if there is no log yet.
+    var name: String { settings.newcomer.name }
+    var peerURL: String { settings.newcomer.peerURLs[0] }
+    var clientURL: String { "http://m\(number):2379" }
+
+    /// Opens or creates the files, and makes a replica whose roles do not run yet.
     ///
-    /// - Returns: whether the end of the log was torn.
-    func start() throws(BootstrapError) -> Bool {
-        var opened = try openLog()
+    /// - Returns: also whether the end of the log was torn.
+    func open(_ mode: BootstrapMode) throws -> (Process, LogSummary, wasTorn: Bool) {
+        var opened = try openLog(mode)
         if plan.mutation == .forgetsVote {
             opened.hardState = HardState(
                 term: opened.entries.last?.term ?? 0, vote: .none,
                 commit: opened.hardState.commit)
-        } else if repair.wasDamaged {
-            repair.hasForgotten = (try? checkPromise(opened)) == nil
-        } else {
+        } else if opened.localID != id {
+            forgetPromises()
+            if case .restart = mode {} else { damage = DamageHistory() }
+        } else if damage.wasDamaged {
+            damage.hasForgotten = (try? checkPromise(opened)) == nil
+        } else if plan.hasOneHistory {
             try checkPromise(opened)
         }
-        repair.logEnd = LogEnd(opened)
-        diskSnapshot = opened.snapshotMetadata.index
+        (id, diskSnapshot) = (opened.localID, opened.snapshotMetadata.index)
         let v2State = V2State()
         let cluster = try Bootstrap.restoreState(of: opened, into: v2State)
-        try start(opened, cluster: cluster, v2State: v2State)
-        return opened.tear != nil
-    }
-
-    private func openLog() throws(BootstrapError) -> OpenedLog {
-        let directory = SimulatedMember.directory
-        if try Bootstrap.hasLog(directory, in: disk) {
-            return try Bootstrap.open(directory, in: disk, segmentBytes: plan.segmentBytes)
-        }
-        return try Bootstrap.create(
-            directory, in: disk, localID: id, clusterID: origin.clusterID,
-            initialMembers: origin.initialMembers, segmentBytes: plan.segmentBytes)
-    }
-
-    private func start(_ opened: OpenedLog, cluster: Cluster, v2State: V2State)
-        throws(BootstrapError)
-    {
         let hidden = try hideV2Keys(opened.snapshotMetadata.index)
         let database = try Bootstrap.openV3State(
             SimulatedMember.directory, in: disk, snapshot: opened.snapshotMetadata,
@@ -277,8 +298,15 @@ final class SimulatedMember {
             random: random.split(),
             savesIndex: release.program == .etcdSwift)
         sabotage(database)
+        if mode == .restart(forcesNewCluster: true) {
+            _ = try Bootstrap.forceNewCluster(
+                &opened, applied: database.appliedIndex, peerURLs: [peerURL],
+                requestID: random.next())
+        }
         var configuration = ReplicaConfiguration(
-            name: name, clientURLs: ["http://m\(number):2379"])
+            name: name, clientURLs: [clientURL])
+        configuration.wasAhead = start?.local.record.wasAhead ?? false
+        configuration.maxLearners = settings.newcomer.maxLearners
         configuration.snapshotCount = plan.snapshotCount
         configuration.snapshotCatchUpEntries = plan.catchUpEntries
         configuration.preVote = plan.preVote
@@ -293,12 +321,21 @@ final class SimulatedMember {
             snapshot: opened.snapshotMetadata, v2State: v2State, v3: database.views,
             cluster: cluster, clock: clock, logger: logger)
         starts += 1
-        process = Process(
+        let process = Process(
             incarnation: starts, replica: replica, opened: opened, database: database,
-            mailboxes: RoleMailboxes(capacity: plan.mailboxCapacity), diskFaults: diskFaults,
-            random: random.split())
-        process?.mayBeDamaged = repair.wasDamaged
-        if let hidden { try keepUnknownBucket(hidden) }
+            mailboxes: RoleMailboxes(capacity: plan.mailboxCapacity))
+        process.mayBeDamaged = damage.wasDamaged
+        if let hidden { try process.keepUnknownBucket(hidden) }
+        let summary = LogSummary(
+            opened, snapshot: cluster,
+            stored: DatabaseRecords.membership(in: database.backend, otherwise: cluster),
+            applied: database.appliedIndex)
+        return (process, summary, opened.tear != nil)
+    }
+
+    private func openLog(_ mode: BootstrapMode) throws(BootstrapError) -> OpenedLog {
+        try Bootstrap.open(
+            Self.directory, in: disk, mode: mode, release: .etcd37, segmentBytes: plan.segmentBytes)
     }
 
     /// The log role must store this before any message depends on it.
@@ -339,27 +376,32 @@ final class SimulatedMember {
 
     func forgetPromises() { (promise, respondedUpTo) = (Promise(), 0) }
 
-    func checkPromise(_ opened: OpenedLog) throws(BootstrapError) {
+    func checkPromise(_ opened: OpenedLog) throws {
         let start = opened.snapshotMetadata
         let last = max(opened.entries.last?.index ?? LogIndex(0), start.index)
         let lastTerm = opened.entries.last?.term ?? start.term
         // The unacknowledged entries of a later leader can replace longer ones.
         let isShort = last < promise.index && lastTerm <= promise.lastTerm
         if isShort || lastTerm < promise.lastTerm || opened.hardState.term < promise.term {
-            throw BootstrapError(
-                description: "its log ends at \(last) of term \(lastTerm) in term "
+            throw Violation(
+                description:
+                    "m\(number) cannot start: its log ends at \(last) of term \(lastTerm) in term "
                     + "\(opened.hardState.term), but it had promised \(promise.index) of term "
                     + "\(promise.lastTerm) in term \(promise.term)")
         }
         let state = opened.hardState
         if state.term == promise.term, promise.vote != .none, state.vote != promise.vote {
-            throw BootstrapError(
-                description: "its log lacks its vote for \(promise.vote) in term \(promise.term)")
+            throw Violation(
+                description:
+                    "m\(number) cannot start: its log lacks its vote for \(promise.vote) "
+                    + "in term \(promise.term)"
+            )
         }
         if state.commit < respondedUpTo {
-            throw BootstrapError(
-                description: "its log is committed up to \(state.commit), but it had responded "
-                    + "to entry \(respondedUpTo)")
+            throw Violation(
+                description:
+                    "m\(number) cannot start: its log is committed up to \(state.commit), "
+                    + "but it had responded to entry \(respondedUpTo)")
         }
     }
 
@@ -381,19 +423,19 @@ final class SimulatedMember {
     /// Ends the process as the daemon does: everything that the roles have received is written.
     func stop() {
         diskFaults.cancel()
-        guard let process else { return }
+        guard let process else { return kill() }
         var replies: [ApplyOutput] = []
-        process.apply.run([.stop], now: clock.now(), outputs: &replies)
+        process.roles.apply.run([.stop], now: clock.now(), outputs: &replies)
         var inputs: [LogInput] = []
         var written: [LogOutput] = []
         process.mailboxes.log.drain(into: &inputs)
-        process.log.run(inputs + [.close], now: clock.now(), outputs: &written)
+        process.roles.log.run(inputs + [.close], now: clock.now(), outputs: &written)
         kill()
     }
 
     /// Ends the process at once. What it has written stays readable, and may still be lost.
     func kill() {
-        process = nil
+        (process, start) = (nil, nil)
         diskFaults.processEnded()
         disk.endProcess()
     }
@@ -414,9 +456,9 @@ final class SimulatedMember {
         guard let process else { return nil }
         let (hasMail, wake) =
             switch role {
-            case .consensus: (!process.mailboxes.consensus.isEmpty, process.consensus.wakeAt)
-            case .log: (!process.mailboxes.log.isEmpty, process.log.wakeAt)
-            case .apply: (!process.mailboxes.apply.isEmpty, process.apply.wakeAt)
+            case .consensus: (!process.mailboxes.consensus.isEmpty, process.roles.consensus.wakeAt)
+            case .log: (!process.mailboxes.log.isEmpty, process.roles.log.wakeAt)
+            case .apply: (!process.mailboxes.apply.isEmpty, process.roles.apply.wakeAt)
             }
         let due = hasMail ? 0 : wake.map(clock.time(of:))
         return due.map { max($0, process.blockedUntil[role.rawValue]) }

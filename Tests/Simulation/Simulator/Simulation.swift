@@ -17,12 +17,12 @@ package struct SimulationOutcome: Sendable {
     /// Equal for equal seeds and code.
     package let digest: UInt64
     package let answered: Int
-    package let expiries: Int
-    package let watching: WatchCounts
-    package let leasesExpired: Int
+    package var expiries = 0
+    package var watching = WatchCounts()
+    package var leasesExpired = 0
     /// Members that were replaced by, or added with, another release.
-    package let releaseChanges: Int
-    package let committed: UInt64
+    package var releaseChanges = 0
+    package var committed: UInt64 = 0
     package let steps: Int
     package let occurrences: OccurrenceCounts
     package let tail: [String]
@@ -77,15 +77,15 @@ package struct Simulation {
         seed: UInt64, mutation: Mutation? = nil, bug: FoundBug? = nil, damages: Bool = false,
         isVerbose: Bool = false
     ) -> SimulationOutcome {
+        if mutation == .silenceIsEmptiness || mutation == .offersOneID {
+            return OperatorSimulation.run(seed: seed, mutation: mutation, isVerbose: isVerbose)
+        }
         var violation: String?
         var simulation: Simulation?
         do {
             simulation = try Simulation(
                 seed: seed, mutation: mutation, bug: bug, damages: damages, isVerbose: isVerbose)
             try simulation!.run()
-            if mutation == nil, bug == nil, !damages {
-                violation = FormationSimulation.run(seed: seed)
-            }
         } catch is OperatorNeeded {
             // All checks up to here have passed.
         } catch {
@@ -242,7 +242,7 @@ package struct Simulation {
     /// Two members that cannot reach each other both need the vote of the third, which restarts
     /// repeatedly.
     private mutating func strikeTheOnlyVoter() throws {
-        cluster.network.cutBoth(cluster.members[1].id, cluster.members[2].id)
+        cluster.network.cutBoth(cluster.members[1], cluster.members[2])
         let voter = cluster.members[0]
         guard voter.isRunning else { return }
         try cluster.crash(voter, restartAfter: UInt64(1 + random.below(10)) * 1_000_000)
@@ -253,9 +253,9 @@ package struct Simulation {
         let isOneWay = random.oneIn(3)
         for other in cluster.members where other.id != victim.id {
             if isOneWay {
-                cluster.network.cutOneWay(from: victim.id, to: other.id)
+                cluster.network.cutOneWay(from: victim, to: other)
             } else if !random.oneIn(4) {
-                cluster.network.cutBoth(victim.id, other.id)
+                cluster.network.cutBoth(victim, other)
             }
         }
     }
@@ -410,7 +410,7 @@ package struct Simulation {
 
     var isSettled: Bool {
         if workload.hasPending || kv.hasPending { return false }
-        guard cluster.members.allSatisfy({ $0.isResponsive || $0.isRetired }) else { return false }
+        guard cluster.hasStarted(\.isResponsive) else { return false }
         let members = participants
         if members.contains(where: { $0.process!.v3State.store.hasCompaction }) { return false }
         let statuses = members.map { $0.process!.replica.status }
@@ -468,6 +468,16 @@ extension SimulatedMember.Process {
 }
 
 extension SimulatedCluster {
+    /// Whether all machines run, apart from retired ones, and those whose addition has failed or
+    /// has been undone.
+    func hasStarted(_ runs: (SimulatedMember) -> Bool) -> Bool {
+        members.allSatisfy { member in
+            runs(member) || member.isRetired
+                || member.wasAdded && !member.isRunning
+                    && running.allSatisfy { $0.process!.replica.members.member(member.id) == nil }
+        }
+    }
+
     /// Whether two members have shrunk to one, whose power has failed before it had synced that the
     /// removal was committed. As with etcd, it then waits for the vote of the removed member, and
     /// the manual has the step for its operator.

@@ -68,6 +68,10 @@ package enum Mutation: String, Sendable, CaseIterable {
     case keepsRemovedRevisions
     /// No scrub reads the files, which are damaged.
     case scrubsNothing
+    /// A machine that does not respond counts with its last offer for a new cluster.
+    case silenceIsEmptiness
+    /// A machine offers the same id after it has lost its disk.
+    case offersOneID
 }
 
 /// The v3 part of a run. Most options are disabled in most runs.
@@ -177,6 +181,13 @@ package struct SimulationPlan: Sendable {
     var backups: BackupPlan?
     var leadership: LeadershipPlan?
     var damage: DamagePlan?
+    /// False if an operator makes mistakes. The checks of the log and of the clients need one
+    /// history, so `Custody` takes their place then.
+    var hasOneHistory = true
+    /// Changes of the membership need a login. The stores of the run have no users.
+    var hasUsers = false
+    /// The cluster adds no member while a voter is down or has just connected, as etcd does.
+    var isStrict = false
     package var preVote = true
     /// One member crashes repeatedly while the other two compete for its vote.
     package var restartsQuickly = false
@@ -217,6 +228,7 @@ package struct SimulationPlan: Sendable {
         }
         plan.kv.usesAuth = random.oneIn(3)
         plan.releases = ReleasePlan.draw(&random)
+        plan.isStrict = mutation == .reportsNoTraffic || mutation == nil && random.oneIn(3)
         if mutation == nil { plan.drawRareOptions(&random) } else { plan.provoke(&random) }
         if damages || mutation == .scrubsNothing {
             DamagePlan(&random, mutation: mutation).shape(&plan)
@@ -356,7 +368,8 @@ package struct SimulationPlan: Sendable {
             + "jumps=\(clockJumps) full=\(diskFills) membership=\(changesMembership)"
             + "\(addsLearners ? "/learners" : "") "
             + "transfer=\(transfersLeadership) ttl=\(usesTTL) drift=\(clockDriftPerMille) "
-            + "mailbox=\(mailboxCapacity ?? 0) refusals=\(reportsRefusals) " + kv.summary
+            + "mailbox=\(mailboxCapacity ?? 0) refusals=\(reportsRefusals) strict=\(isStrict) "
+            + kv.summary
             + releases.summary + interruptions.summary + corruption.summary + otherTasks
     }
 }

@@ -8,8 +8,10 @@ struct SimOptions {
     static let usage = """
         usage: etcd-sim [--seed N | --seeds COUNT [--first N]] [--workers N] [--verbose]
                         [--until-violation]
-                        [--damage | --bug NAME | --found-bugs | --mutation NAME | --mutations]
+                        [--damage | --operator | --bug NAME | --found-bugs |
+                         --mutation NAME | --mutations]
           --damage                 damages synced files, which the members must repair
+          --operator               makes the mistakes of operators, and follows the advice
           --bug, --found-bugs      runs the seeds with the plan of a found bug, or of each one
           --mutation, --mutations  plants a bug; or each one, which one of the seeds must find
         found bugs: \(FoundBug.allCases.map(\.rawValue).joined(separator: " "))
@@ -25,7 +27,7 @@ struct SimOptions {
     var bugs: [FoundBug?] = [nil]
     var mutation: Mutation?
     var triesMutations = false
-    var damages = false
+    var kind = RunKind.ordinary
 
     init?(_ arguments: [String]) {
         var rest = arguments[...]
@@ -48,7 +50,8 @@ struct SimOptions {
             case "--mutation":
                 guard let value = rest.popFirst().flatMap(Mutation.init) else { return nil }
                 mutation = value
-            case "--damage": damages = true
+            case "--damage": kind = .damage
+            case "--operator": kind = .operator
             case "--found-bugs": bugs = FoundBug.allCases
             case "--mutations": triesMutations = true
             case "--until-violation": endsAtViolation = true
@@ -56,7 +59,7 @@ struct SimOptions {
             default: return nil
             }
         }
-        if damages, bugs != [nil] || mutation != nil || triesMutations { return nil }
+        if kind != .ordinary, bugs != [nil] || mutation != nil || triesMutations { return nil }
     }
 
     var seeds: Range<UInt64> { first..<first + count }
@@ -84,10 +87,15 @@ enum SimCommand {
     private static func runSeeds(_ options: SimOptions, _ bug: FoundBug?) async -> Bool {
         var totals = SimTotals()
         let command =
-            "etcd-sim" + (bug.map { " --bug \($0)" } ?? (options.damages ? " --damage" : ""))
+            "etcd-sim"
+            + (bug.map { " --bug \($0)" }
+                ?? (options.kind == .ordinary ? "" : " \(options.kind.rawValue)"))
         await forEach(options.seeds, workers: options.workers) { seed in
-            Simulation.run(
-                seed: seed, mutation: options.mutation, bug: bug, damages: options.damages,
+            if options.kind == .operator {
+                return OperatorSimulation.run(seed: seed, isVerbose: options.isVerbose)
+            }
+            return Simulation.run(
+                seed: seed, mutation: options.mutation, bug: bug, damages: options.kind == .damage,
                 isVerbose: options.isVerbose)
         } take: { outcome in
             totals.add(outcome)
@@ -101,7 +109,7 @@ enum SimCommand {
         print(bug.map { "\($0): " } ?? "", totals.summary, separator: "")
         var missing: [Occurrence] = []
         if bug == nil, options.mutation == nil {
-            let expected = Occurrence.all(ofDamage: options.damages)
+            let expected = Occurrence.all(of: options.kind)
             print(expected.map { "\(totals.occurrences[$0]) \($0.rawValue)" }.listed)
             if totals.ran >= seedsWithEverything {
                 missing = expected.filter { totals.occurrences[$0] == 0 }

@@ -57,7 +57,7 @@ import Testing
         #expect(finding.index.map { $0 > 4 && $0 < 43 } == true)
         #expect(finding.text.contains("checksum"))
         #expect(survey.log?.lastIndex == 43)
-        let text = DirectoryCheck.text(survey)
+        let text = CheckCommand.text(survey)
         #expect(text.contains("damaged: \(segment) at byte \(offset)"))
     }
 

@@ -96,7 +96,7 @@ package final class HTTPRouter: HTTPHandler {
     let console: ConsoleHandler?
     package let grpcHandler: (any GRPCServerHandler)?
     private let gateway: (any HTTPHandler)?
-    let admission: Admission
+    let admission: RequestAdmission
     private let v3AuthIsEnabled: @Sendable () -> Bool
 
     package init(settings: Settings, surface: Surface, services: HTTPServices) {
@@ -107,7 +107,8 @@ package final class HTTPRouter: HTTPHandler {
         grpcHandler = surface == .clients ? services.grpcHandler : nil
         gateway = surface == .clients ? services.gateway : nil
         let handler = services.handler
-        admission = Admission(limits: surface == .clients ? services.limits : nil, handler: handler)
+        admission = RequestAdmission(
+            limits: surface == .clients ? services.limits : nil, handler: handler)
         v3AuthIsEnabled = { handler.v3.auth.isEnabled }
         let responses = V2Responses(clusterID: handler.members.clusterID, status: handler.status)
         let access = V2Access(

@@ -17,11 +17,11 @@ final class V2KeysHandler: Sendable {
     let dispatchers: ReplyDispatchers
     let responses: V2Responses
     private let access: V2Access
-    private let admission: Admission
+    private let admission: RequestAdmission
 
     init(
         handler: RequestHandler, dispatchers: ReplyDispatchers, responses: V2Responses,
-        access: V2Access, admission: Admission
+        access: V2Access, admission: RequestAdmission
     ) {
         self.handler = handler
         self.dispatchers = dispatchers

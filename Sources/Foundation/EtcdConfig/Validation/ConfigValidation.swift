@@ -22,7 +22,7 @@ struct ConfigValidation {
 /// The values that the rules derive from the settings. After an error, a value is a placeholder, so
 /// that the remaining rules can run.
 struct CheckedSettings {
-    let member: LocalMember
+    let member: ConfiguredMember
     let gates: Set<FeatureGate>
     let log: LogRules.Result
     let prefixRates: [ServerConfig.PrefixRate]
@@ -38,7 +38,7 @@ struct CheckedSettings {
 
     /// Runs the rules. Their order is the order in which the user reads the problems.
     fileprivate init(_ settings: Settings, host: ConfigHost, _ findings: ConfigFindings) {
-        let member = LocalMember(settings, host: host)
+        let member = ConfiguredMember(settings, host: host)
         self.member = member
         let sourceRules = SourceRules(settings: settings, member: member, findings: findings)
         let gateRules = FeatureGateRules(settings: settings, findings: findings)

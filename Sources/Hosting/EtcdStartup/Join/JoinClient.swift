@@ -1,8 +1,8 @@
 //  Requests to the cluster of `--join`, over the client URLs of its members.
 
 import EtcdAdmission
-package import EtcdClient
-package import EtcdConfig
+import EtcdClient
+import EtcdConfig
 import EtcdDataDirectory
 import EtcdGRPC
 import EtcdHTTPClient
@@ -71,7 +71,7 @@ struct JoinClient: Sendable {
             while text.last?.isNewline == true { text.removeLast() }
             return text
         } catch {
-            throw BootstrapError(description: "--join-password-file: \(error)")
+            throw BootstrapError(description: "--join-password-file: \(error)", obstacle: .noLogin)
         }
     }
 
@@ -114,7 +114,7 @@ struct JoinClient: Sendable {
     }
 
     private func reports(of members: [Member], peers: ClusterQueries) async
-        -> [MemberID: PeerReport]
+        -> [MemberID: PeerTraffic]
     {
         let advertised = members.flatMap(\.clientURLs).filter(requirement.permits)
         var sources: [(peer: [String], client: [String])] = members.map { member in
@@ -123,16 +123,17 @@ struct JoinClient: Sendable {
         }
         for url in endpoints where !advertised.contains(url) { sources.append(([], [url])) }
         let timeout = Self.reportTimeout
-        return await withTaskGroup(of: PeerReport?.self) { group in
+        return await withTaskGroup(of: PeerTraffic?.self) { group in
             for (peer, client) in sources {
                 group.addTask {
-                    let own = await peers.report(
-                        from: peer, path: PeerReport.path, timeout: timeout)
-                    if let own { return own }
-                    return await metrics.report(from: client, path: "/metrics", timeout: timeout)
+                    let reports = await peers.survey(Question(urls: peer)).reports
+                    if let own = reports.first(where: { $0.member != .none }) {
+                        return PeerTraffic(member: own.member, receivedBytes: own.receivedBytes)
+                    }
+                    return await metrics.traffic(from: client, timeout: timeout)
                 }
             }
-            var reports: [MemberID: PeerReport] = [:]
+            var reports: [MemberID: PeerTraffic] = [:]
             for await report in group {
                 guard let report, members.contains(where: { $0.id == report.member }) else {
                     continue
@@ -190,7 +191,7 @@ struct JoinClient: Sendable {
 
 extension ClientSettings {
     /// The settings with which this member calls the advertised client URLs of another one.
-    package init(_ urls: [String], asMemberWith config: ServerConfig) throws {
+    init(_ urls: [String], asMemberWith config: ServerConfig) throws {
         let permitted = urls.filter(TLSRequirement(config.joining, config).permits)
         if permitted.isEmpty { throw BootstrapError(description: "it has no usable client URL") }
         try self.init(permitted, config.joining, config)

@@ -71,8 +71,6 @@ package final class PeerTransport: Sendable {
         var isStopped = false
     }
 
-    /// Distinguishes this process from another one with the same member id.
-    package let process = UInt64.random(in: .min ... .max)
     let identity: PeerIdentity
     let members: MemberDirectory
     let clock: any Clock
@@ -114,7 +112,7 @@ package final class PeerTransport: Sendable {
     // MARK: Members
 
     /// Adds a peer. Ignores the local member and known peers. Discards the temporary peer that a
-    /// `PeerLinkTest` from its URLs has created.
+    /// `PeerLinkProbe` from its URLs has created.
     package func add(_ member: Member) {
         let old = state.withLock { state in
             if state.isStopped || member.id == identity.localID || state.peers[member.id] != nil {
@@ -129,7 +127,7 @@ package final class PeerTransport: Sendable {
             return state.remotes.removeValue(forKey: member.id)
         }
         old?.stop()
-        remove(PeerLinkTest.senderID(at: member.peerURLs))
+        remove(PeerLinkProbe.senderID(at: member.peerURLs))
     }
 
     /// Updates the URLs of a peer.
@@ -283,12 +281,6 @@ package final class PeerTransport: Sendable {
     /// Returns the number of streams that the peer has opened to this member. With 2, no message
     /// needs a POST.
     package func streamCount(_ id: MemberID) -> Int { peer(id)?.streamCount ?? 0 }
-
-    var report: PeerReport {
-        PeerReport(
-            member: identity.localID, process: process,
-            receivedBytes: counters.withLock { $0.mapValues { Double($0.receivedBytes.total) } })
-    }
 
     package var leaderStatistics: LeaderStatistics { statistics.leader }
     package var serverStatistics: ServerStatistics { statistics.server(at: clock.monotonic()) }

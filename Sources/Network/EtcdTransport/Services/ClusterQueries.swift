@@ -50,42 +50,6 @@ package struct ClusterQueries: Sendable {
         return RunningCluster(members: members, clusterID: clusterID)
     }
 
-    /// Asks at all peer URLs side by side whether the process there has a cluster.
-    ///
-    /// - Parameter withRemoved: whether to request the removed ids as well.
-    package func states(at urls: [String], withRemoved: Bool = false, timeout: TimeAmount) async
-        -> [String: PeerState]
-    {
-        await withTaskGroup(of: (String, PeerState).self) { group in
-            for url in Set(urls) {
-                group.addTask { (url, await state(at: url, withRemoved: withRemoved, timeout)) }
-            }
-            var states: [String: PeerState] = [:]
-            for await (url, state) in group { states[url] = state }
-            return states
-        }
-    }
-
-    private func state(at url: String, withRemoved: Bool, _ timeout: TimeAmount) async -> PeerState
-    {
-        let response: HTTPClientResponse
-        do {
-            response = try await client.execute(
-                HTTPClientRequest(origin: url, target: "/members"), on: loop, timeout: timeout,
-                maximumBody: Self.bodyMax
-            ).get()
-        } catch {
-            return .unknown(HostLookup.problem(of: url) ?? "\(error)")
-        }
-        if let offer = FoundingOffer(response.headers) { return .empty(offer) }
-        guard let cluster = cluster(in: response) else {
-            return .unknown("responds with status \(response.status), but names no members")
-        }
-        let list = withRemoved ? await get("/members/removed", at: url, timeout: timeout) : nil
-        let lines = list.map { bytes(of: $0).text.split(separator: "\n") } ?? []
-        return .member(of: cluster, removed: lines.compactMap { MemberID(hexadecimal: $0) })
-    }
-
     package func versions(from urls: [String], timeout: TimeAmount) async -> MemberVersions? {
         try? await versions(from: urls[...], on: loop, timeout: timeout).get()
     }
@@ -124,16 +88,14 @@ package struct ClusterQueries: Sendable {
         return false
     }
 
-    /// Returns the report of the first member that responds.
-    ///
-    /// - Parameter path: `PeerReport.path` for peer URLs, `/metrics` for client URLs.
-    package func report(from urls: [String], path: String, timeout: TimeAmount) async -> PeerReport?
-    {
+    /// Returns the traffic on the page of metrics of the first member that responds at these client
+    /// URLs.
+    package func traffic(from urls: [String], timeout: TimeAmount) async -> PeerTraffic? {
         for url in urls {
-            guard let response = await fetch(path, at: url, timeout, bodyMax: 16 << 20),
-                let report = PeerReport(metrics: Array(response.body.readableBytesView))
+            guard let response = await fetch("/metrics", at: url, timeout, bodyMax: 16 << 20),
+                let traffic = PeerTraffic(metrics: Array(response.body.readableBytesView))
             else { continue }
-            return report
+            return traffic
         }
         return nil
     }
@@ -144,7 +106,7 @@ package struct ClusterQueries: Sendable {
             guard let response = await fetch("/metrics", at: url, timeout, bodyMax: 16 << 20)
             else { continue }
             let page = Array(response.body.readableBytesView)
-            guard let report = PeerReport(metrics: page) else { continue }
+            guard let report = PeerTraffic(metrics: page) else { continue }
             let lacksLeader = page.split(separator: UInt8(ascii: "\n")).contains {
                 $0.elementsEqual("etcd_server_has_leader 0".utf8)
             }
@@ -153,23 +115,20 @@ package struct ClusterQueries: Sendable {
         return nil
     }
 
-    /// Returns the number of the process that runs as `member` at `url`, 0 for etcd; `nil` if none
-    /// does. The name in the URL may lead to another member.
-    package func process(at url: String, member: MemberID, clusterID: UInt64, timeout: TimeAmount)
-        async -> UInt64?
+    /// Returns whether the etcd at `url` is this member. The name in the URL may lead to another
+    /// one.
+    ///
+    /// etcd does not report its id on the peer port. It rejects a stream that names no receiver:
+    /// with 412 if the sender is a peer, 410 if that was removed, and 404 if it is etcd itself.
+    package func isEtcd(at url: String, member: MemberID, clusterID: UInt64, timeout: TimeAmount)
+        async -> Bool
     {
         let cluster = String(clusterID, radix: 16)
-        guard var response = await fetch(PeerReport.path, at: url, timeout) else { return nil }
-        if response.status == 404 {
-            // etcd does not report its id here. It rejects a stream that names no receiver: with
-            // 412 if the sender is a peer, 410 if that was removed, and 404 if it is etcd itself.
-            let headers: HTTPHeaders = ["X-Etcd-Cluster-ID": cluster, "X-Server-Version": "3.0.0"]
-            let target = "/raft/stream/message/\(member)"
-            response = await fetch(target, at: url, timeout, headers: headers) ?? response
-        }
-        guard response.headers.first(name: "X-Etcd-Cluster-ID") == cluster else { return nil }
-        let report = PeerReport(metrics: Array(response.body.readableBytesView))
-        return response.status == 404 ? 0 : report?.member == member ? report?.process : nil
+        let response = await fetch(
+            "/raft/stream/message/\(member)", at: url, timeout,
+            headers: ["X-Etcd-Cluster-ID": cluster, "X-Server-Version": "3.0.0"])
+        return response?.status == 404
+            && response?.headers.first(name: "X-Etcd-Cluster-ID") == cluster
     }
 
     private func get(_ target: String, at origin: String, timeout: TimeAmount) async

@@ -117,13 +117,13 @@ extension PeerHTTPHandler {
             return reply.bareError(412, PeerRejection.clusterIDMismatch)
         }
         guard let body = readable(body, reply) else { return }
-        guard let revision = HashKVText.revision(in: body) else {
+        guard let request = HashKVText.request(in: body) else {
             return reply.bareError(400, "error unmarshalling request")
         }
         var named = reply
         named.headers.add(name: PeerHeader.program, value: reply.identity.program)
         let reply = named.crossThread
-        services.hashKV(revision: revision) { result in
+        services.hashKV(request) { result in
             reply.write { reply in
                 switch result {
                 case .success(let response): reply.json(200, HashKVText.write(response))
@@ -149,16 +149,23 @@ extension PeerHTTPHandler {
 /// The JSON of `/members/hashkv`, in the format of Go's encoder: 64-bit numbers as numbers, without
 /// zero values.
 enum HashKVText {
-    static func request(revision: Int64) -> [UInt8] {
-        Array((revision == 0 ? "{}" : "{\"revision\":\(revision)}").utf8)
+    static func write(_ request: HashKVRequest) -> [UInt8] {
+        var fields = request.revision == 0 ? [] : ["\"revision\":\(request.revision)"]
+        // etcd ignores the fields that it does not know.
+        if request.comparison != 0 { fields.append("\"comparison\":\(request.comparison)") }
+        return Array("{\(fields.joined(separator: ","))}".utf8)
     }
 
     /// Returns `nil` if the document is not a valid request.
-    static func revision(in body: Bytes) -> Int64? {
+    static func request(in body: Bytes) -> HashKVRequest? {
         guard let value = try? JSONValue.parse(body) else { return nil }
         switch value {
-        case .null: return 0
-        case .object: return number(value["revision"])
+        case .null: return HashKVRequest()
+        case .object:
+            let comparison = UInt64(clamping: number(value["comparison"]) ?? 0)
+            return number(value["revision"]).map {
+                HashKVRequest(revision: $0, comparison: comparison)
+            }
         default: return nil
         }
     }
@@ -172,6 +179,8 @@ enum HashKVText {
         }
         if response.hashRevision != 0 { text += ",\"hash_revision\":\(response.hashRevision)" }
         if response.isOfCopy { text += ",\"copy\":1" }
+        let parts = response.parts.map { "\($0.key)=\($0.value)" }.sorted()
+        if !parts.isEmpty { text += ",\"parts\":\"\(parts.joined(separator: ","))\"" }
         return Array((text + "}").utf8)
     }
 
@@ -186,6 +195,10 @@ enum HashKVText {
             header: ResponseHeader(revision: revision), hash: hash, compactRevision: compacted,
             hashRevision: hashed)
         response.isOfCopy = number(value["copy"]) == 1
+        for part in (value["parts"]?.text ?? "").split(separator: ",") {
+            let pair = part.split(separator: "=")
+            if pair.count == 2 { response.parts[String(pair[0])] = UInt32(pair[1]) }
+        }
         return response
     }
 

@@ -73,10 +73,6 @@ package struct PeerHTTPHandler: HTTPHandler {
         case .members:
             let list = memberListJSON(transport.members.list)
             reply(responder).json(200, list + [UInt8(ascii: "\n")])
-        case .report: reply(responder).plain(200, transport.report.text)
-        case .removed:
-            reply(responder).plain(
-                200, transport.members.snapshot.removed.map { "\($0)\n" }.joined())
         case .version:
             let (program, body) = (transport.identity.program, versionJSON())
             reply(responder).send(200, "application/json", body, [PeerHeader.program: program])

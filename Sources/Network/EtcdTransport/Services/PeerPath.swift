@@ -11,8 +11,6 @@ enum PeerPath: Equatable {
     case promote(Substring)
     case hashKV
     case status
-    case report
-    case removed
     case leaseRenewal
     case leaseTimeToLive
     case version
@@ -29,8 +27,6 @@ enum PeerPath: Equatable {
         case "/members/hashkv": self = .hashKV
         // Not in etcd.
         case "/members/status": self = .status
-        case PeerReport.path[...]: self = .report
-        case "/members/removed": self = .removed
         case "/leases": self = .leaseRenewal
         case "/leases/internal": self = .leaseTimeToLive
         case "/version": self = .version
@@ -51,7 +47,7 @@ enum PeerPath: Equatable {
     var method: String? {
         switch self {
         case .message, .snapshot, .promote, .leaseRenewal, .leaseTimeToLive: "POST"
-        case .stream, .members, .hashKV, .status, .report, .removed, .version, .downgradeEnabled:
+        case .stream, .members, .hashKV, .status, .version, .downgradeEnabled:
             "GET"
         case .probing, .unknown: nil
         }

@@ -90,13 +90,13 @@ package final class PeerServiceClient: Sendable {
 
     /// Returns the hash of a member's key space at a revision, or at its latest for 0.
     package func hashKV(
-        revision: Int64, at urls: [String], on loop: any EventLoop, timeout: TimeAmount
+        _ request: HashKVRequest, at urls: [String], on loop: any EventLoop, timeout: TimeAmount
     ) -> EventLoopFuture<HashKVResponse> {
         var query = PeerServiceRequest("GET", "/members/hashkv")
         query.headers = [
             "Content-Type": "application/json", PeerHeader.clusterID: clusterIDText,
         ]
-        query.body = ByteBuffer(bytes: HashKVText.request(revision: revision))
+        query.body = ByteBuffer(bytes: HashKVText.write(request))
         return send(query, at: urls, on: loop, timeout: timeout) {
             [clusterIDText, history] response throws(PeerServiceError) in
             // Older releases of etcd ignore the id in the request.

@@ -67,7 +67,7 @@ package protocol PeerServices: Sendable {
 
     /// Takes long, so it must not run on the caller's thread. Only the revision of the response
     /// header is sent: the one at the time of the request.
-    func hashKV(revision: Int64, done: @escaping Done<HashKVResponse>)
+    func hashKV(_ request: HashKVRequest, done: @escaping Done<HashKVResponse>)
 
     /// Returns the status as the Maintenance service does.
     func status() -> StatusResponse

@@ -1,5 +1,6 @@
 //  The shared components of a running member.
 
+import EtcdAdmission
 import EtcdAudit
 import EtcdBackend
 import EtcdBackupPolicy
@@ -21,6 +22,7 @@ import EtcdServer
 import EtcdService
 import EtcdStartup
 import EtcdStateMachine
+import EtcdTLS
 import EtcdTransport
 import Logging
 import NIOCore
@@ -43,14 +45,12 @@ struct MemberComponents: Sendable {
     let health = HealthService()
     let statistics: TransportStatistics
     let recorder: TimelineRecorder
-    let repair: MemberRepair
+    let admission: AdmissionDriver
     /// `nil` without scheduled backups.
     let backups: MemberBackups?
     /// `nil` without distributed tracing.
     let traces: TraceExporter?
-    private let timeline: Timeline
-    /// Where the log ended at the start.
-    private let logEnd: LogEnd
+    let timeline: Timeline
     private let clock: SystemClock
     private let tls: MemberTLS
     private let audit: MemberAudit?
@@ -60,13 +60,13 @@ struct MemberComponents: Sendable {
     private let memoryMonitor: ClientMemoryMonitor
 
     init(
-        replica: Replica, logEnd: LogEnd, transport: PeerTransport, loops: EventLoops,
+        replica: Replica, transport: PeerTransport, loops: EventLoops,
         client: HTTPClient,
         clock: SystemClock, mailboxes: RoleMailboxes, threads: MemberThreads, audit: MemberAudit?,
-        tls: MemberTLS, config: ServerConfig, repair: MemberRepair, log: LogSink, logger: Logger
+        tls: MemberTLS, config: ServerConfig, admission: AdmissionDriver, log: LogSink,
+        logger: Logger
     ) throws {
         self.replica = replica
-        self.logEnd = logEnd
         self.transport = transport
         self.loops = loops
         queries = ClusterQueries(client: client, loop: loops.next())
@@ -75,7 +75,7 @@ struct MemberComponents: Sendable {
         self.threads = threads
         self.tls = tls
         self.audit = audit
-        self.repair = repair
+        self.admission = admission
         handler = RequestHandler(
             replica, consensus: mailboxes.consensusPort, apply: mailboxes.applyPort,
             pools: BlockingWorkPools(
@@ -147,7 +147,7 @@ struct MemberComponents: Sendable {
             leaderStatistics: statistics,
             metrics: MemberComponents.metricsPage(
                 replica, handler, transport, httpMetrics, methods, backups?.metrics, memoryMonitor,
-                audit: audit?.log, tls: tls, repair: repair, enabled: config.featureGates),
+                audit: audit?.log, tls: tls, local: admission.local, config: config),
             httpMetrics: httpMetrics,
             grpcHandler: GRPCServer(
                 table: methods, dispatchers: dispatchers,
@@ -178,10 +178,6 @@ struct MemberComponents: Sendable {
             servesV2: config.enableV2, isV2Open: config.isV2Open)
     }
 
-    var holdings: Holdings {
-        Holdings(replica, start: logEnd, changedAt: timeline.lastChange?.time ?? 0)
-    }
-
     /// Returns what the listeners serve.
     func listenerHandlers() -> MemberListeners.Handlers {
         let router = HTTPRouter(settings: routerSettings, surface: .clients, services: services)
@@ -193,7 +189,7 @@ struct MemberComponents: Sendable {
                 handler: handler, dispatcher: services.dispatchers.dispatcher(of: loops.next()),
                 relay: relay))
         return MemberListeners.Handlers(
-            peers: RepairPeerHandler(next: peers, repair: repair, parts: self),
+            peers: AdmissionHandler(admission, next: peers, running: (transport, handler)),
             clients: clients,
             metrics: HTTPRouter(settings: routerSettings, surface: .metrics, services: services),
             dispatchers: services.dispatchers, memoryMonitor: memoryMonitor)
@@ -203,7 +199,7 @@ struct MemberComponents: Sendable {
         _ replica: Replica, _ handler: RequestHandler, _ transport: PeerTransport,
         _ http: HTTPMetrics,
         _ methods: MethodRegistry, _ backups: BackupMetrics?, _ memory: ClientMemoryMonitor,
-        audit: AuditLog?, tls: MemberTLS, repair: MemberRepair, enabled: Set<FeatureGate>
+        audit: AuditLog?, tls: MemberTLS, local: LocalMember, config: ServerConfig
     ) -> MetricsPage {
         MetricsPage([
             { text in
@@ -226,7 +222,7 @@ struct MemberComponents: Sendable {
                     FeatureGate.allCases.map { gate in
                         (
                             "name=\"\(gate.rawValue)\",stage=\"\(gate.stage.rawValue)\"",
-                            enabled.contains(gate) ? 1 : 0
+                            config.featureGates.contains(gate) ? 1 : 0
                         )
                     })
             },
@@ -244,12 +240,29 @@ struct MemberComponents: Sendable {
             { text in memory.write(into: &text) },
             { text in audit?.write(into: &text) },
             { text in tls.write(into: &text) },
-            { text in repair.write(into: &text) },
-            { text in repair.writeLogin(of: handler, into: &text) },
+            { text in local.write(into: &text) },
+            { text in writeLogin(of: handler, config, into: &text) },
             { text in backups?.write(into: &text) },
             { text in ProcessStatistics.write(into: &text) },
             { text in ProxyCounters().write(into: &text, cachedResponses: 0) },
         ])
+    }
+
+    /// Writes whether the others would refuse this member as a client, if they have its settings.
+    private static func writeLogin(
+        of handler: RequestHandler, _ config: ServerConfig, into text: inout MetricsText
+    ) {
+        let tls = config.clientTLS
+        let path = tls.clientCertFile.isEmpty ? tls.certFile : tls.clientCertFile
+        let certificate = path.isEmpty ? nil : (try? CertificateSummary.read(path))?.first
+        let caller = CallContext(commonName: tls.clientCertAuth ? certificate?.name : nil)
+        let isRefused =
+            !tls.trustedCAFile.isEmpty && certificate?.permitsClients == false
+            || config.joining.user.isEmpty && handler.access.adminPermissionError(caller) != nil
+        text.gauge(
+            "etcd_swift_repair_login_missing",
+            "1 if this member has no login with which it could return under a new id.",
+            isRefused && config.repairsItself && handler.members.list.count > 1 ? 1 : 0)
     }
 
     /// Reads the database into the page cache, since a start reads little of it. Returns early if

@@ -1,5 +1,6 @@
 //  A running member: its components, with their start and stop.
 
+import EtcdAdmission
 import EtcdBackend
 import EtcdConfig
 import EtcdDataDirectory
@@ -26,17 +27,6 @@ import RuntimePosix
 import Synchronization
 import UnixSignals
 
-/// Why a member stops.
-enum StopReason: Sendable, Hashable {
-    case signal(String)
-    case removed(String)
-    case failed(String)
-    /// The damage is recorded, and the process restarts to act on it.
-    case damaged(String)
-    /// Most members have another history. The process restarts to close its client ports.
-    case leftOut
-}
-
 final class MemberService: Sendable {
     /// The grace period for responses in progress when the member stops.
     private static let drainMilliseconds: UInt64 = 5_000
@@ -46,8 +36,6 @@ final class MemberService: Sendable {
     private let wiring: RoleWiring
     private let listeners: MemberListeners
     private let isStopRequested = Atomic(false)
-    /// `nil` if this process is known to be the member.
-    private let unconfirmed: IdentityCheck?
     private let systemd: ServiceManager
     private let logger: Logger
     private let events: AsyncStream<ReplicaEvent>
@@ -65,24 +53,18 @@ final class MemberService: Sendable {
         let (events, event) = AsyncStream.makeStream(of: ReplicaEvent.self)
         (self.stops, self.stop, self.events) = (stops, stop, events)
 
-        let start = try MemberStart(config, systemd: systemd, clock: clock, logger: logger)
-        let keepAlives = Task { await start.repair.extendStart() }
-        defer { keepAlives.cancel() }
-        try await start.continueRepair()
-        let mode = try await start.chooseMode()
-        let member = try await start.restore(mode)
-        parts = try start.assemble(member, log: log) { stop.yield($0) }
-        listeners = try await start.listen(parts)
-        // A restored member may wait for its peers below.
-        let histories = Task { [parts] in
-            var watch = HistoryWatch(parts)
-            _ = await watch.run { false }
+        var start = try MemberStart(
+            config, systemd: systemd, clock: clock, log: log, logger: logger
+        ) {
+            stop.yield(.removed($0))
         }
-        defer { histories.cancel() }
-        unconfirmed = try await start.checkIdentity(of: member, transport: parts.transport)
-        try await start.checkLog(of: member)
-        wiring = start.connect(member, parts) { event.yield($0) }
-        try await start.checkCorruption(of: member, parts)
+        try await start.awaitAdmission()
+        guard let (files, parts, listeners) = start.opened else {
+            preconditionFailure("no files are open")
+        }
+        (self.parts, self.listeners) = (parts, listeners)
+        wiring = start.connect(files, parts) { event.yield($0) }
+        try await start.checkCorruption(of: files, parts)
         wiring.start()
     }
 
@@ -99,17 +81,19 @@ final class MemberService: Sendable {
             // Notify systemd first, because its stop timeout starts here.
             if case .signal? = first { systemd.stopping() }
             group.cancelAll()
-            return first ?? .failed("no stop reason was reported")
+            return first ?? .failed(BootstrapError(description: "no stop reason was reported"))
         }
-        reason = await recordDamage(behind: reason)
+        let isSignal = if case .signal = reason { true } else { false }
+        reason = await parts.admission.run(stopping: reason) ?? reason
+        if !isSignal, !reason.restarts { systemd.stopping() }
         await end(reason)
         switch reason {
         case .signal: return 0
         case .failed: return 1
         case .removed: return BootstrapError.removed.exitCode
-        case .damaged, .leftOut:
+        case .damaged, .repaired, .otherHistory:
             if isStopRequested.load(ordering: .acquiring) { return 0 }
-            return ProcessRestart.run(systemd: systemd, logger: logger)
+            return ProcessRestart(ignoresForce: true).run(systemd: systemd, logger: logger)
         }
     }
 
@@ -120,7 +104,9 @@ final class MemberService: Sendable {
         group.addTask { [self] in await handleEvents(term, publication) }
         group.addTask { [self] in
             for await _ in publications {
-                do { try await parts.repair.awaitFormerRole(parts.replica.members) } catch { break }
+                while !parts.admission.local.hasFormerRole {
+                    guard (try? await Task.sleep(for: .milliseconds(100))) != nil else { return }
+                }
                 published()
             }
         }
@@ -133,45 +119,34 @@ final class MemberService: Sendable {
         group.addTask { [self] in await parts.health.followWrites(of: parts.handler, logger: logger)
         }
         group.addTask { [self] in
-            await parts.procedures.dispatchers.endStreams(whileLeftBehind: parts.replica.status)
+            await parts.procedures.dispatchers.endStreams(
+                whileApplyHasStalled: parts.replica.status)
         }
         group.addTask { [self] in await systemd.sendKeepAlives(while: parts.areRolesAlive) }
         group.addTask { [self] in
             let progress = StartProgress(loop: parts.loops.next(), systemd: systemd, logger: logger)
-            await progress.reportWaiting(of: parts.replica, transport: parts.transport) {
+            await progress.reportCatchingUp(of: parts.replica) {
                 listeners.acceptsClients
             }
         }
         group.addTask { [self] in await logEndOfStart() }
         group.addTask { [self] in
-            let damage = await parts.repair.watch(parts.replica) { listeners.acceptsClients }
-            if let damage { stop.yield(.failed(damage.description)) }
-        }
-        group.addTask { [self] in
-            var watch = HistoryWatch(parts)
-            if await watch.run(isServing: { listeners.acceptsClients }) { stop.yield(.leftOut) }
+            if let reason = await parts.admission.run() { stop.yield(reason) }
         }
         group.addTask { [self] in await parts.recorder.run { self.listeners.acceptsClients } }
     }
 
     /// Adds the tasks that depend on the settings, or on how the member has started.
     private func addOptionalTasks(to group: inout TaskGroup<Void>) {
-        if let unconfirmed {
-            group.addTask { [self] in
-                let reason = await unconfirmed.watch(applied: parts.replica.members)
-                if let reason { stop.yield(.failed(reason)) }
-            }
+        if let promotion = PromotionDriver(parts.admission, transport: parts.transport) {
+            group.addTask { await promotion.run() }
         }
-        let completion = JoinCompletion(
-            config, replica: parts.replica, transport: parts.transport, queries: parts.queries,
-            systemd: systemd, logger: logger)
-        if let completion { group.addTask { await completion.run() } }
         if let backups = parts.backups {
             group.addTask { await backups.run { self.listeners.acceptsClients } }
         }
         if let traces = parts.traces { group.addTask { await traces.run() } }
         if config.compareMilliseconds > 0 {
-            let check = MajorityCheck(
+            let check = KeyComparison(
                 periodMilliseconds: config.compareMilliseconds, handler: parts.handler,
                 logger: logger)
             group.addTask { await self.parts.procedures.run(check) }
@@ -206,16 +181,17 @@ final class MemberService: Sendable {
             case .removed:
                 stop.yield(.removed("a membership change removed it"))
             case .failed(let reason):
-                stop.yield(.failed(reason))
+                stop.yield(.failed(BootstrapError(description: reason)))
             }
         }
     }
 
     /// Accepts clients, once the cluster has applied the name and the URLs of this member.
     private func published() {
-        // So the first write of a client has a time.
+        // The timeline needs a record from before the first write, to give that write a time.
         if !listeners.acceptsClients { parts.recorder.observe() }
         guard listeners.open() else { return }
+        parts.admission.local.isServing = true
         logger.info(
             "published local member to cluster through raft",
             metadata: [
@@ -266,19 +242,6 @@ final class MemberService: Sendable {
 
     // MARK: Stop
 
-    /// Records any damage for the next start, and returns `damaged` if that start is to follow now.
-    private func recordDamage(behind reason: StopReason) async -> StopReason {
-        var damage = parts.replica.status.damage
-        if case .removed = reason { damage = await parts.repair.rollback(ofRemoved: parts) }
-        // No read may be served from a database with wrong keys.
-        if damage?.part == .database { parts.replica.status.publishStopping() }
-        let isRecorded = damage.map { parts.repair.withdraw($0, parts.replica.members) } ?? false
-        if case .signal = reason { return reason }
-        if let damage, isRecorded { return .damaged(damage.description) }
-        if reason != .leftOut { systemd.stopping() }
-        return reason
-    }
-
     private func end(_ reason: StopReason) async {
         switch reason {
         case .signal(let name):
@@ -288,13 +251,16 @@ final class MemberService: Sendable {
                 """
                 the member has been permanently removed from the cluster; the data-dir used by \
                 this member must be removed
-                """, metadata: ["reason": "\(how)"])
+                """, metadata: ["reason": "\(how)", "situation": "\(Obstacle.removed.rawValue)"])
         case .damaged(let what):
             logger.error("withdrawing the damaged member", metadata: ["reason": "\(what)"])
-        case .leftOut:
+        case .repaired: break
+        case .otherHistory:
             logger.error("no longer serving clients, because the others have another history")
-        case .failed(let what):
-            logger.critical("member failed; shutting down", metadata: ["reason": "\(what)"])
+        case .failed(let error):
+            var metadata: Logger.Metadata = ["reason": "\(error)"]
+            metadata["situation"] = error.obstacle.map { "\($0.rawValue)" }
+            logger.critical("member failed; shutting down", metadata: metadata)
         }
         logger.info(
             "closing etcd server",
@@ -302,7 +268,7 @@ final class MemberService: Sendable {
         await listeners.stopAcceptingClients()
         switch reason {
         case .signal, .damaged: await parts.transferLeadership(logger: logger)
-        case .removed, .failed, .leftOut: parts.replica.status.publishStopping()
+        case .removed, .failed, .repaired, .otherHistory: parts.replica.status.publishStopping()
         }
         // Keep the member healthy until its clients have connected to other members.
         await listeners.drainClients(graceMilliseconds: MemberService.drainMilliseconds)
@@ -315,7 +281,7 @@ final class MemberService: Sendable {
         await parts.shutdown()
         let part =
             parts.replica.v3.backend.damage == nil ? parts.replica.status.damage?.part : .database
-        if let part, parts.repair.record.damage == nil {
+        if let part, parts.admission.local.record.damage == nil {
             // Report it now, because the next start may read too few pages to notice the damage.
             let remedy = Remedy(
                 DataDirectory(config),

@@ -1,6 +1,9 @@
 //  The phases of a member's start. The initializer of `MemberService` has their order (Startup.md).
 
+import EtcdAdmission
 import EtcdAuth
+import EtcdClient
+import EtcdCommandLine
 import EtcdConfig
 import EtcdDataDirectory
 import EtcdHTTPClient
@@ -21,14 +24,20 @@ import Raft
 import RuntimeCore
 import RuntimePosix
 
-/// Holds what the first phase has acquired. Each method is one of the further phases.
-struct MemberStart: Sendable {
-    let repair: MemberRepair
+/// Holds what the first phase has acquired, and does for `Admission` what needs all components.
+struct MemberStart: AdmissionHost {
+    let admission: AdmissionDriver
+    /// Set by `open`.
+    private(set) var opened:
+        (files: OpenedFiles, parts: MemberComponents, listeners: MemberListeners)?
+    /// Those that serve while no replica exists.
+    private var earlyListeners: [Listeners] = []
+    private let onRemoval: @Sendable (String) -> Void
+    private let log: LogSink
     private let config: ServerConfig
     private let systemd: ServiceManager
     private let clock: SystemClock
     private let logger: Logger
-    private let hasLog: Bool
     private let ports: ReservedPorts
     private let loops: EventLoops
     private let tls: MemberTLS
@@ -37,15 +46,18 @@ struct MemberStart: Sendable {
     private let audit: MemberAudit?
     /// For the transport and the requests of the running member.
     private let client: HTTPClient
-    /// Keeps no connections, so that each request resolves the names again.
-    private let queries: ClusterQueries
 
     /// Binds the ports, checks the data directory, and opens every file that the settings name.
     ///
     /// Creates no log and contacts no other member, so that a start that fails here leaves nothing
     /// that would take precedence over the corrected settings.
-    init(_ config: ServerConfig, systemd: ServiceManager, clock: SystemClock, logger: Logger) throws
-    {
+    ///
+    /// - Parameter onRemoval: called when a peer says that this member was removed.
+    init(
+        _ config: ServerConfig, systemd: ServiceManager, clock: SystemClock, log: LogSink,
+        logger: Logger, onRemoval: @escaping @Sendable (String) -> Void
+    ) throws {
+        (self.log, self.onRemoval) = (log, onRemoval)
         (self.config, self.systemd, self.clock, self.logger) = (config, systemd, clock, logger)
         FileDescriptors.raiseLimit()
         guard FileDescriptors.limit > Limits.reservedDescriptors else {
@@ -54,16 +66,12 @@ struct MemberStart: Sendable {
                     + "too low; please set higher than \(Limits.reservedDescriptors)")
         }
         let (directory, files) = (DataDirectory(config), PosixFileSystem())
-        repair = try MemberRepair(config, systemd: systemd, logger: logger)
-        hasLog = try Bootstrap.hasLog(directory, in: files)
+        let hasLog = try Bootstrap.hasLog(directory, in: files)
         StartLog.starting(config, isInitialized: hasLog, logger: logger)
         ports = try ReservedPorts(config, inherited: systemd.inheritedSockets, logger: logger)
         let loops = EventLoops(count: EventLoops.suitableCount)
         self.loops = loops
-        try DataDirectoryCheck.run(directory, in: files, logger: logger)
-        // Before requesting information from other members, which would only report that they know
-        // this member.
-        if !hasLog { try Bootstrap.checkUnused(directory, in: files) }
+        try DirectoryAccess.run(directory, in: files, logger: logger)
         tls = try MemberTLS.open(config, logger: logger)
         let progress = StartProgress(loop: loops.next(), systemd: systemd, logger: logger)
         storage = MemberStorage(config, progress: progress, logger: logger)
@@ -75,105 +83,78 @@ struct MemberStart: Sendable {
             config.memberLocalAddress.isEmpty
             ? nil : try SocketAddress(ipAddress: config.memberLocalAddress, port: 0)
         client = HTTPClient(loops: loops, tls: tls.peer, localAddress: source)
-        queries = ClusterQueries(
+        let queries = ClusterQueries(
             client: HTTPClient(
                 loops: loops, tls: tls.peer, idleConnectionsMax: 0, localAddress: source),
             loop: loops.next())
+        admission = AdmissionDriver(config, queries: queries, systemd: systemd, logger: logger)
     }
 
-    /// Repairs the files if damage is recorded. The client ports stay closed meanwhile, because a
-    /// gRPC client keeps using every endpoint that accepts its connection.
-    func continueRepair() async throws {
-        guard repair.record.damage != nil || repair.record.phase != .idle, hasLog else { return }
-        let start = RepairStart(repair, queries: queries, decision: decision)
-        if let failure = try await start.recordedFailure() { try await repairFiles(after: failure) }
-    }
-
-    /// Throws `ProcessRestart` when the files are usable, and otherwise why they are not.
-    private func repairFiles(after failure: BootstrapError) async throws -> Never {
-        guard let damage = failure.damage, hasLog else { throw failure }
-        var listeners: [Listeners] = []
-        defer { withExtendedLifetime(listeners) {} }
-        var start = RepairStart(repair, queries: queries, decision: decision)
-        try await start.run(damage, failure: failure) {
-            let probes = RepairProbes(repair: repair)
-            listeners = try await serve(peers: probes, metrics: probes)
-        }
-        throw ProcessRestart()
-    }
-
-    /// Decides whether the member restarts, creates a cluster or joins one.
-    func chooseMode() async throws -> BootstrapMode {
+    /// Returns when the roles may start. Throws `ProcessRestart` if the files have changed.
+    mutating func awaitAdmission() async throws {
+        let (local, systemd) = (admission.local, systemd)
+        // The watchdog of systemd stays active when the process restarts itself.
+        let keepAlives = Task { await systemd.sendKeepAlives { local.state != .member } }
+        defer { keepAlives.cancel() }
         do {
-            let mode = try await decision.decide(hasLog: hasLog)
-            // Only listening proves that the ports are free, so it must precede the first log.
-            if !hasLog { try ports.listen() }
-            return mode
-        } catch {
-            // If the cluster is full, a proxy may use the same ports.
+            guard case .stop(let reason) = try await admission.start(on: &self) else { return }
+            if case .failed(let error) = reason { throw error }
+            throw ProcessRestart(ignoresForce: local.ignoresForce)
+        } catch let full as DiscoveryClusterFull {
+            // A proxy may use the same ports.
             ports.release()
-            throw error
+            throw full
         }
     }
 
-    private var decision: BootstrapDecision {
-        BootstrapDecision(config, queries: queries, systemd: systemd, logger: logger) {
-            peers, metrics in
-            try await serve(peers: peers, metrics: metrics)
-        }
-    }
-
-    /// Serves the peer and metrics ports before a replica exists.
-    private func serve(peers: any HTTPHandler, metrics: any HTTPHandler) async throws -> [Listeners]
-    {
+    mutating func listen(peers: any HTTPHandler, metrics: any HTTPHandler) async throws {
+        guard earlyListeners.isEmpty else { return }
         let shares = ConnectionShares(descriptors: FileDescriptors.limit)
-        return [
+        earlyListeners = [
             try await Listeners.open(
                 try ports.peers.map { try $0.duplicate() }, loops: loops,
                 settings: ListenerSettings(maxConnections: shares.peers),
-                heldBytesMax: Listeners.peerHeldBytesMax, tls: { tls.forPeers($0) },
-                handler: RepairPeerHandler(next: peers, repair: repair), what: "link test",
-                logger: logger),
+                heldBytesMax: Listeners.peerHeldBytesMax, tls: { [tls] in tls.forPeers($0) },
+                handler: peers, what: "link test", logger: logger),
             try await Listeners.open(
                 try ports.metrics.map { try $0.duplicate() }, loops: loops,
                 settings: ListenerSettings(config, maxConnections: shares.metrics),
-                heldBytesMax: Listeners.metricsHeldBytesMax, tls: { tls.forMetrics($0) },
+                heldBytesMax: Listeners.metricsHeldBytesMax, tls: { [tls] in tls.forMetrics($0) },
                 handler: metrics, what: "probe", logger: logger),
         ]
     }
 
-    /// Opens or creates the log and the database, and repairs them if they are damaged.
-    func restore(_ mode: BootstrapMode) async throws -> RestoredMember {
-        do throws(BootstrapError) {
-            let member = try await storage.restore(mode, decision: decision, tokens: tokens)
-            ProcessRestart.dropForce()
-            return member
-        } catch {
-            try await repairFiles(after: error)
-        }
+    mutating func open(_ mode: BootstrapMode, joined: SemanticVersion?) async throws -> OpenedMember
+    {
+        for early in exchange(&earlyListeners, with: []) { await early.drain(graceMilliseconds: 0) }
+        // Only listening proves that the ports are free, so it must precede the first log.
+        if case .restart = mode {} else { try ports.listen() }
+        CrashReport.markBusError(at: admission.local.change { $0.busErrorMark })
+        let files = try storage.open(mode, joined: joined, tokens: tokens)
+        let parts = try assemble(files)
+        opened = (files, parts, try await listen(parts))
+        return OpenedMember(
+            parts.replica, summary: files.summary, handler: parts.handler,
+            peers: TransportConnectivity(transport: parts.transport), timeline: parts.timeline)
+    }
+
+    func saveSnapshot(to path: String, _ settings: ClientSettings, deadline: NIODeadline)
+        async throws
+    {
+        _ = try await SnapshotSave(path: path, settings: settings, deadline: deadline).run()
     }
 
     /// Creates the replica, the transport and the APIs. None of them runs yet.
-    ///
-    /// - Parameter onStop: called when a peer says that this member was removed, or has run before.
-    func assemble(
-        _ member: RestoredMember, log: LogSink, onStop: @escaping @Sendable (StopReason) -> Void
-    ) throws -> MemberComponents {
+    private func assemble(_ member: OpenedFiles) throws -> MemberComponents {
         let (mailboxes, threads, v2State) = (RoleMailboxes(), MemberThreads(), member.v2State)
         var configuration = ReplicaConfiguration(config, release: member.release)
-        configuration.wasAhead = repair.record.wasAhead
+        configuration.wasAhead = admission.local.record.wasAhead
         let replica = Replica(
             configuration: configuration,
             localID: member.localID, clusterID: member.clusterID,
             snapshot: member.snapshot.metadata, v2State: v2State, v3: member.v3,
             cluster: member.snapshot.cluster, clock: clock, logger: logger)
         let files = PosixFileSystem()
-        let inbox: any PeerTransportDelegate = PeerInbox(mailboxes: mailboxes) {
-            onStop(.removed($0))
-        }
-        let check = FirstContactCheck(member, config: config, queries: queries, inbox: inbox) {
-            onStop(.failed($0))
-        }
         let transport = PeerTransport(
             settings: PeerTransport.Settings(
                 localID: member.localID, clusterID: member.clusterID,
@@ -183,21 +164,21 @@ struct MemberStart: Sendable {
                     V2KeysCopy(lastChange: v2State.lastChange, isCurrent: v2State.isCurrent)
                 }, history: { [v3 = member.v3] in v3.historyID }),
             members: replica.members, client: client, loops: loops.all, clock: clock,
-            delegate: check ?? inbox,
+            delegate: PeerInbox(mailboxes: mailboxes, removed: onRemoval),
             snapshots: SnapshotTransfers(
                 files: SnapshotDirectory(
                     path: DataDirectory(config).snapshots, fileSystem: files,
                     check: { try SnapshotDatabaseCheck.check($0, index: LogIndex($1), in: files) }),
                 background: threads.background.pool), logger: logger)
         return try MemberComponents(
-            replica: replica, logEnd: member.logEnd, transport: transport, loops: loops,
+            replica: replica, transport: transport, loops: loops,
             client: client, clock: clock,
             mailboxes: mailboxes, threads: threads, audit: audit, tls: tls, config: config,
-            repair: repair, log: log, logger: logger)
+            admission: admission, log: log, logger: logger)
     }
 
     /// Serves the peer and metrics ports, and warns about weak protection of the users.
-    func listen(_ parts: MemberComponents) async throws -> MemberListeners {
+    private func listen(_ parts: MemberComponents) async throws -> MemberListeners {
         let listeners = try await MemberListeners(
             ports, config, handlers: parts.listenerHandlers(), loops: loops, tls: tls,
             logger: logger)
@@ -211,30 +192,14 @@ struct MemberStart: Sendable {
         return listeners
     }
 
-    /// Waits until this process may act as the member, and throws if it is a copy of it.
-    ///
-    /// - Returns: the check to repeat while the member runs, if the identity is only assumed.
-    func checkIdentity(of member: RestoredMember, transport: PeerTransport) async throws
-        -> IdentityCheck?
-    {
-        guard hasLog else { return nil }
-        try await RestoreCheck(member, queries: queries)?.wait(systemd: systemd, logger: logger)
-        let check = IdentityCheck(
-            member, config: config, process: transport.process, queries: queries)
-        return try await check.wait(systemd: systemd, logger: logger) ? nil : check
-    }
-
-    /// Throws if a peer proves that the log has lost what this member has acknowledged.
-    func checkLog(of member: RestoredMember) async throws {
-        if hasLog { try await repair.checkLog(of: member, queries: queries) }
-    }
-
     /// Connects to the peers, and hands the files to the roles, whose threads do not run yet.
     func connect(
-        _ member: RestoredMember, _ parts: MemberComponents,
+        _ member: OpenedFiles, _ parts: MemberComponents,
         onEvent: @escaping @Sendable (ReplicaEvent) -> Void
     ) -> RoleWiring {
-        let (replica, transport, committed) = (parts.replica, parts.transport, member.committed)
+        let (replica, transport, committed) = (
+            parts.replica, parts.transport, member.summary.cluster
+        )
         // The replay of the log must not connect to members that a later entry removes: after
         // `--force-new-cluster` on a copy, they are the peers of the original.
         let add: @Sendable (Member) -> Void = {
@@ -262,12 +227,13 @@ struct MemberStart: Sendable {
     }
 
     /// With the gate `InitialCorruptCheck`, throws if a peer has other keys at the same revision.
-    func checkCorruption(of member: RestoredMember, _ parts: MemberComponents) async throws {
+    func checkCorruption(of member: OpenedFiles, _ parts: MemberComponents) async throws {
         // A member that creates a new cluster has no peers to compare with.
-        guard config.featureGates.contains(.initialCorruptCheck), hasLog, !config.forceNewCluster
+        guard config.featureGates.contains(.initialCorruptCheck),
+            member.mode == .restart(forcesNewCluster: false)
         else { return }
         let check = InitialCorruptionCheck(
-            among: member.applied.members, handler: parts.handler, logger: logger)
+            among: member.summary.cluster.members, handler: parts.handler, logger: logger)
         guard let outcome = await parts.procedures.run(check) else { throw CancellationError() }
         try outcome.get()
     }

@@ -13,7 +13,7 @@ package struct JoinSurvey: Sendable {
     package var cluster: RunningCluster
     package var leader: MemberID
     /// The reports of the members that have responded.
-    package var reports: [MemberID: PeerReport]
+    package var reports: [MemberID: PeerTraffic]
     /// The connections between the newcomer and each member.
     package var links: [MemberID: PeerLink]
     /// False at cluster version 3.3, where a member that is added as a learner is a voter.
@@ -23,7 +23,7 @@ package struct JoinSurvey: Sendable {
 
     package init(
         time: Instant, cluster: RunningCluster, leader: MemberID,
-        reports: [MemberID: PeerReport] = [:], links: [MemberID: PeerLink] = [:],
+        reports: [MemberID: PeerTraffic] = [:], links: [MemberID: PeerLink] = [:],
         hasLearners: Bool = true
     ) {
         began = time
@@ -54,7 +54,7 @@ struct ClusterView: Sendable {
         time: Instant(nanoseconds: 0), cluster: RunningCluster(members: [], clusterID: 0),
         leader: .none)
     /// The last report of each member.
-    private var reports: [MemberID: PeerReport] = [:]
+    private var reports: [MemberID: PeerTraffic] = [:]
     private var lastActive: [MemberID: Instant] = [:]
     /// The time of the first report of the current leader.
     private var observedSince: Instant?
@@ -125,9 +125,4 @@ struct ClusterView: Sendable {
     private func isRecent(_ time: Instant) -> Bool {
         survey.time < time.advanced(byMilliseconds: silenceMilliseconds)
     }
-}
-
-extension Member {
-    /// The name and id, for messages.
-    package var title: String { isStarted ? "\(name) (\(id))" : "\(id)" }
 }

@@ -1,6 +1,7 @@
 //  What to do about an error of the cluster that a member joins.
 
 import EtcdAuth
+package import EtcdDataDirectory
 package import EtcdStateMachine
 
 /// The error of a request of a newcomer.
@@ -15,6 +16,7 @@ package struct JoinFailure: Sendable, CustomStringConvertible {
     /// Whether the request may succeed some seconds later, or on another member.
     let isTemporary: Bool
     let isUnhealthyCluster: Bool
+    package let obstacle: Obstacle
 
     /// - Parameters:
     ///   - isUnavailable: whether the member is unavailable, or has not responded in time.
@@ -30,7 +32,15 @@ package struct JoinFailure: Sendable, CustomStringConvertible {
         ]
         isTemporary = temporary.contains(where: reports) || isUnavailable
         isUnhealthyCluster = reports(.unhealthyCluster)
+        let needsOthers = isUnavailable || reports(.notEnoughStartedMembers)
+        obstacle =
+            Self.loginErrors.contains(where: reports)
+            ? .noLogin : needsOthers ? .noMajority : .wrongSettings
     }
+
+    private static let loginErrors: [ServerError] = [
+        .auth(.userEmpty), .auth(.permissionDenied), .auth(.authFailed), .auth(.invalidToken),
+    ]
 
     private static let advice: [(errors: [ServerError], text: String)] = [
         (
@@ -47,10 +57,7 @@ package struct JoinFailure: Sendable, CustomStringConvertible {
             [.learnerNotSupported], "this is a member without a vote; use the URLs of others"
         ),
         (
-            [
-                .auth(.userEmpty), .auth(.permissionDenied), .auth(.authFailed),
-                .auth(.invalidToken),
-            ],
+            loginErrors,
             "the cluster has users. Set --join-user and --join-password-file for one with the "
                 + "role root"
         ),

@@ -75,8 +75,8 @@ struct JoinPlan: Sendable {
         view.add(survey)
         let members = survey.members
         let lost = try lostMember(among: members)
-        let remnant = members.first(where: isRemnant)
-        let others = members.filter { $0 != lost && $0 != remnant }
+        let abandoned = members.first(where: isAbandonedLearner)
+        let others = members.filter { $0 != lost && $0 != abandoned }
         let added = others.first(where: hasOwnAddress)
         try checkUnique(among: others)
         if let lost, view.state(of: lost.id) == .running {
@@ -84,10 +84,10 @@ struct JoinPlan: Sendable {
                 description: "--replace: member \(lost.title) is running. Stop it first, or omit "
                     + "--replace to add a further member")
         }
-        if let owner = added ?? remnant, view.state(of: owner.id) == .running {
+        if let owner = added ?? abandoned, view.state(of: owner.id) == .running {
             throw BootstrapError(
                 description: "member \(owner.title) is running with the peer URLs of this one; set "
-                    + "another --initial-advertise-peer-urls")
+                    + "another --initial-advertise-peer-urls", obstacle: .copy)
         }
         if let added { return .start(added) }
         if let problem = view.linkProblem(replacing: lost?.id) {
@@ -105,7 +105,7 @@ struct JoinPlan: Sendable {
         }
         // The voters have just connected to this process at the address of that learner, which
         // proves that the learner no longer runs there.
-        if let remnant { return .remove(remnant) }
+        if let abandoned { return .remove(abandoned) }
         guard let lost else { return isFull ? .addVoter : .add }
         let isLinked = survey.links[survey.leader]?.outbound == true
         missingReports = isLinked && survey.reports[survey.leader] == nil ? missingReports + 1 : 0
@@ -158,7 +158,7 @@ struct JoinPlan: Sendable {
     private func lostMember(among members: [Member]) throws(BootstrapError) -> Member? {
         if replaces.isEmpty { return nil }
         let found = members.filter {
-            ($0.name == replaces || "\($0.id)" == replaces) && !isRemnant($0)
+            ($0.name == replaces || "\($0.id)" == replaces) && !isAbandonedLearner($0)
         }
         if found.count > 1 {
             throw BootstrapError(
@@ -186,7 +186,7 @@ struct JoinPlan: Sendable {
                 description: "member \(own.title) has the peer URLs of this one, whose data "
                     + "directory is empty. If its data is elsewhere, mount it or set --data-dir. "
                     + "If it has lost its data, add --replace \(own.name); if this is another "
-                    + "member, set another --initial-advertise-peer-urls")
+                    + "member, set another --initial-advertise-peer-urls", obstacle: .emptied)
         }
         if let twin = others.first(where: { $0.name == name }) {
             throw BootstrapError(
@@ -206,7 +206,7 @@ struct JoinPlan: Sendable {
 
     /// Whether an earlier start has added this learner. Its data is lost, and its id must not be
     /// used again: the leader may already have sent it entries that it will not send twice.
-    private func isRemnant(_ member: Member) -> Bool {
+    private func isAbandonedLearner(_ member: Member) -> Bool {
         member.isLearner && hasOwnAddress(member)
     }
 

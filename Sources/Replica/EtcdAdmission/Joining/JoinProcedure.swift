@@ -2,25 +2,25 @@
 
 package import EtcdDataDirectory
 package import EtcdMembership
-package import Logging
+import Logging
 package import Raft
 package import RuntimeCore
+import Synchronization
 
 /// Executes the steps of `JoinPlan`, and tries one endpoint after the other while errors are
 /// temporary.
 ///
 /// No log exists until the procedure has finished: if the start fails, the next one continues.
 package struct JoinProcedure: Procedure {
-    package typealias Step = ProcedureStep<Query, Result<Admission, BootstrapError>>
+    package typealias Step = ProcedureStep<Query, Result<Entry, BootstrapError>>
 
     package enum Query: Sendable {
         /// Send the following requests to the first of `endpoints`. Response: `done`.
         case connect(attempt: Int)
         /// Response: `survey`.
         case survey
-        /// Check that this release can join the members at these peer URLs, and make the record
-        /// durable. Response: `done`.
-        case prepare(peerURLs: [String], Replacement?)
+        /// Check that this release can join the members at these peer URLs. Response: `done`.
+        case checkRelease([String])
         /// Response: `done`.
         case remove(MemberID)
         /// Add a member with the own peer URLs. Response: `added`.
@@ -40,7 +40,7 @@ package struct JoinProcedure: Procedure {
     }
 
     /// The member as which this process starts.
-    package struct Admission: Sendable {
+    package struct Entry: Sendable {
         package let member: Member
         package let cluster: RunningCluster
         /// Whether no survey has shown that no other process runs as this member.
@@ -52,7 +52,7 @@ package struct JoinProcedure: Procedure {
         case preparingRemoval(Member)
         case preparingAddition(isLearner: Bool)
         case removing(Member)
-        case readingLeaderless(after: String)
+        case readingLeaderless(after: String, Obstacle)
     }
 
     /// At one a second, enough for an election, for the five seconds for which etcd requires
@@ -62,18 +62,20 @@ package struct JoinProcedure: Procedure {
     package private(set) var wakeAt: Instant?
 
     private let newcomer: Newcomer
-    private let logger: Logger
+    private let local: LocalMember
     private var plan: JoinPlan
     private var phase = Phase.disconnected
     private var failures = 0
     private var pauses = 0
     /// The reason of the last pause.
-    private var obstacle = ""
+    private var lastReason = ""
 
-    /// - Parameter replacement: the record of an earlier start.
-    package init(_ newcomer: Newcomer, replacement: Replacement?, logger: Logger) {
-        self.newcomer = newcomer
-        self.logger = logger
+    /// Continues the replacement in the record of `local`, if that is for the same member.
+    package init(_ newcomer: Newcomer, _ local: LocalMember) {
+        (self.newcomer, self.local) = (newcomer, local)
+        let replacement = local.record.replacement.flatMap {
+            $0.setting == newcomer.replaces ? $0 : nil
+        }
         plan = JoinPlan(
             name: newcomer.name, peerURLs: newcomer.peerURLs, replaces: newcomer.replaces,
             replacement: replacement, maxLearners: newcomer.maxLearners,
@@ -83,14 +85,17 @@ package struct JoinProcedure: Procedure {
 
     package mutating func run(_ event: Event, now: Instant) -> Step {
         wakeAt = nil
-        do throws(BootstrapError) {
+        do {
             return try handle(event, at: now)
+        } catch var failure as BootstrapError {
+            failure.obstacle = failure.obstacle ?? .wrongSettings
+            return .finish(.failure(failure))
         } catch {
-            return .finish(.failure(error))
+            return .finish(.failure(BootstrapError(description: "\(error)")))
         }
     }
 
-    private mutating func handle(_ event: Event, at now: Instant) throws(BootstrapError) -> Step {
+    private mutating func handle(_ event: Event, at now: Instant) throws -> Step {
         switch (phase, event) {
         case (.disconnected, .wake):
             phase = .connecting
@@ -98,44 +103,71 @@ package struct JoinProcedure: Procedure {
         case (.connecting, .done), (.paused, .wake):
             return survey()
         case (.surveying, .survey(let survey)):
+            try check(survey.cluster)
             return try follow(survey, at: now)
         case (.preparingRemoval(let member), .done):
+            try recordBeginning()
             phase = .removing(member)
             return .ask(.remove(member.id))
         case (.preparingAddition(let isLearner), .done):
+            try recordBeginning()
             phase = .adding
             return .ask(.add(isLearner: isLearner))
         case (.removing(let member), .done):
-            logger.info(
+            local.logger.info(
                 member.id == plan.replacement?.lost
                     ? "removed the lost member" : "removed the entry of an earlier start",
                 metadata: ["removed-member-id": "\(member.id)", "name": "\(member.name)"])
             return survey()
         case (.adding, .added(let member, let cluster)):
-            return .finish(.success(Admission(member: member, cluster: cluster)))
+            return .finish(.success(Entry(member: member, cluster: cluster)))
         case (_, .failed(let failure)):
             if case .adding = phase, failure.isUnhealthyCluster, plan.additionWasRejected() {
                 return survey()
             }
             let text = "--join \(newcomer.endpoints.joined(separator: ",")): \(failure)"
-            guard failure.isTemporary else { throw BootstrapError(description: text) }
-            phase = .readingLeaderless(after: text)
+            guard failure.isTemporary else {
+                throw BootstrapError(description: text, obstacle: failure.obstacle)
+            }
+            phase = .readingLeaderless(after: text, failure.obstacle)
             return .ask(.readLeaderless(attempt: failures))
-        case (.readingLeaderless(let text), .leaderless(let cluster)):
+        case (.readingLeaderless(let text, let obstacle), .leaderless(let cluster)):
             var reason = text
             if let cluster, let member = awaitedVoter(in: cluster) {
                 if !mayBeLost(member) {
                     return .finish(
-                        .success(Admission(member: member, cluster: cluster, mayBeRunning: true)))
+                        .success(Entry(member: member, cluster: cluster, mayBeRunning: true)))
                 }
                 reason +=
                     ". Member \(member.id) has the peer URLs of this one and no name; if it was "
                     + "added for this one and has never run, omit --replace"
             }
             failures += 1
-            return try pause(.disconnected, because: reason, at: now)
+            return try pause(.disconnected, obstacle, because: reason, at: now)
         default:
             preconditionFailure("\(event) is no response in the phase \(phase)")
+        }
+    }
+
+    /// Throws unless this is the expected cluster, and the member may return to it.
+    private func check(_ cluster: RunningCluster) throws(BootstrapError) {
+        guard cluster.clusterID == newcomer.clusterID ?? cluster.clusterID else {
+            throw .settings(
+                "a client URL of a peer leads to another cluster; check --advertise-client-urls of "
+                    + "all members")
+        }
+        guard let rejoin = local.record.rejoin, !rejoin.hasBegun else { return }
+        let isListed = cluster.members.contains {
+            $0.id == rejoin.formerID || $0.hasAny(of: newcomer.peerURLs)
+        }
+        if !isListed { throw .removed }
+    }
+
+    /// Makes durable what a later start needs to continue, before the cluster changes.
+    private func recordBeginning() throws {
+        try local.update { record in
+            record.replacement = plan.replacement ?? record.replacement
+            record.rejoin?.hasBegun = true
         }
     }
 
@@ -149,9 +181,9 @@ package struct JoinProcedure: Procedure {
     {
         switch try plan.nextStep(survey) {
         case .wait(let reason):
-            return try pause(.paused, because: reason, at: now)
+            return try pause(.paused, nil, because: reason, at: now)
         case .start(let member):
-            return .finish(.success(Admission(member: member, cluster: survey.cluster)))
+            return .finish(.success(Entry(member: member, cluster: survey.cluster)))
         case .remove(let member):
             phase = .preparingRemoval(member)
         case .addVoter:
@@ -165,7 +197,7 @@ package struct JoinProcedure: Procedure {
             phase = .preparingAddition(isLearner: true)
         }
         let reachable = survey.members.filter { survey.links[$0.id]?.outbound == true }
-        return .ask(.prepare(peerURLs: reachable.flatMap(\.peerURLs), plan.replacement))
+        return .ask(.checkRelease(reachable.flatMap(\.peerURLs)))
     }
 
     /// Returns the voter at this address that has never run. A cluster without a leader may need it
@@ -184,18 +216,25 @@ package struct JoinProcedure: Procedure {
     }
 
     /// Waits a second, or ends the start if it has waited too often.
-    private mutating func pause(_ next: Phase, because reason: String, at now: Instant)
+    ///
+    /// - Parameter obstacle: `nil` while the wait may be an ordinary part of the join.
+    private mutating func pause(
+        _ next: Phase, _ obstacle: Obstacle?, because reason: String, at now: Instant
+    )
         throws(BootstrapError) -> Step
     {
         pauses += 1
         // The check that a member is lost takes longer with a long election timeout.
         if pauses > Self.pausesMax + Int(clamping: newcomer.electionMilliseconds / 1_000) {
-            throw BootstrapError(description: reason)
+            throw BootstrapError(description: reason, obstacle: obstacle)
         }
-        if reason != obstacle {
-            logger.warning("cannot join yet", metadata: ["error": "\(reason)"])
+        local.status.withLock { $0.obstacle = obstacle }
+        if reason != lastReason {
+            var metadata: Logger.Metadata = ["error": "\(reason)"]
+            metadata["situation"] = obstacle.map { "\($0.rawValue)" }
+            local.logger.warning("cannot join yet", metadata: metadata)
         }
-        obstacle = reason
+        lastReason = reason
         phase = next
         wakeAt = now.advanced(byMilliseconds: 1_000)
         return .wait

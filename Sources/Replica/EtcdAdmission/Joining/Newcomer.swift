@@ -3,17 +3,19 @@
 package import EtcdDataDirectory
 import EtcdMembership
 
-/// A process that is started with `--join`.
-package struct Newcomer: Sendable {
-    package let name: String
-    package let peerURLs: [String]
+/// A process, and how it would join a running cluster.
+package struct Newcomer: Sendable, Hashable {
+    package var name: String
+    package var peerURLs: [String]
     /// Client URLs of members of the cluster.
-    package let endpoints: [String]
+    package var endpoints: [String]
+    /// The cluster of the peers that have named the endpoints; `nil` if they are those of `--join`.
+    package var clusterID: UInt64?
     /// Name or id of the lost member; empty for none.
-    package let replaces: String
+    package var replaces: String
     /// Whether it becomes a voter as soon as it has caught up.
-    let promotes: Bool
-    let maxLearners: Int
+    package var promotes: Bool
+    package var maxLearners: Int
     let electionMilliseconds: UInt64
 
     package init(

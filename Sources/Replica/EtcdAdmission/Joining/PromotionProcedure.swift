@@ -3,26 +3,24 @@
 package import EtcdDataDirectory
 import EtcdMembership
 package import EtcdProto
-package import EtcdServer
-package import Logging
+import EtcdServer
+import Logging
 package import Raft
 package import RuntimeCore
+import Synchronization
 
 /// Waits until the member has caught up, and then executes the steps of `PromotionPlan`. A restart
 /// continues: only learners have anything left to do.
 ///
-/// The outcome is true if the member is a voter; the caller then removes the `ReplacementFile`. It
-/// is false if the member has caught up and is to remain a learner.
+/// It finishes when the member is a voter, or has caught up and is to remain a learner.
 package struct PromotionProcedure: Procedure {
-    package typealias Step = ProcedureStep<Query, Bool>
+    package typealias Step = ProcedureStep<Query, Void>
 
     package enum Query: Sendable {
         /// Send the following requests to the first of `Newcomer.endpoints`. Response: `done`.
         case connect(attempt: Int, known: [String])
         /// Request the status of a voter. Response: `status`.
         case status
-        /// Response: `replacement`.
-        case readReplacement
         /// Response: `survey`.
         case survey
         /// Response: `done`.
@@ -37,10 +35,9 @@ package struct PromotionProcedure: Procedure {
         case wake
         case done
         case status(StatusResponse)
-        case replacement(Replacement?)
         case survey(JoinSurvey)
         /// The error, with advice.
-        case failed(String)
+        case failed(String, Obstacle)
     }
 
     private enum Phase {
@@ -48,7 +45,6 @@ package struct PromotionProcedure: Procedure {
         case catchingUp(CatchUp, seconds: Int)
         /// The leader may have changed while the member caught up.
         case reconnecting
-        case readingReplacement
         /// The reason of the last pause is logged once.
         case surveying(PromotionPlan, obstacle: String)
         case removing(Member, PromotionPlan, obstacle: String)
@@ -60,25 +56,45 @@ package struct PromotionProcedure: Procedure {
 
     package private(set) var wakeAt: Instant?
 
-    private let newcomer: Newcomer
+    private let member: LocalMember
     private let replica: Replica
-    private let logger: Logger
-    private let isConnected: @Sendable (MemberID) -> Bool
+    private let peers: any PeerConnectivity
+    private var newcomer: Newcomer
     private var phase = Phase.starting
     private var failures = 0
     private var lastFailure = ""
 
-    package init(
-        _ newcomer: Newcomer, replica: Replica, logger: Logger,
-        isConnected: @escaping @Sendable (MemberID) -> Bool
-    ) {
-        self.newcomer = newcomer
-        self.replica = replica
-        self.logger = logger
-        self.isConnected = isConnected
+    /// Returns `nil` if the member cannot have added itself. Its files must be open.
+    package init?(_ member: LocalMember) {
+        let (settings, rejoin) = (member.settings, member.record.rejoin)
+        guard let opened = member.opened,
+            settings.joins || settings.clusterState == .auto || rejoin != nil
+        else { return nil }
+        (self.member, replica, peers) = (member, opened.replica, opened.peers)
+        newcomer = settings.newcomer
+        if let rejoin { newcomer.promotes = !rejoin.isLearner }
     }
 
     private var local: MemberID { replica.members.localID }
+    private var logger: Logger { member.logger }
+
+    /// The recorded replacement, if it still applies.
+    private var replacement: Replacement? {
+        let record = member.record
+        guard let replacement = record.replacement else { return nil }
+        if member.settings.joins, record.rejoin == nil {
+            return replacement.setting == newcomer.replaces ? replacement : nil
+        }
+        // No other member competes for the place of a former self, even if the cluster has grown.
+        return replica.members.isRemoved(replacement.lost) ? nil : replacement
+    }
+
+    private func finish() -> Step {
+        // What remains does no harm, because a removed id is never used again.
+        try? member.update { ($0.rejoin, $0.replacement) = (nil, nil) }
+        member.status.withLock { $0.promotionObstacle = nil }
+        return .finish(())
+    }
 
     package mutating func run(_ event: Event, now: Instant) -> Step {
         wakeAt = nil
@@ -99,23 +115,24 @@ package struct PromotionProcedure: Procedure {
             pause(.catchingUp(catchUp, seconds: seconds + 1), at: now)
             return .ask(.progress(applied: applied, cluster, seconds: seconds + 1))
         case (.reconnecting, .done):
-            if newcomer.promotes { return unlessVoter(.readReplacement, .readingReplacement) }
+            if newcomer.promotes {
+                let plan = PromotionPlan(
+                    local: local, replacement: replacement,
+                    electionMilliseconds: newcomer.electionMilliseconds)
+                return unlessVoter(.survey, .surveying(plan, obstacle: ""))
+            }
             logger.info(
                 "caught up with the cluster; remaining a learner",
                 metadata: ["to-promote": "etcdctl member promote \(local)"])
-            return .finish(false)
-        case (.readingReplacement, .replacement(let replacement)):
-            let plan = PromotionPlan(
-                local: local, replacement: replacement,
-                electionMilliseconds: newcomer.electionMilliseconds)
-            return unlessVoter(.survey, .surveying(plan, obstacle: ""))
+            return finish()
         case (.surveying(var plan, let obstacle), .survey(let survey)):
             guard survey.cluster.clusterID == replica.members.clusterID else {
-                return run(.failed("--join has a client URL of another cluster"), now: now)
+                return run(
+                    .failed("--join has a client URL of another cluster", .wrongSettings), now: now)
             }
             switch plan.nextStep(survey) {
             case .wait(let reason):
-                warn(reason, unless: obstacle)
+                warn(reason, .wrongSettings, unless: obstacle)
                 pause(.surveying(plan, obstacle: reason), at: now)
             case .remove(let lost):
                 phase = .removing(lost, plan, obstacle: obstacle)
@@ -133,9 +150,9 @@ package struct PromotionProcedure: Procedure {
             logger.info(
                 "caught up with the cluster; promoted to a voter",
                 metadata: ["local-member-id": "\(local)"])
-            return .finish(true)
-        case (_, .failed(let text)):
-            warn(text, unless: lastFailure)
+            return finish()
+        case (_, .failed(let text, let obstacle)):
+            warn(text, obstacle, unless: lastFailure)
             lastFailure = text
             failures += 1
             phase = .disconnected
@@ -149,7 +166,7 @@ package struct PromotionProcedure: Procedure {
     /// Makes a query, or ends if the log shows that the member is a voter: an operator may have
     /// promoted it, and a cluster without learners has added it as one.
     private mutating func unlessVoter(_ query: Query, _ next: Phase) -> Step {
-        if replica.members.local?.isLearner == false { return .finish(true) }
+        if replica.members.local?.isLearner == false { return finish() }
         phase = next
         return .ask(query)
     }
@@ -157,7 +174,9 @@ package struct PromotionProcedure: Procedure {
     /// Prefers the leader: other members of etcd cannot forward a promotion if there are users.
     private var connection: Query {
         let leader = replica.status.leader
-        let running = replica.members.list.filter { !$0.isLearner && isConnected($0.id) }
+        let running = replica.members.list.filter {
+            !$0.isLearner && peers.activeSince($0.id) != nil
+        }
         let known = running.filter { $0.id == leader } + running.filter { $0.id != leader }
         return .connect(attempt: failures, known: known.flatMap(\.clientURLs))
     }
@@ -167,8 +186,11 @@ package struct PromotionProcedure: Procedure {
         wakeAt = now.advanced(byMilliseconds: Self.pauseMilliseconds)
     }
 
-    private func warn(_ reason: String, unless reported: String) {
+    private func warn(_ reason: String, _ obstacle: Obstacle, unless reported: String) {
+        member.status.withLock { $0.promotionObstacle = obstacle }
         if reason == reported { return }
-        logger.warning("cannot become a voter yet", metadata: ["error": "\(reason)"])
+        logger.warning(
+            "cannot become a voter yet",
+            metadata: ["error": "\(reason)", "situation": "\(obstacle.rawValue)"])
     }
 }

@@ -119,14 +119,14 @@ extension Bootstrap {
         } catch {
             throw BootstrapError(
                 description: "cannot open the database \(directory.database): "
-                    + explanation(of: error, in: directory, fileSystem))
+                    + explanation(of: error, in: directory, fileSystem), obstacle: .missingFiles)
         }
         guard applied > 0 else { return }
         throw BootstrapError(
             description: "the database \(directory.database) holds entries up to \(applied), but "
                 + "there is no log in \(directory.log). If the log is on another disk, mount "
                 + "it, or set --wal-dir, which loses nothing. If it is lost: "
-                + "\(Remedy(directory, in: fileSystem))")
+                + "\(Remedy(directory, in: fileSystem))", obstacle: .missingFiles)
     }
 
     /// Removes files of an interrupted transfer or defragmentation.

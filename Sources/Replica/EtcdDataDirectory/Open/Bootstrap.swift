@@ -32,14 +32,23 @@ package struct DataDirectory: Sendable, Hashable {
 package struct BootstrapError: Error, Sendable, CustomStringConvertible {
     package let description: String
     package let exitCode: Int32
+    /// The row of start.md that has the next step; `nil` for an error of the machine.
+    package var obstacle: Obstacle?
     /// The damage that is the cause, if any.
     package let damage: StorageDamage?
 
-    package init(description: String, exitCode: Int32 = 1, damage: StorageDamage? = nil) {
-        self.damage = damage
-        self.description = description
-        self.exitCode = exitCode
+    package init(
+        description: String, exitCode: Int32 = 1, obstacle: Obstacle? = nil,
+        damage: StorageDamage? = nil
+    ) {
+        (self.description, self.exitCode, self.damage) = (description, exitCode, damage)
+        self.obstacle = obstacle ?? damage.map { _ in .damaged }
     }
+
+    /// The cluster has removed this member. The systemd unit does not restart after its exit code.
+    package static let removed = BootstrapError(
+        description: "the member has been permanently removed from the cluster; the data-dir used "
+            + "by this member must be removed", exitCode: 3, obstacle: .removed)
 }
 
 /// The opened log and its content. Not Sendable, because the log role takes ownership of the files.
@@ -67,14 +76,6 @@ extension Replica.ConsensusStart {
     package init(_ opened: borrowing OpenedLog) {
         self.init(
             hardState: opened.hardState, snapshot: opened.snapshotMetadata, entries: opened.entries)
-    }
-}
-
-extension LogEnd {
-    package init(_ log: OpenedLog) {
-        self.init(
-            term: max(log.hardState.term, log.entries.last?.term ?? 0),
-            index: log.entries.last?.index ?? log.snapshotMetadata.index)
     }
 }
 

@@ -5,7 +5,7 @@ import EtcdProto
 package import Raft
 
 extension Cluster {
-    /// Returns the ids and peer URLs after the changes among `entries` up to the index `committed`.
+    /// Returns the membership after its changes among `entries` up to the index `committed`.
     package func applying(_ entries: [Entry], upTo committed: LogIndex) -> Cluster {
         var cluster = self
         for entry in entries where entry.kind == .confChange && entry.index <= committed {
@@ -16,8 +16,14 @@ extension Cluster {
             let urls = context?.member.peerURLs ?? []
             switch change.kind {
             case .addNode, .addLearnerNode:
-                if context?.isPromotion != true {
-                    cluster.add(Member(id: change.node, peerURLs: urls))
+                if context?.isPromotion == true {
+                    cluster.promote(change.node)
+                } else {
+                    cluster.add(
+                        Member(
+                            id: change.node, peerURLs: urls,
+                            isLearner: change.kind == .addLearnerNode,
+                            name: context?.member.name ?? ""))
                 }
             case .updateNode: cluster.setPeerURLs(urls, of: change.node)
             case .removeNode: cluster.remove(change.node)

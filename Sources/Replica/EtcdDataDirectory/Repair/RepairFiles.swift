@@ -9,8 +9,9 @@ import EtcdWAL
 package import Raft
 package import RuntimeCore
 
-/// Each method is durable on return, and a crash may interrupt it anywhere. Only `record`, `note`,
-/// `rebuilds`, `setAside` and `finish` may be used while the member runs, one call at a time.
+/// Each method is durable on return, and a crash may interrupt it anywhere. Only `record`,
+/// `update`, `rebuilds`, `setAside` and `finish` may be used while the member runs, one call at a
+/// time.
 package struct RepairFiles: Sendable {
     /// The number of repairs whose damaged databases are kept.
     private static let keptCount: UInt32 = 2
@@ -24,7 +25,6 @@ package struct RepairFiles: Sendable {
         self.files = files
     }
 
-    package var recordPath: String { "\(directory.member)/repair" }
     /// The file that a process leaves when it crashes with SIGBUS.
     package var busErrorMark: String { "\(directory.member)/bus-error" }
     /// Where the database of a peer is received. A start removes such a file.
@@ -38,9 +38,11 @@ package struct RepairFiles: Sendable {
     private var aside: String { aside(record.count) }
 
     /// An empty record if there is none, or if it cannot be read.
-    package var record: RepairRecord {
-        let bytes = (try? files.contents(of: recordPath)) ?? []
-        var record = RepairRecord(text: String(decoding: bytes, as: UTF8.self))
+    package var record: AdmissionRecord { (try? readRecord()) ?? AdmissionRecord() }
+
+    /// Returns an empty record if there is none, or if it fails its checksum.
+    package func readRecord() throws(FileError) -> AdmissionRecord {
+        var record = try AdmissionRecord.read(from: directory, in: files) ?? AdmissionRecord()
         // The finding ends when the damaged files are moved away, also by an operator.
         if let part = record.damage?.part,
             (try? Bootstrap.hasLog(directory, in: files)) == false
@@ -51,31 +53,26 @@ package struct RepairFiles: Sendable {
         return record
     }
 
+    /// Changes the record, and writes it if it differs from the file then.
+    package func update(_ change: (inout AdmissionRecord) -> Void) throws(FileError) {
+        var record = try readRecord()
+        change(&record)
+        if try AdmissionRecord.read(from: directory, in: files) == record { return }
+        try record.write(to: directory, in: files)
+    }
+
     package func origin() -> RepairOrigin { RepairOrigin(directory, in: files) }
-
-    /// Records damage that the next start might not notice; `nil` withdraws the finding.
-    package func note(_ damage: StorageDamage?) throws(FileError) {
-        try update { $0.damage = damage }
-    }
-
-    /// Records why the member waits beside its peers; `nil` when it no longer does.
-    package func note(conflict: String?, wasAhead: Bool = false) throws(FileError) {
-        try update { ($0.conflict, $0.wasAhead) = (conflict, wasAhead) }
-    }
 
     /// Completes an interrupted step. Call it at every start, before any other file is read.
     package func resume() throws(FileError) {
-        if record.phase == .emptying {
-            try move(from: directory.log, as: "wal") { _ in true }
-            try move(from: directory.snapshots, as: "snap") { _ in true }
-            try move(from: directory.savedIndex, as: "index") { _ in true }
-            try update { ($0.phase, $0.damage, $0.fetchedIndex) = (.returning, nil, nil) }
-            try note(conflict: nil)
-        } else if let stored = try? files.contents(of: recordPath),
-            stored != Array(record.text.utf8)
-        {
-            // A finding that has ended must not apply to the files that this start creates.
-            try update { _ in }
+        // A finding that has ended must not apply to the files that this start creates.
+        guard try readRecord().phase == .emptying else { return try update { _ in } }
+        try move(from: directory.log, as: "wal") { _ in true }
+        try move(from: directory.snapshots, as: "snap") { _ in true }
+        try move(from: directory.savedIndex, as: "index") { _ in true }
+        try update {
+            ($0.phase, $0.damage, $0.fetchedIndex) = (.returning, nil, nil)
+            ($0.conflict, $0.wasAhead) = (nil, false)
         }
     }
 
@@ -94,7 +91,7 @@ package struct RepairFiles: Sendable {
                 }
             } catch {
                 guard error.isUnreadable else { throw error }
-                try note(StorageDamage(.database, "\(error)"))
+                try update { $0.damage = StorageDamage(.database, "\(error)") }
             }
         }
         try files.remove(busErrorMark)
@@ -120,7 +117,7 @@ package struct RepairFiles: Sendable {
     /// Moves the database and the snapshot files aside, so that the next start applies the whole
     /// log.
     package func rebuildDatabase(for damage: StorageDamage, at unixSeconds: Int) throws(FileError) {
-        try begin(.rebuilding, damage, at: unixSeconds)
+        try update { begin(.rebuilding, damage, in: &$0, at: unixSeconds) }
         try move(from: directory.savedIndex, as: "index") { _ in true }
         // The database is last, because the finding ends with it.
         try move(from: directory.snapshots, as: "snap") { $0 != directory.database }
@@ -153,7 +150,7 @@ package struct RepairFiles: Sendable {
                 of: directory, in: files, segmentBytes: segmentBytes)
             return "the log continues from the database, after entry \(index)"
         case .peers:
-            try note(nil)
+            try update { $0.damage = nil }
             return "no voter has the entries any more that contradicted this member"
         case .unreadable, .mismatch: throw damage
         }
@@ -186,7 +183,7 @@ package struct RepairFiles: Sendable {
     package func installDatabase(for damage: StorageDamage, at unixSeconds: Int) throws -> Bool {
         let applied = try markReceived()
         try keepV2Keys()
-        try begin(.installing, damage, at: unixSeconds)
+        try update { begin(.installing, damage, in: &$0, at: unixSeconds) }
         let snapshots = try? Snapshotter(fileSystem: files, directory: directory.snapshots).survey()
         let unreadable = (snapshots ?? []).filter { (try? $0.content.get()) == nil }.map(\.path)
         try move(from: directory.savedIndex, as: "index") { _ in true }
@@ -212,10 +209,39 @@ package struct RepairFiles: Sendable {
     {
         var damage = damage
         damage.part = .log
-        try note(damage)
-        try rejoin.write(to: directory, in: files)
-        try begin(.emptying, damage, at: unixSeconds)
+        try update { record in
+            begin(.emptying, damage, in: &record, at: unixSeconds)
+            (record.rejoin, record.founder) = (rejoin, nil)
+        }
         try resume()
+    }
+
+    /// Moves intact files aside at the request of an operator, so that the member returns with the
+    /// data of its peers.
+    package func giveUp(at unixSeconds: Int) throws {
+        let origin = origin()
+        let others = origin.members.filter { $0.id != origin.localID }
+        guard let clusterID = origin.clusterID, !others.isEmpty else {
+            throw BootstrapError(
+                description: "\(directory.root) names no other members. Move it aside, and start "
+                    + "the member with --join. Nothing was changed.")
+        }
+        let isLearner = origin.members.contains { $0.id == origin.localID && $0.isLearner }
+        var rejoin = Rejoin(
+            formerID: .none, clusterID: clusterID, peerURLs: others.flatMap(\.peerURLs),
+            isLearner: isLearner && !origin.wasVoter)
+        rejoin.hasBegun = true
+        let damage = StorageDamage(
+            .log, "an operator has given these files up", evidence: .mismatch)
+        try setAllAside(for: damage, as: rejoin, at: unixSeconds)
+    }
+
+    /// Withdraws all findings, because an operator has made these files a cluster of their own.
+    package func continueAlone() throws(FileError) {
+        try update {
+            ($0.damage, $0.conflict, $0.wasAhead) = (nil, nil, false)
+            ($0.rejoin, $0.replacement) = (nil, nil)
+        }
     }
 
     /// Ends the repair. The member must have caught up.
@@ -273,29 +299,20 @@ package struct RepairFiles: Sendable {
         try Backend.openReadOnly(path: receivedDatabase, in: files, buckets: V3State.buckets)
     }
 
-    private func begin(_ phase: RepairRecord.Phase, _ damage: StorageDamage, at now: Int)
-        throws(FileError)
-    {
-        try update { record in
-            if record.phase != .installing, !record.isInterruptedRebuild(damage) {
-                count(&record, at: now)
-            }
-            (record.phase, record.damage) = (phase, damage)
+    private func begin(
+        _ phase: AdmissionRecord.Phase, _ damage: StorageDamage, in record: inout AdmissionRecord,
+        at now: Int
+    ) {
+        if record.phase != .installing, !record.isInterruptedRebuild(damage) {
+            count(&record, at: now)
         }
+        (record.phase, record.damage) = (phase, damage)
     }
 
     /// Gives a new repair its number.
-    private func count(_ record: inout RepairRecord, at now: Int) {
+    private func count(_ record: inout AdmissionRecord, at now: Int) {
         repeat { record.count &+= 1 } while (try? files.info(aside(record.count))) != nil
         record.times = record.recentTimes(at: now) + [now]
-    }
-
-    private func update(_ change: (inout RepairRecord) -> Void) throws(FileError) {
-        var record = record
-        change(&record)
-        try files.replaceAtomically(
-            recordPath, temporary: "\(recordPath).tmp", with: Array(record.text.utf8),
-            permissions: 0o600)
     }
 
     /// Moves single files, because `source` may be a mount point. If it is on another file system,

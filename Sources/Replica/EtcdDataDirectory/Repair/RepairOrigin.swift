@@ -18,7 +18,7 @@ package struct RepairOrigin: Sendable {
     package var localID: MemberID?
     package var clusterID: UInt64?
     package var members: [Member] = []
-    /// Whether an unfinished repair has made a learner of a voter.
+    /// Whether the member is a voter in these files, or was one before an unfinished return.
     package var wasVoter = false
     /// Without the keys and the revision until `countKeys` has been called.
     package var holdings = Holdings()
@@ -52,10 +52,13 @@ extension RepairOrigin {
         let applied = database?.applied ?? 0
         holdings.end = LogEnd(term: log.hardState.term, index: log.entries.last?.index ?? applied)
         holdings.changedAt = Timeline(path: directory.times, in: files).lastChange?.time ?? 0
+        let members = cluster.applying(log.entries, upTo: LogIndex(UInt64.max)).members
+        let wasVoter =
+            members.contains { $0.id == log.localID && !$0.isLearner }
+            || RepairFiles(directory, in: files).record.rejoin?.isLearner == false
         self.init(
             localID: log.localID, clusterID: log.clusterID,
-            members: cluster.applying(log.entries, upTo: LogIndex(UInt64.max)).members,
-            wasVoter: (try? Rejoin.read(from: directory, in: files))?.isLearner == false,
+            members: members, wasVoter: wasVoter,
             holdings: holdings, applied: applied)
     }
 

@@ -23,7 +23,7 @@ extension Bootstrap {
     @discardableResult
     package static func restore(
         _ directory: DataDirectory, in fileSystem: any FileSystem & Sendable, localID: MemberID,
-        initialMembers: [Member], revisionBump: UInt64
+        initialMembers: [Member], revisionBump: UInt64, segmentBytes: Int = Limits.walSegmentBytes
     ) throws(BootstrapError) -> V2KeysDamage? {
         let initialMembers = initialMembers.sorted { $0.id < $1.id }
         // The state after the initial membership entries have been applied.
@@ -45,7 +45,7 @@ extension Bootstrap {
             let opened = try createLog(
                 directory, in: fileSystem, localID: localID,
                 clusterID: clusterID(of: initialMembers.map(\.id)), initialMembers: initialMembers,
-                release: .etcd35, vote: initialMembers[0].id)
+                release: .etcd35, vote: initialMembers[0].id, segmentBytes: segmentBytes)
             defer { opened.wal.close() }
             try opened.snapshotter.save(
                 Snapshot(metadata: metadata, data: ClusterRecords.saved(cluster)))

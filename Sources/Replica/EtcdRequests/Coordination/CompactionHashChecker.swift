@@ -24,8 +24,9 @@ package struct CompactionHashChecker: CoordinatedProcedure {
     private let periodMilliseconds: UInt64
     private let handler: RequestHandler
     private let logger: Logger
-    /// One for each compaction that the check has yet to compare, the latest first.
-    private var polls: [HashPoll] = []
+    /// The hash of each compaction that the check has yet to compare, the latest first.
+    private var pending: [HashKVResponse] = []
+    private var round: HashRound?
     /// The number of compactions that the check has compared.
     private var count = 0
 
@@ -41,15 +42,22 @@ package struct CompactionHashChecker: CoordinatedProcedure {
             // The first check follows a period after the start.
             guard wakeAt != nil, handler.status.raftState == .leader else { return sleep(now) }
             beginCheck()
-        case .response(let response): polls[0].add(response, logger: logger)
+        case .response: if let query = round?.take(event, now: now) { return .ask(query) }
         default: return .wait
         }
-        while let poll = polls.first {
-            if let query = poll.nextQuery { return .ask(.peer(query)) }
-            polls.removeFirst()
+        while let own = pending.first {
+            guard let finished = round.take() else {
+                var next = HashRound(among: handler.members.list, handler: handler, logger: logger)
+                guard
+                    let query = next.begin(with: own, timeoutMilliseconds: Self.timeoutMilliseconds)
+                else { break }
+                round = next
+                return .ask(query)
+            }
+            pending.removeFirst()
             count += 1
-            guard compare(poll) else { return sleep(now) }
-            if checked == poll.own.revision { break }
+            guard compare(own, finished) else { return sleep(now) }
+            if checked == own.revision { break }
         }
         logger.info(
             "finished compaction hash check", metadata: ["number-of-hashes-checked": "\(count)"])
@@ -57,14 +65,10 @@ package struct CompactionHashChecker: CoordinatedProcedure {
     }
 
     private mutating func beginCheck() {
-        let (known, localID) = (handler.members.list, handler.members.localID)
+        let localID = handler.members.localID
         logger.info("starting compact hash check", metadata: ["local-member-id": "\(localID)"])
         let hashes = handler.v3.reader.compactionHashes.all.prefix { $0.revision > checked }
-        polls = hashes.map { hash in
-            HashPoll(
-                own: hash.response(at: hash.revision), among: known, localID: localID,
-                timeoutMilliseconds: Self.timeoutMilliseconds)
-        }.filter { !$0.peers.isEmpty }
+        pending = hashes.map { $0.response(at: $0.revision) }
         count = 0
         wakeAt = nil
     }
@@ -76,8 +80,8 @@ package struct CompactionHashChecker: CoordinatedProcedure {
 
     /// Advances `checked` if all peers have the hash of this member. Returns false, and raises the
     /// alarm, if a hash differs.
-    private mutating func compare(_ poll: HashPoll) -> Bool {
-        let (own, others) = (poll.own, poll.comparable)
+    private mutating func compare(_ own: HashKVResponse, _ round: HashRound) -> Bool {
+        let others = round.comparable
         for (peer, response) in others where response.hash != own.hash {
             logger.error(
                 "Detected compaction hash mismatch",
@@ -88,14 +92,14 @@ package struct CompactionHashChecker: CoordinatedProcedure {
                     "peer-id": "\(peer.id)",
                 ])
         }
-        let result = poll.comparison(with: others).result
+        let result = round.comparison(with: others).result
         guard result == .equal else {
-            HashPoll.raiseAlarm(
+            HashRound.raiseAlarm(
                 for: result, reason: "hashes of the compaction at \(own.revision) differ",
                 proposer: handler.proposer, logger: logger)
             return false
         }
-        if others.count == poll.peers.count {
+        if others.count == round.peers.count {
             logger.info(
                 "successfully checked hash on whole cluster",
                 metadata: [
@@ -107,7 +111,7 @@ package struct CompactionHashChecker: CoordinatedProcedure {
                 "skipped revision in compaction hash check; was not able to check all peers",
                 metadata: [
                     "number-of-peers-checked": "\(others.count)",
-                    "number-of-peers": "\(poll.peers.count)", "revision": "\(own.revision)",
+                    "number-of-peers": "\(round.peers.count)", "revision": "\(own.revision)",
                 ])
         }
         return true

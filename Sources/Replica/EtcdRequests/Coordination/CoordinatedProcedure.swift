@@ -40,9 +40,11 @@ package enum ReplicaQuery: Sendable {
     case applied(LogIndex)
     /// Proposes a checkpoint, if this member leads. Reply: `.v3`.
     case checkpoint(LeaseCheckpoint)
-    /// The hash of all keys at the latest revision. It has no timeout, because it reads the whole
-    /// database. Reply: `.v3`.
-    case hash
+    /// Proposes the entry at which all members compare their state. Reply: `.barrier`, when it is
+    /// applied here.
+    case beginComparison
+    /// The hash of all keys. It has no timeout, because it reads the whole database. Reply: `.v3`.
+    case hash(HashKVRequest)
 }
 
 /// A request to the peer port of another member (Protocol/peer-and-disk.md 2). It always gets one
@@ -50,7 +52,7 @@ package enum ReplicaQuery: Sendable {
 package enum PeerQuery: Sendable {
     /// `leader` contains the leader's peer URLs. The timeout is the request timeout.
     case lease(LeaseQuery.Request, leader: [String])
-    case hash(of: Member, revision: Int64, timeoutMilliseconds: UInt64)
+    case hash(of: Member, HashKVRequest, timeoutMilliseconds: UInt64)
     case version(of: Member, timeoutMilliseconds: UInt64)
     /// The timeout is one second.
     case status(of: Member)

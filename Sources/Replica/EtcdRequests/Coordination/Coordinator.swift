@@ -112,8 +112,11 @@ package struct Coordinator<Body: CoordinatedProcedure> {
             result = handler.proposer.propose(
                 .leaseCheckpoint(LeaseCheckpointRequest(checkpoints: [checkpoint])),
                 forwarding: .leaderOnly, CallContext(), address)
-        case .hash:
-            let error = handler.maintenance.hashKV(HashKVRequest(revision: 0), address: address)
+        case .beginComparison:
+            result = handler.proposer.propose(
+                HistoryChange.comparison.request, CallContext(), address)
+        case .hash(let request):
+            let error = handler.maintenance.hashKV(request, address: address)
             if error == nil { open = OpenQuery(token: address.token, request: nil, deadline: nil) }
             return error
         }

@@ -16,8 +16,7 @@ package struct CorruptionChecker: CoordinatedProcedure {
     package typealias Outcome = Never
 
     private enum Phase {
-        case starting, sleeping, confirming
-        case hashing(since: Instant)
+        case starting, sleeping, confirming, asking, confirmingAgain, hashingAgain
     }
 
     package private(set) var wakeAt: Instant?
@@ -25,8 +24,7 @@ package struct CorruptionChecker: CoordinatedProcedure {
     private let handler: RequestHandler
     private let logger: Logger
     private var phase = Phase.starting
-    /// `nil` until the first hash of a check.
-    private var poll: HashPoll?
+    private var round: HashRound?
 
     package init(periodMilliseconds: UInt64, handler: RequestHandler, logger: Logger) {
         self.periodMilliseconds = periodMilliseconds
@@ -37,58 +35,59 @@ package struct CorruptionChecker: CoordinatedProcedure {
     package mutating func run(_ event: CoordinatorEvent, now: Instant) -> CoordinatorStep<Never> {
         switch (phase, event) {
         case (_, .termStarted), (_, .lateResponse): return .wait
-        case (.sleeping, .wake) where handler.status.raftState == .leader: wakeAt = nil
+        case (.sleeping, .wake) where handler.status.raftState == .leader:
+            (phase, wakeAt) = (.confirming, nil)
+            return .ask(.replica(.barrier))
         case (.confirming, .reply(.barrier)):
-            phase = .hashing(since: now)
-            return .ask(.replica(.hash))
-        case (.hashing(let start), .reply), (.hashing(let start), .rejected):
-            guard let own = HashPoll.ownHash(in: event, of: handler.members.localID, logger: logger)
-            else { return sleep(now) }
-            if let poll {
-                compare(poll, after: own)
-                return sleep(now)
-            }
-            let nanoseconds = now.nanoseconds(since: start)
-            poll = HashPoll(
-                own: own, among: handler.members.list, localID: handler.members.localID,
-                timeoutMilliseconds: HashPoll.peerTimeout(afterNanoseconds: nanoseconds))
-        case (_, .response(let response)): poll?.add(response, logger: logger)
-        default: return sleep(now)
+            var next = HashRound(among: handler.members.list, handler: handler, logger: logger)
+            defer { (phase, round) = (.asking, next) }
+            return .ask(next.begin(now: now))
+        case (.asking, _):
+            if let query = round?.take(event, now: now) { return .ask(query) }
+            guard round?.ownHash != nil else { break }
+            phase = .confirmingAgain
+            return .ask(.replica(.barrier))
+        case (.confirmingAgain, .reply(.barrier)):
+            phase = .hashingAgain
+            return .ask(.replica(.hash(HashKVRequest())))
+        case (.hashingAgain, _):
+            let own = HashRound.ownHash(in: event, of: handler.members.localID, logger: logger)
+            if let own, let round { compare(round, after: own) }
+        default: break
         }
-        if let query = poll?.nextQuery { return .ask(.peer(query)) }
-        phase = .confirming
-        return .ask(.replica(.barrier))
+        return sleep(now)
     }
 
     private mutating func sleep(_ now: Instant) -> CoordinatorStep<Never> {
         phase = .sleeping
-        poll = nil
+        round = nil
         wakeAt = now.advanced(byMilliseconds: periodMilliseconds)
         return .wait
     }
 
     /// - Parameter new: this member's hash after the responses of the peers.
-    private func compare(_ poll: HashPoll, after new: HashKVResponse) {
-        let (old, localID) = (poll.own, handler.members.localID)
+    private func compare(_ round: HashRound, after new: HashKVResponse) {
+        guard let old = round.ownHash else { return }
+        let localID = handler.members.localID
         if new.hash != old.hash, new.revision == old.revision,
             new.compactRevision == old.compactRevision
         {
-            return HashPoll.raiseAlarm(
+            return HashRound.raiseAlarm(
                 for: .differ([localID]), reason: "the leader's own hash has changed",
                 proposer: handler.proposer, logger: logger)
         }
-        var comparison = poll.comparison(with: [])
+        var comparison = round.comparison(with: [])
         var reasons = ["\(localID) has hash \(old.hash) at revision \(old.revision)"]
-        for (peer, response) in poll.responses {
+        for (peer, response) in round.responses {
             if response.revision > new.revision || response.compactRevision > new.compactRevision {
                 comparison.add(peer.id, isLearner: peer.isLearner, .ahead)
                 reasons.append("\(peer.id) is ahead of the leader")
-            } else if poll.isComparable(response) {
+            } else if round.isComparable(response) {
                 comparison.add(peer.id, isLearner: peer.isLearner, .hash(response.hash))
                 reasons.append("\(peer.id) has \(response.hash)")
             }
         }
-        HashPoll.raiseAlarm(
+        HashRound.raiseAlarm(
             for: comparison.result, reason: reasons.joined(separator: ", "),
             proposer: handler.proposer, logger: logger)
     }

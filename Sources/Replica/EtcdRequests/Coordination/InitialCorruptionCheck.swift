@@ -20,14 +20,12 @@ package struct InitialCorruptionCheck: CoordinatedProcedure {
     private let known: [Member]
     private let handler: RequestHandler
     private let logger: Logger
-    private var start: Instant?
-    private var poll: HashPoll?
+    private var round: HashRound
 
     /// - Parameter known: the members according to the applied log.
     package init(among known: [Member], handler: RequestHandler, logger: Logger) {
-        self.known = known
-        self.handler = handler
-        self.logger = logger
+        (self.known, self.handler, self.logger) = (known, handler, logger)
+        round = HashRound(among: known, handler: handler, logger: logger)
     }
 
     package var wakeAt: Instant? { nil }
@@ -36,47 +34,37 @@ package struct InitialCorruptionCheck: CoordinatedProcedure {
 
     package mutating func run(_ event: CoordinatorEvent, now: Instant) -> CoordinatorStep<Outcome> {
         switch event {
-        case .wake:
-            start = now
-            return .ask(.replica(.hash))
-        case .reply, .rejected:
-            guard let own = HashPoll.ownHash(in: event, of: localID, logger: logger) else { break }
-            let nanoseconds = now.nanoseconds(since: start ?? now)
-            poll = HashPoll(
-                own: own, among: known, localID: localID,
-                timeoutMilliseconds: HashPoll.peerTimeout(afterNanoseconds: nanoseconds))
-        case .response(let response): poll?.add(response, logger: logger)
+        case .wake: return .ask(round.begin(now: now))
         case .termStarted, .lateResponse: return .wait
+        default: if let query = round.take(event, now: now) { return .ask(query) }
         }
-        guard let poll else {
+        guard let own = round.ownHash else {
             let reason =
                 "\(localID) cannot compute the hash of its keys, which the initial corruption "
                 + "check compares with those of peers"
             return .finish(.failure(Failure(description: reason)))
         }
-        if let query = poll.nextQuery { return .ask(.peer(query)) }
-        guard let reason = inconsistency(in: poll) else { return .finish(.success(())) }
+        guard let reason = inconsistency(at: own.revision) else { return .finish(.success(())) }
         let text = "\(localID) found data inconsistency with peers: \(reason)"
         return .finish(.failure(Failure(description: text)))
     }
 
     /// Returns why the member must not start; otherwise logs the result.
-    private func inconsistency(in poll: HashPoll) -> String? {
-        let revision = poll.own.revision
-        let comparison = poll.comparison(with: poll.comparable)
+    private func inconsistency(at revision: Int64) -> String? {
+        let comparison = round.comparison(with: round.comparable)
         switch comparison.result {
         case .equal: break
         case .differ(let wrong) where wrong.contains(localID):
             return "a majority has another hash at revision \(revision). Move the data directory "
                 + "and any --wal-dir aside, and start with --join and --replace with this member's "
                 + "name: it then receives the keys of the majority"
-        case .differ(let wrong): poll.logOutvotedPeers(wrong, logger: logger)
+        case .differ(let wrong): round.logOutvotedPeers(wrong)
         case .undecided:
             return "the hashes at revision \(revision) differ, and no majority shows which is "
                 + "right. Keep all data directories, and start this member again when the others "
                 + "run"
         }
-        if comparison.count > 1 || (poll.peers.isEmpty && !known.isEmpty) {
+        if comparison.count > 1 || (round.peers.isEmpty && !known.isEmpty) {
             logger.info(
                 "initial corruption checking passed; no corruption",
                 metadata: ["local-member-id": "\(localID)"])
@@ -84,7 +72,7 @@ package struct InitialCorruptionCheck: CoordinatedProcedure {
             logger.warning(
                 "initial corruption check incomplete; no peer returned a comparable hash",
                 metadata: [
-                    "local-member-id": "\(localID)", "peers": "\(poll.peers.count)",
+                    "local-member-id": "\(localID)", "peers": "\(round.peers.count)",
                     "revision": "\(revision)",
                 ])
         }

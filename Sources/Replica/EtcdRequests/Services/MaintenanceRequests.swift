@@ -114,11 +114,15 @@ package final class MaintenanceRequests: Sendable {
     package func hashKV(_ request: HashKVRequest, address: ReplyAddress) -> ServerError? {
         let isAccepted = scans.submit { [self] in
             let result: Result<V3Result, ServerError>
-            let start = replica.clock.monotonic()
             do throws(MVCCError) {
-                var response = try v3.reader.hashKV(at: request.revision)
-                v3.metrics.keyHashes.observe(
-                    nanoseconds: replica.clock.monotonic().nanoseconds(since: start))
+                var response = try v3.comparisons.hash(request, of: v3.reader) {
+                    () throws(MVCCError) in
+                    let start = replica.clock.monotonic()
+                    let hash = try v3.reader.hashKV(at: request.revision)
+                    v3.metrics.keyHashes.observe(
+                        nanoseconds: replica.clock.monotonic().nanoseconds(since: start))
+                    return hash
+                }
                 response.header = replica.header(revision: response.header?.revision ?? 0)
                 if settings.serverVersion < .etcd36 { response.hashRevision = 0 }
                 response.isOfCopy = v3.isCopy

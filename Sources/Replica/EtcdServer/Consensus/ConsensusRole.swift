@@ -252,7 +252,7 @@ package struct ConsensusRole: Role, ~Copyable {
             outstanding: outstanding, isStorageFull: isStorageFull)
         // A full disk is reported by itself, and a restart would not help.
         status.publishProgress(at: isStorageFull ? now : choice.progressAt)
-        status.publish(isLeftBehind: choice.isLeftBehind)
+        status.publish(hasApplyStalled: choice.hasApplyStalled)
         status.publish(slowDiskMilliseconds: choice.slowDiskMilliseconds)
         guard let transfer else { return }
         logger.log(
@@ -378,7 +378,7 @@ package struct ConsensusRole: Role, ~Copyable {
         }
         // Heartbeats and their responses do not wait for the apply role.
         if confChangeAwaited != nil, case let messages = node.takeMessages(), !messages.isEmpty {
-            outputs.append(.send(choice.addingStanding(to: messages)))
+            outputs.append(.send(choice.addingCandidacy(to: messages)))
         }
         // The status is read from the core, not from a `Ready`. No `Ready` is taken during a
         // membership change, so a leader that is deposed then would still appear to lead.
@@ -415,7 +415,7 @@ package struct ConsensusRole: Role, ~Copyable {
         }
         if let snapshot = ready.snapshot { adopt(snapshot.metadata.confState) }
         if !ready.messages.isEmpty {
-            outputs.append(.send(choice.addingStanding(to: ready.messages)))
+            outputs.append(.send(choice.addingCandidacy(to: ready.messages)))
         }
         choice.beginWrite(ready, at: now)
         persist(ready, now, &outputs)

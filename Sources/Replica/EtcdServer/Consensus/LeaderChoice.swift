@@ -29,17 +29,17 @@ struct LeaderChoice {
         let id: MemberID
         var heardAt: Instant
         /// Since when its statement has not changed, and it has kept up.
-        var steadySince: Instant
+        var stableSince: Instant
         /// `nil` for a member that runs etcd.
-        var stated: Standing?
+        var stated: LeaderCandidacy?
         var writes = WriteTimer()
         var keepsUp = true
-        /// Of the periods in which its writes were much quicker than the leader's.
+        /// Counts the successive periods in which its writes were much quicker than the leader's.
         var quicker = Streak()
 
-        var standing: Standing { stated ?? .standard }
+        var candidacy: LeaderCandidacy { stated ?? .standard }
         /// Higher for a better leader.
-        var rank: Int { Int(standing.priority) + (standing.isFit && keepsUp ? 256 : 0) }
+        var rank: Int { Int(candidacy.priority) + (candidacy.isHealthy && keepsUp ? 256 : 0) }
     }
 
     /// Doubles a wait after each attempt, up to 64 times. Forgets the attempts when twice the
@@ -61,11 +61,12 @@ struct LeaderChoice {
     }
 
     private static let periodMilliseconds: UInt64 = 1_000
-    /// A leader gives way if its writes take this long, and `slowFactor` times as long as a
-    /// follower's. Among equal disks the factor can reach two, by the wait for the previous sync.
+    /// A leader transfers its leadership if its writes take this long, and `slowFactor` times as
+    /// long as a follower's. Among equal disks the factor can reach two, by the wait for the
+    /// previous sync.
     private static let slowMilliseconds: UInt64 = 30
     private static let slowFactor: UInt64 = 3
-    /// A member that gave way has recovered when its writes stay below this time, or below
+    /// A member that has done so has recovered when its writes stay below this time, or below
     /// `slowMilliseconds` for `probationMilliseconds`. A third of their former time suffices, too.
     private static let recoveredMilliseconds: UInt64 = 20
     private static let probationMilliseconds: UInt64 = 60_000
@@ -77,13 +78,14 @@ struct LeaderChoice {
     private let settings: ConsensusRole.Settings
     private let startedAt: Instant
     private var stalls: StallMonitor
-    private var standing: Standing
+    private var candidacy: LeaderCandidacy
     private var writes = WriteTimer()
     private var slowWrites = Streak()
     /// Until when the last measurement of its writes describes the disk of this member.
     private var measuredUntil = Instant(nanoseconds: 0)
-    /// The time of this member's writes when it gave way, until they have become much quicker.
-    private var gaveWayMilliseconds: UInt64?
+    /// The time of this member's writes when it transferred its leadership because of them, until
+    /// they have become much quicker.
+    private var slowTransferMilliseconds: UInt64?
     private var recoveredWrites = Streak()
     private var probationEnd = Instant(nanoseconds: 0)
     private var periodEnd: Instant
@@ -96,8 +98,8 @@ struct LeaderChoice {
     private var slowAttempts = Backoff()
     private var nextSlowAttempt = Instant(nanoseconds: 0)
 
-    /// The sender of the last heartbeat, and since when both it and this member have been steady.
-    private var leader: (id: MemberID, stated: Standing?, steadySince: Instant)?
+    /// The sender of the last heartbeat, and since when both it and this member have been stable.
+    private var leader: (id: MemberID, stated: LeaderCandidacy?, stableSince: Instant)?
     /// Whether the last append has left this member without some of the committed entries.
     private var isCatchingUp = false
     /// By transferee. Outlasts terms, so that a member that keeps failing gets ever fewer chances.
@@ -108,7 +110,7 @@ struct LeaderChoice {
     private(set) var progressAt: Instant
     /// Whether this member has applied nothing for the time limit of a request, while another one
     /// leads and does better.
-    private(set) var isLeftBehind = false
+    private(set) var hasApplyStalled = false
     /// How long writes of the log take while they stay slow or one hangs; otherwise 0.
     private(set) var slowDiskMilliseconds: UInt64 = 0
 
@@ -118,11 +120,11 @@ struct LeaderChoice {
         progressAt = now
         periodEnd = now.advanced(byMilliseconds: Self.periodMilliseconds)
         stalls = StallMonitor(electionMilliseconds: settings.electionMilliseconds)
-        standing = Standing(priority: min(settings.leaderPriority, 0), isFit: true)
+        candidacy = LeaderCandidacy(priority: min(settings.leaderPriority, 0), isHealthy: true)
     }
 
     private var election: UInt64 { settings.electionMilliseconds }
-    /// How long a member must have been steady before it leads because of its priority.
+    /// How long a member must have been stable before it leads because of its priority.
     private var stableMilliseconds: UInt64 { 10 * election }
 
     // MARK: observations
@@ -147,13 +149,13 @@ struct LeaderChoice {
     mutating func receive(_ message: Message, leading term: Term?, at now: Instant) {
         if message.kind == .heartbeat {
             if leader?.id != message.from { leader = (message.from, nil, now) }
-            leader?.stated = Standing(message)
+            leader?.stated = LeaderCandidacy(message)
         } else if message.kind == .append {
             isCatchingUp = message.commit > (message.entries.last?.index ?? message.index)
-            if isCatchingUp { leader?.steadySince = now }
+            if isCatchingUp { leader?.stableSince = now }
         } else if message.kind == .snapshot {
             isCatchingUp = false
-            leader?.steadySince = now
+            leader?.stableSince = now
         }
         guard message.kind == .heartbeatResponse || message.kind == .appendResponse,
             message.term == term
@@ -161,24 +163,24 @@ struct LeaderChoice {
         lead(term)
         let place = followers.firstIndex { $0.id == message.from } ?? followers.count
         if place == followers.count {
-            followers.append(Follower(id: message.from, heardAt: now, steadySince: now))
+            followers.append(Follower(id: message.from, heardAt: now, stableSince: now))
         }
         followers[place].heardAt = now
         if message.kind == .appendResponse {
             if message.reject { return }
             followers[place].writes.finish(upTo: message.index.rawValue, at: now)
-        } else if followers[place].stated != Standing(message) {
-            followers[place].stated = Standing(message)
-            followers[place].steadySince = now
+        } else if followers[place].stated != LeaderCandidacy(message) {
+            followers[place].stated = LeaderCandidacy(message)
+            followers[place].stableSince = now
         }
     }
 
     /// Returns the messages, with this member's statement in heartbeats and their responses.
-    func addingStanding(to messages: [Message]) -> [Message] {
+    func addingCandidacy(to messages: [Message]) -> [Message] {
         var result = messages
         for place in result.indices
         where result[place].kind == .heartbeat || result[place].kind == .heartbeatResponse {
-            result[place].vote = standing.field
+            result[place].vote = candidacy.field
         }
         return result
     }
@@ -225,7 +227,7 @@ struct LeaderChoice {
             return (next, isStorageFull ? .fullDisk : .stall)
         }
         guard endsPeriod else { return nil }
-        let ready = replicatingVoters(raft, having: earlierCommit).filter { $0.standing.isFit }
+        let ready = replicatingVoters(raft, having: earlierCommit).filter { $0.candidacy.isHealthy }
         // If the successor needs this member's vote, that must reach the disk in time.
         let needsOwnVote = ready.count <= raft.confState.voters.count / 2
         if needsOwnVote, (writes.milliseconds ?? 0) > election / 2 { return nil }
@@ -252,7 +254,7 @@ struct LeaderChoice {
         for place in followers.indices {
             if let time = followers[place].writes.endPeriod(at: now) {
                 followers[place].keepsUp = time <= keepUpLimit
-                if time > keepUpLimit { followers[place].steadySince = now }
+                if time > keepUpLimit { followers[place].stableSince = now }
             }
             guard let own, let time = followers[place].writes.milliseconds else { continue }
             // A member whose writes take longer would hardly win an election.
@@ -263,15 +265,15 @@ struct LeaderChoice {
     }
 
     /// Recovering takes more than not being slow, or else a preferred member whose writes are near
-    /// the limit would keep taking the leadership and giving way.
+    /// the limit would keep taking the leadership and transferring it again.
     private mutating func checkRecovery(_ own: UInt64, _ now: Instant) {
-        guard let before = gaveWayMilliseconds else { return }
+        guard let before = slowTransferMilliseconds else { return }
         let isMuchQuicker = own < max(Self.recoveredMilliseconds, before / Self.slowFactor)
         recoveredWrites.record(isMuchQuicker, at: now)
         if !isMuchQuicker, own >= Self.slowMilliseconds {
             probationEnd = now.advanced(byMilliseconds: Self.probationMilliseconds)
         }
-        if recoveredWrites.isLasting || now >= probationEnd { gaveWayMilliseconds = nil }
+        if recoveredWrites.isLasting || now >= probationEnd { slowTransferMilliseconds = nil }
     }
 
     /// Updates what this member states and reports about itself.
@@ -279,14 +281,15 @@ struct LeaderChoice {
         let isWaiting = now >= progressAt.advanced(byMilliseconds: election)
         // By the change of the priority, the leader notices even the quickest restart.
         let isNew = now < startedAt.advanced(byMilliseconds: election)
-        standing = Standing(
+        candidacy = LeaderCandidacy(
             priority: isNew ? min(settings.leaderPriority, 0) : settings.leaderPriority,
-            isFit: !isStorageFull && !isWaiting && gaveWayMilliseconds == nil)
-        let isSlow = now < measuredUntil && (slowWrites.isLasting || gaveWayMilliseconds != nil)
-        if !standing.isFit || isSlow { leader?.steadySince = now }
+            isHealthy: !isStorageFull && !isWaiting && slowTransferMilliseconds == nil)
+        let isSlow =
+            now < measuredUntil && (slowWrites.isLasting || slowTransferMilliseconds != nil)
+        if !candidacy.isHealthy || isSlow { leader?.stableSince = now }
 
-        let hasFitLeader = leader.map { ($0.stated ?? .standard).isFit } ?? false
-        isLeftBehind = hasFitLeader && !isStorageFull && stalls.isApplyOverdue(now: now)
+        let hasHealthyLeader = leader.map { ($0.stated ?? .standard).isHealthy } ?? false
+        hasApplyStalled = hasHealthyLeader && !isStorageFull && stalls.isApplyOverdue(now: now)
 
         let waited = now.nanoseconds(since: oldestWrite ?? now) / 1_000_000
         let hanging = waited >= election ? waited : 0
@@ -301,8 +304,8 @@ struct LeaderChoice {
         let patience = 2 * election
         guard stalls.hasLedWithoutApplying(for: patience, now: now) else { return false }
         return followers.contains { follower in
-            follower.stated?.isFit == true && candidates.contains(follower.id)
-                && now >= follower.steadySince.advanced(byMilliseconds: patience)
+            follower.stated?.isHealthy == true && candidates.contains(follower.id)
+                && now >= follower.stableSince.advanced(byMilliseconds: patience)
         }
     }
 
@@ -323,7 +326,7 @@ struct LeaderChoice {
     {
         guard now >= nextSlowAttempt, let best = ready.first(where: { $0.quicker.isLasting })
         else { return nil }
-        gaveWayMilliseconds = writes.milliseconds
+        slowTransferMilliseconds = writes.milliseconds
         // Whoever sees the new leader must find the reason in the metrics.
         slowDiskMilliseconds = max(slowDiskMilliseconds, writes.milliseconds ?? 0)
         recoveredWrites = Streak()
@@ -338,8 +341,8 @@ struct LeaderChoice {
     private mutating func transferForPriority(_ now: Instant, among ready: [Follower]) -> Transfer?
     {
         let stable = stableMilliseconds
-        for follower in ready where follower.standing.priority > settings.leaderPriority {
-            guard claimAttempt(for: follower.id, since: follower.steadySince, wait: stable, now)
+        for follower in ready where follower.candidacy.priority > settings.leaderPriority {
+            guard claimAttempt(for: follower.id, since: follower.stableSince, wait: stable, now)
             else { continue }
             return (follower.id, .priority)
         }
@@ -349,20 +352,20 @@ struct LeaderChoice {
     /// A leader that runs etcd knows no priorities, so a preferred member asks it for a transfer.
     /// It waits longer than a leader would, because it cannot remember its own crashes.
     private mutating func requestForPriority(_ now: Instant, _ raft: RaftStatus) -> Transfer? {
-        guard settings.leaderPriority > 0, canReplaceEtcd(raft), let since = leader?.steadySince
+        guard settings.leaderPriority > 0, canReplaceEtcd(raft), let since = leader?.stableSince
         else { return nil }
         let wait = 2 * stableMilliseconds
         guard claimAttempt(for: raft.id, since: since, wait: wait, now) else { return nil }
-        leader?.steadySince = now
+        leader?.stableSince = now
         return (raft.id, .ownPriority)
     }
 
     private func canReplaceEtcd(_ raft: RaftStatus) -> Bool {
         guard let leader, leader.id == raft.leader, leader.stated == nil else { return false }
-        return standing.isFit && !isCatchingUp && raft.confState.voters.contains(raft.id)
+        return candidacy.isHealthy && !isCatchingUp && raft.confState.voters.contains(raft.id)
     }
 
-    /// Returns true, and counts an attempt, if the member has been steady for `wait` milliseconds,
+    /// Returns true, and counts an attempt, if the member has been stable for `wait` milliseconds,
     /// doubled for each recent attempt.
     private mutating func claimAttempt(
         for id: MemberID, since: Instant, wait: UInt64, _ now: Instant
@@ -374,7 +377,7 @@ struct LeaderChoice {
         attempts.attempted(after: wait, at: now)
         priorityAttempts[id] = attempts
         if let place = followers.firstIndex(where: { $0.id == id }) {
-            followers[place].steadySince = now
+            followers[place].stableSince = now
         }
         return true
     }

@@ -12,7 +12,7 @@ struct StallMonitor {
     private var applied: (index: LogIndex, since: Instant)?
     /// The oldest unfinished write whose entries the other members have committed within half an
     /// election timeout, and when this member noticed that.
-    private var overtaken: (number: UInt64, since: Instant)?
+    private var slowerThanQuorum: (number: UInt64, since: Instant)?
     /// The last tick at which this member did not lead.
     private var followedAt = Instant(nanoseconds: 0)
     /// The members to which a transfer has been attempted. Cleared when all candidates are in it.
@@ -32,9 +32,11 @@ struct StallMonitor {
         } else if applied?.index != index {
             applied = (index, now)
         }
-        if !leads || overtaken?.number ?? 0 < writes.first?.number ?? .max { overtaken = nil }
-        if overtaken == nil {
-            overtaken = writes.first { write in
+        if !leads || slowerThanQuorum?.number ?? 0 < writes.first?.number ?? .max {
+            slowerThanQuorum = nil
+        }
+        if slowerThanQuorum == nil {
+            slowerThanQuorum = writes.first { write in
                 now <= write.since.advanced(byMilliseconds: electionMilliseconds / 2)
                     && write.lastIndex.map { $0 <= committed } ?? false
             }.map { ($0.number, now) }
@@ -49,7 +51,9 @@ struct StallMonitor {
     /// would hardly succeed. The apply role gets as long as a request may take, because all members
     /// are equally busy with an expensive entry.
     func shouldTransferLeadership(now: Instant) -> Bool {
-        if let overtaken, now >= overtaken.since.advanced(byMilliseconds: electionMilliseconds) {
+        if let slowerThanQuorum,
+            now >= slowerThanQuorum.since.advanced(byMilliseconds: electionMilliseconds)
+        {
             return true
         }
         return hasLedWithoutApplying(for: requestMilliseconds, now: now)

@@ -113,6 +113,10 @@ package struct Applier {
                     return applyV3(request, at: entry.index, &replies)
                 }
                 v3.history.apply(change, at: entry.index, applied: v3.appliedIndex)
+                if change.compares, entry.index > v3.appliedIndex {
+                    v3.views.comparisons.add(ComparisonPoint(at: entry.index, v3, v2State))
+                    if let address = registry.take(request.id) { replies.add(address, .barrier) }
+                }
                 return .none
             case .other(LogVersion.testField, _) where v3.settings.serverVersion >= .etcd36:
                 return .none

@@ -187,6 +187,14 @@ package struct HistoryChange: Hashable {
     /// The last entry that the sender of `id` had applied.
     var known = LogIndex(0)
     var branch: HistoryBranch?
+    /// Whether the members compare their state as of this entry.
+    var compares = false
+
+    package static var comparison: HistoryChange {
+        var change = HistoryChange()
+        change.compares = true
+        return change
+    }
 
     package init(id: UInt64 = 0, known: LogIndex = 0, branch: HistoryBranch? = nil) {
         (self.id, self.known, self.branch) = (id, known, branch)
@@ -194,6 +202,7 @@ package struct HistoryChange: Hashable {
 
     package var request: InternalRaftRequest.Kind {
         var range = RangeRequest(key: .empty, rangeEnd: History.key)
+        range.keysOnly = compares
         range.minModRevision = Int64(clamping: id)
         range.maxModRevision = Int64(clamping: known.rawValue)
         if let branch {
@@ -209,6 +218,7 @@ extension HistoryChange {
     init?(_ range: RangeRequest) {
         guard range.key.isEmpty, range.rangeEnd == History.key else { return nil }
         self.init()
+        compares = range.keysOnly
         id = UInt64(clamping: range.minModRevision)
         known = LogIndex(UInt64(clamping: range.maxModRevision))
         guard range.countOnly else { return }
@@ -227,5 +237,5 @@ extension HistoryChange {
 
 extension Entry {
     /// False for changes of the membership, and for the empty entry of a new leader.
-    var hasRequest: Bool { kind == .normal && !data.isEmpty }
+    package var hasRequest: Bool { kind == .normal && !data.isEmpty }
 }

@@ -1,8 +1,11 @@
 //  Comparisons of hashes with peers that agree, differ, are slow or do not respond.
 
+import EtcdAuth
 import EtcdBackend
+import EtcdLease
 import EtcdMembership
 import EtcdProto
+import EtcdV2Store
 import Raft
 import RuntimeCore
 import Simulator
@@ -130,7 +133,7 @@ struct CorruptionCheckerTests {
     func noOwnHash() {
         var hashes = ScriptedHashes(own: [], others: [2: Self.hash(7)])
         let outcome = checkAtStart(&hashes, among: cluster)
-        #expect(throws: BootstrapError.self) { try outcome?.get() }
+        #expect(throws: InitialCorruptionCheck.Failure.self) { try outcome?.get() }
         #expect(check(&hashes, among: cluster).isEmpty)
         #expect(log.count(containing: "failed to get own hash kv") == 2)
         #expect(hashes.requested.isEmpty)
@@ -199,7 +202,7 @@ struct CorruptionCheckerTests {
         let fixture = ReplicaFixture(members: cluster)
         fixture.follow(2)
         fixture.replica.status.publish(term: 2, committed: 10)
-        var check = MajorityCheck(
+        var check = KeyComparison(
             periodMilliseconds: 1_000, handler: fixture.handler, logger: log.logger)
         _ = check.run(.wake, now: ManualClock.start.monotonic)
         for var round in rounds { round.run(&check) }
@@ -246,7 +249,7 @@ struct CorruptionCheckerTests {
             received.close()
             let fixture = ReplicaFixture(members: cluster, disk: disk)
             fixture.follow(2)
-            var check = MajorityCheck(
+            var check = KeyComparison(
                 periodMilliseconds: 1_000, handler: fixture.handler, logger: log.logger)
             _ = check.run(.wake, now: ManualClock.start.monotonic)
             var round = ScriptedHashes(own: [copied], others: others)
@@ -277,7 +280,7 @@ struct CorruptionCheckerTests {
     func afterSnapshot() {
         let fixture = ReplicaFixture(members: cluster)
         fixture.follow(2)
-        var check = MajorityCheck(
+        var check = KeyComparison(
             periodMilliseconds: 3_600_000, handler: fixture.handler, logger: log.logger)
         var hashes = ScriptedHashes(own: [Self.hash(7)], others: [2: Self.hash(7)])
         hashes.barriers += [.barrier, .barrier]
@@ -286,6 +289,53 @@ struct CorruptionCheckerTests {
         fixture.handler.v3.reader.compactionHashes.databaseReplaced()
         hashes.run(&check)
         #expect(log.count(containing: "agree with those of the majority") == 2)
+    }
+
+    @Test("other users, leases or v2 keys are logged, and are no damage")
+    func otherParts() {
+        func hash(users: UInt32?) -> HashKVResponse {
+            var hash = Self.hash(7, at: 1)
+            (hash.parts["leases"], hash.parts["users"]) = (1, users)
+            return hash
+        }
+        // etcd tells no parts.
+        let equal = ScriptedHashes(
+            own: [hash(users: 1)], others: [2: hash(users: 1), 3: hash(users: nil)])
+        #expect(!isOutvoted([equal]) && log.count(containing: "beside the v3 keys") == 0)
+        let other = ScriptedHashes(
+            own: [hash(users: 1)], others: [2: hash(users: 2), 3: hash(users: 2)])
+        #expect(!isOutvoted([other, other]) && log.count(containing: "beside the v3 keys") == 2)
+    }
+
+    @Test("a member reads its keys once for a comparison, and again for the next one")
+    func oneRead() throws {
+        let fixture = ReplicaFixture()
+        let (views, v2State) = (fixture.v3.views, fixture.replica.v2State)
+        var reads = 0
+        func parts(ofComparison index: UInt64) throws -> [String: UInt32] {
+            try views.comparisons.hash(
+                HashKVRequest(revision: 1, comparison: index), of: views.reader
+            ) {
+                reads += 1
+                return HashKVResponse()
+            }.parts
+        }
+        views.comparisons.add(ComparisonPoint(at: 5, fixture.v3, v2State))
+        for bucket in [Lessor.bucket, AuthStore.users] {
+            fixture.v3.backend.put(bucket, key: Bytes("12345678"), value: .empty)
+        }
+        _ = try v2State.change { store throws(V2Error) in
+            try store.create(
+                Bytes("/1/a"), isDirectory: false, value: Bytes("b"), unique: false,
+                expiration: nil,
+                now: ManualClock.start.wall)
+        }
+        views.comparisons.add(ComparisonPoint(at: 7, fixture.v3, v2State))
+        let first = try parts(ofComparison: 5)
+        #expect(try parts(ofComparison: 5) == first && reads == 1)
+        let second = try parts(ofComparison: 7)
+        #expect(reads == 2 && second.count == 3 && second.allSatisfy { first[$0.key] != $0.value })
+        #expect(try parts(ofComparison: 0).isEmpty && reads == 3)
     }
 
     private static let comparisons: [([MemberID: HashKVResponse], Int64, [MemberID], String)] = [

@@ -60,7 +60,7 @@ struct RepairTests {
             try disk.syncDirectory(directory.snapshots)
             disk.losePower()
             let damaged = try disk.contents(of: directory.database)
-            try files.note(damage)
+            try files.update { $0.damage = damage }
             var count = 0
             disk.intercept = { _ in
                 count += 1
@@ -107,7 +107,7 @@ struct RepairTests {
             if try Bootstrap.hasLog(directory, in: disk) {
                 #expect(files.record.damage == damage && !isDone)
             } else {
-                let recorded = try Rejoin.read(from: directory, in: disk)
+                let recorded = files.record.rejoin
                 #expect(recorded == rejoin && StoredDatabase.isMissing(in: directory, disk))
             }
         }

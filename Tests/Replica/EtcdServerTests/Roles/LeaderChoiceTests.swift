@@ -14,7 +14,7 @@ private final class Trio {
     /// By member; 0 if absent.
     var syncTicks: [MemberID: Int] = [:]
     /// By follower; one without a statement runs etcd.
-    var standings: [MemberID: Standing] = [:]
+    var standings: [MemberID: LeaderCandidacy] = [:]
     var silent: Set<MemberID> = []
     /// The ticks between two writes; `nil` for no writes.
     var writeInterval: Int? = 3
@@ -71,7 +71,9 @@ private final class Trio {
     }
 }
 
-private func fit(_ priority: Int8) -> Standing { Standing(priority: priority, isFit: true) }
+private func fit(_ priority: Int8) -> LeaderCandidacy {
+    LeaderCandidacy(priority: priority, isHealthy: true)
+}
 
 @Suite("Choice of the leader", .oneAtATime)
 struct LeaderChoiceTests {
@@ -80,11 +82,11 @@ struct LeaderChoiceTests {
 
     @Test("a statement survives its encoding", arguments: [-100, -1, 0, 100] as [Int8])
     func encoding(priority: Int8) {
-        for isFit in [true, false] {
-            let standing = Standing(priority: priority, isFit: isFit)
-            #expect(Standing(Message(.heartbeat, vote: standing.field)) == standing)
+        for isHealthy in [true, false] {
+            let standing = LeaderCandidacy(priority: priority, isHealthy: isHealthy)
+            #expect(LeaderCandidacy(Message(.heartbeat, vote: standing.field)) == standing)
         }
-        #expect(Standing(Message(.heartbeat)) == nil)
+        #expect(LeaderCandidacy(Message(.heartbeat)) == nil)
     }
 
     // MARK: slow disks
@@ -96,7 +98,7 @@ struct LeaderChoiceTests {
         let transfer = try #require(trio.transfer(within: 10))
         #expect(transfer.to == 3 && transfer.seconds >= 5)
         let heartbeat = try #require(bench.tick().sent.first { $0.kind == .heartbeat })
-        #expect(Standing(heartbeat)?.isFit == false)
+        #expect(LeaderCandidacy(heartbeat)?.isHealthy == false)
         #expect(bench.status.slowDiskMilliseconds == 200)
     }
 
@@ -127,10 +129,10 @@ struct LeaderChoiceTests {
         trio.syncTicks = [1: 2]
         try #require(trio.transfer(within: 10) != nil)
         trio.syncTicks = [:]
-        for isFit in [false, true] {
-            #expect(trio.transfer(within: isFit ? 6 : 4) == nil)
+        for isHealthy in [false, true] {
+            #expect(trio.transfer(within: isHealthy ? 6 : 4) == nil)
             let heartbeat = try #require(bench.tick().sent.first { $0.kind == .heartbeat })
-            #expect(Standing(heartbeat)?.isFit == isFit)
+            #expect(LeaderCandidacy(heartbeat)?.isHealthy == isHealthy)
         }
     }
 
@@ -149,7 +151,7 @@ struct LeaderChoiceTests {
         trio.silent = [3]
         trio.syncTicks = [1: 1_000]
         #expect(trio.transfer(within: 20) == nil)
-        #expect(!bench.status.isLeftBehind)
+        #expect(!bench.status.hasApplyStalled)
     }
 
     @Test("a leader whose apply role hangs gives way soon if a follower states that it keeps up")
@@ -160,19 +162,19 @@ struct LeaderChoiceTests {
     }
 
     @Test("a follower that hangs is left behind only by a fit leader", arguments: [true, false])
-    func leftBehind(isFit: Bool) {
+    func leftBehind(isHealthy: Bool) {
         let bench = ConsensusBench()
         bench.isWriting = false
         let entries = [Entry(term: 2, index: 2)]
         bench.receive(
             Message(.append, from: 2, term: 2, logTerm: 1, index: 1, entries: entries, commit: 2))
-        let field = Standing(priority: 0, isFit: isFit).field
+        let field = LeaderCandidacy(priority: 0, isHealthy: isHealthy).field
         for tick in 1...80 {
             bench.receive(Message(.heartbeat, from: 2, vote: field))
             bench.tick()
-            if tick == 60 { #expect(!bench.status.isLeftBehind) }
+            if tick == 60 { #expect(!bench.status.hasApplyStalled) }
         }
-        #expect(bench.status.isLeftBehind == isFit)
+        #expect(bench.status.hasApplyStalled == isHealthy)
         #expect(bench.status.slowDiskMilliseconds == 8_000)
     }
 
@@ -202,7 +204,7 @@ struct LeaderChoiceTests {
         trio.syncTicks = [3: 2]
         #expect(trio.transfer(within: 15) == nil)
         trio.syncTicks = [:]
-        trio.standings = [3: Standing(priority: 9, isFit: false)]
+        trio.standings = [3: LeaderCandidacy(priority: 9, isHealthy: false)]
         #expect(trio.transfer(within: 15) == nil)
         trio.standings = [3: fit(9)]
         for _ in 0..<3 {

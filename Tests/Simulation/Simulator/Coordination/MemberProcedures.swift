@@ -39,8 +39,10 @@ extension SimulatedCluster {
             monitor.isEtcd = member.release.program == .etcd
             process.procedures.versionMonitor = try SimulatedDriver(monitor, on: member, in: self)
         }
-        if plan.damage != nil {
-            let check = MajorityCheck(periodMilliseconds: period, handler: handler, logger: logger)
+        if plan.damage != nil || !plan.hasOneHistory && member.release.program == .etcdSwift {
+            let check = KeyComparison(
+                periodMilliseconds: plan.hasOneHistory ? period : 10_000, handler: handler,
+                logger: logger)
             try SimulatedDriver(check, on: member, in: self)
         }
         if plan.corruption.checksAtStart {
@@ -73,7 +75,9 @@ extension SimulatedCluster {
             [unowned self, unowned member, unowned process] isTransferred in
             if isHealed { return }
             try dispatchProcedures(of: member, process)
-            try checkers.oracle.checkState(of: process, member: member.number, "before a stop")
+            if plan.hasOneHistory {
+                try checkers.oracle.checkState(of: process, member: member.number, "before a stop")
+            }
             trace.add(time.now, member.number, "stops")
             occurrences[.gracefulStop] += 1
             if isTransferred { occurrences[.transferBeforeStop] += 1 }

@@ -3,6 +3,7 @@
 import EtcdMembership
 import EtcdProto
 import EtcdRequests
+import EtcdServer
 import EtcdStateMachine
 import Raft
 import RuntimeCore
@@ -28,8 +29,7 @@ extension SimulatedCluster {
         schedule(in: sender, at: sender.clock.time(of: deadline)) { try finish(.failed(.timeout)) }
 
         let (number, incarnation) = (sender.number, process.incarnation)
-        // A replacement may have the address of a lost member.
-        let target = members.lastIndex { urls.contains($0.peerURL) }
+        let target = machine(at: urls)?.number
         guard let target, let arrival = arrival(from: number, to: target) else { return }
         let reply: Respond = { [unowned self] response in
             guard let arrival = self.arrival(from: target, to: number) else { return }
@@ -42,7 +42,9 @@ extension SimulatedCluster {
             }
             agenda.plan(event, at: arrival)
         }
-        guard members[target].isRunning else {
+        guard
+            members[target].process?.replica.members.clusterID == process.replica.members.clusterID
+        else {
             return schedule(in: sender, at: arrival) {
                 try finish(.failed(.other("connection refused")))
             }
@@ -53,10 +55,10 @@ extension SimulatedCluster {
     }
 
     /// `nil` if the request or response is lost.
-    private func arrival(from: Int, to: Int) -> UInt64? {
+    func arrival(from: Int, to: Int) -> UInt64? {
         let delay = 1_000 * UInt64(20 + random.below(plan.latencyMicrosecondsMax))
         let arrival = network.arrival(
-            from: members[from].id, to: members[to].id, at: time.now + delay,
+            from: members[from], to: members[to], at: time.now + delay,
             isLost: plan.lossOneIn > 0 && random.oneIn(plan.lossOneIn))
         if arrival == nil { occurrences[.lostPeerQuery] += 1 }
         return arrival
@@ -75,7 +77,7 @@ extension SimulatedCluster {
                 case .failure(let error): try respond(.failed(error))
                 }
             }
-        case .hash(_, let revision, _):
+        case .hash(_, let request, _):
             occurrences[.peerHash] += 1
             let address = process.procedures.address { reply in
                 switch reply {
@@ -84,7 +86,6 @@ extension SimulatedCluster {
                 default: throw Violation(description: "the reply to a hash is \(reply)")
                 }
             }
-            let request = HashKVRequest(revision: revision)
             if let error = process.handler.maintenance.hashKV(request, address: address) {
                 try respond(.failed(error))
             }

@@ -33,7 +33,7 @@ final class SimulatedDamage {
 
     private func isServing(_ member: SimulatedMember) -> Bool {
         guard let process = member.process else { return false }
-        return process.isPublished && member.repair.state == .sound
+        return member.isServing && member.start?.local.isRepairing == false
             && process.replica.status.damage == nil
     }
 
@@ -41,7 +41,7 @@ final class SimulatedDamage {
         cluster.after(UInt64(100 + random.below(1_500)) * 1_000_000) { [self] in
             let serving = cluster.members.filter(isServing)
             affected.removeAll { url in serving.contains { $0.peerURL == url && $0.hasSoundFiles } }
-            let unsound = cluster.members.filter { !$0.isRetired && $0.repair.state != .sound }
+            let unsound = cluster.members.filter { $0.start?.local.isRepairing == true }
             let busy = Set(affected + unsound.map(\.peerURL))
             let choices = serving.filter { !busy.contains($0.peerURL) }
             let limit = max(1, cluster.plan.memberCount / 2)
@@ -75,10 +75,10 @@ final class SimulatedDamage {
             try cluster.crash(member, restartAfter: UInt64(1 + random.below(1_000)) * 1_000_000)
         }
         // Only a running member can heal its log without a majority of others.
-        member.repair.mayNeedOperator =
+        member.damage.mayNeedOperator =
             isSmall && (!member.isRunning || cluster.plan.damage?.isOnlyFault == false)
         affected.append(member.peerURL)
-        member.repair.wasDamaged = true
+        member.damage.wasDamaged = true
         member.process?.mayBeDamaged = true
         if let older { rollBack(member, to: older) } else { damageSector(of: member) }
     }
@@ -112,7 +112,7 @@ final class SimulatedDamage {
         if cluster.plan.memberCount == 1, target.kind == .damagedDatabase,
             !RepairFiles(Self.directory, in: disk).rebuilds(after: StorageDamage(.database, ""))
         {
-            member.repair.mayNeedOperator = true
+            member.damage.mayNeedOperator = true
         }
         var bytes = Array(disk[path]![sector])
         let kind = any(of: [Occurrence.flippedBit, .zeroedSector, .misdirected, .unreadableSector])

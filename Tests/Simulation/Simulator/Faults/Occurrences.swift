@@ -36,7 +36,6 @@ package enum Occurrence: String, Sendable, CaseIterable {
     case leaseRequestToDeposedLeader = "lease requests to a leader that was deposed in a pause"
     case peerHash = "hashes for a corruption check"
     case comparedCompaction = "compactions that all members have compared"
-    case rejectedCopy = "copies of a running member that would be kept out"
     case gracefulStop = "graceful stops"
     case transferBeforeStop = "transfers of leadership before a stop"
     case lostDisk = "lost disks"
@@ -67,11 +66,39 @@ package enum Occurrence: String, Sendable, CaseIterable {
     case crashInRepair = "crashes inside a repair"
     case agreedWithMajority = "comparisons with the majority"
 
-    /// Returns those of ordinary runs, or those that only runs with `--damage` have.
-    package static func all(ofDamage: Bool) -> [Occurrence] {
-        let ordinary = allCases.prefix { $0 != .flippedBit }
-        return Array(ofDamage ? allCases.dropFirst(ordinary.count) : ordinary)
+    case missingVolume = "boots without the volume"
+    case emptiedDirectory = "emptied directories"
+    case copiedDirectory = "copied directories"
+    case olderDirectory = "directories that were put back"
+    case restoredBackup = "restored backups"
+    case copiedDatabase = "databases that were copied in"
+    case forcedCluster = "starts with --force-new-cluster left set"
+    case outdatedList = "outdated lists of members"
+    case renaming = "changed names"
+    case move = "changed addresses"
+    case brokenFile = "broken files"
+    case formationWithAuto = "clusters formed with auto"
+    case recoveryByItself = "clusters that recovered by themselves"
+    case followedStep = "steps that the operator followed"
+
+    /// Returns those that runs of this kind have.
+    package static func all(of kind: RunKind) -> [Occurrence] {
+        let (ordinary, rest) = (
+            allCases.prefix { $0 != .flippedBit }, allCases.drop { $0 != .flippedBit }
+        )
+        return switch kind {
+        case .ordinary: Array(ordinary)
+        case .damage: Array(rest.prefix { $0 != .missingVolume })
+        case .operator: Array(rest.drop { $0 != .missingVolume })
+        }
     }
+}
+
+/// The raw value is the option of `etcd-sim`.
+package enum RunKind: String, Sendable {
+    case ordinary = ""
+    case damage = "--damage"
+    case `operator` = "--operator"
 }
 
 /// How often each `Occurrence` has happened.

@@ -11,7 +11,7 @@ extension SimulatedCluster {
         guard plan.reportsRefusals else { return }
         for peer in members where peer !== member {
             reportRefusals(by: member, to: peer) { [unowned self, unowned member, unowned peer] in
-                !member.isRunning && network.connects(member.id, peer.id)
+                !member.isRunning && network.connects(member, peer)
             }
         }
     }
@@ -27,9 +27,8 @@ extension SimulatedCluster {
             trace.add(time.now, leader.number, "is reset and refuses m\(peer.number)")
             reportRefusals(by: leader, to: peer) { [unowned self] in time.now < end && !isHealed }
             guard cutsLinks else { continue }
-            let (one, other) = (leader.id, peer.id)
-            network.cutBoth(one, other)
-            agenda.plan(.action { [unowned self] in network.mend(one, other) }, at: end)
+            network.cutBoth(leader, peer)
+            agenda.plan(.action { [unowned self] in network.mend(leader, peer) }, at: end)
         }
     }
 

@@ -12,6 +12,8 @@ struct SimulatedHost {
     let clock: SimulatedClock
     /// Returns the end of the last pause; `nil` if the process has ended.
     let pausedUntil: () -> UInt64?
+    /// Called after each step of a procedure; returns false if the process has crashed in it.
+    var survivesStep: () throws -> Bool = { true }
 
     func after(_ nanoseconds: UInt64, _ action: @escaping () throws -> Void) {
         cluster.after(nanoseconds) {
@@ -40,6 +42,7 @@ struct SimulatedHost {
     ) throws {
         var procedure = procedure
         let step = procedure.run(event, now: clock.monotonic())
+        guard try survivesStep() else { return }
         if case .finish(let outcome) = step { return try done(outcome) }
         let resume: Action<Body.Event> = { [procedure] in
             try drive(procedure, $0, perform: perform, done: done)

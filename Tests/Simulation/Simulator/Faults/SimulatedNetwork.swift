@@ -1,13 +1,16 @@
-//  The links between members, which partitions cut.
+//  The links between machines, which partitions cut.
 
-import Raft
 import RuntimeCore
 
 /// The working links, and the delivery times of messages.
 struct SimulatedNetwork {
     private struct Link: Hashable {
-        let from: MemberID
-        let to: MemberID
+        let from: Int
+        let to: Int
+
+        init(from: SimulatedMember, to: SimulatedMember) {
+            (self.from, self.to) = (from.number, to.number)
+        }
     }
 
     private var random: RandomSource
@@ -18,7 +21,9 @@ struct SimulatedNetwork {
     init(random: RandomSource) { self.random = random }
 
     /// `nil` if the message is lost.
-    mutating func arrival(from: MemberID, to: MemberID, at time: UInt64, isLost: Bool) -> UInt64? {
+    mutating func arrival(from: SimulatedMember, to: SimulatedMember, at time: UInt64, isLost: Bool)
+        -> UInt64?
+    {
         let link = Link(from: from, to: to)
         if isLost || cut.contains(link) { return nil }
         // Messages of the pipeline can overtake the stream.
@@ -28,20 +33,22 @@ struct SimulatedNetwork {
         return arrival
     }
 
-    mutating func cutBoth(_ a: MemberID, _ b: MemberID) {
+    mutating func cutBoth(_ a: SimulatedMember, _ b: SimulatedMember) {
         cut.insert(Link(from: a, to: b))
         cut.insert(Link(from: b, to: a))
     }
 
-    mutating func cutOneWay(from: MemberID, to: MemberID) { cut.insert(Link(from: from, to: to)) }
+    mutating func cutOneWay(from: SimulatedMember, to: SimulatedMember) {
+        cut.insert(Link(from: from, to: to))
+    }
     mutating func heal() { cut.removeAll() }
 
-    mutating func mend(_ a: MemberID, _ b: MemberID) {
+    mutating func mend(_ a: SimulatedMember, _ b: SimulatedMember) {
         cut.subtract([Link(from: a, to: b), Link(from: b, to: a)])
     }
 
     /// Whether requests and responses between the members can arrive.
-    func connects(_ a: MemberID, _ b: MemberID) -> Bool {
+    func connects(_ a: SimulatedMember, _ b: SimulatedMember) -> Bool {
         !cut.contains(Link(from: a, to: b)) && !cut.contains(Link(from: b, to: a))
     }
 }

@@ -1,6 +1,8 @@
 //  The responses of the cluster to a newcomer, and the checks of the changes that it requests.
 
 import EtcdAdmission
+import EtcdAuth
+import EtcdDataDirectory
 import EtcdMembership
 import EtcdProto
 import EtcdRequests
@@ -16,45 +18,120 @@ final class JoinEndpoints {
     /// The five seconds of `ClusterView`, by a clock that is as fast as any of a run.
     private static let silenceNanoseconds: UInt64 = 4_750_000_000
 
-    /// The newcomer, once it is a member.
-    var local: SimulatedMember?
-    /// The members to which the newcomer cannot connect, and those that cannot connect to it.
-    var hidden: Set<MemberID> = []
-    var blocked: Set<MemberID> = []
-    /// The member that `--replace` names.
-    var named: MemberID?
-
     private unowned let cluster: SimulatedCluster
-    private let plan: JoiningPlan
+    private unowned let local: SimulatedMember
+    private let host: SimulatedHost
     private let calls: SimulatedCalls
     private var random: RandomSource
     private var endpoint: SimulatedMember?
-    /// For how long the named member had really been silent at the last survey.
-    private var silence: UInt64 = 0
+    /// For how long each member had really been silent at the last survey.
+    private var silence: [MemberID: UInt64] = [:]
 
-    init(plan: JoiningPlan, cluster: SimulatedCluster, random: RandomSource, portNumber: Int = 990)
-    {
-        self.plan = plan
-        self.cluster = cluster
-        self.random = random
-        calls = SimulatedCalls(portNumber: portNumber, cluster: cluster)
+    init(of member: SimulatedMember, in host: SimulatedHost) {
+        (cluster, local, self.host, random) = (host.cluster, member, host, member.random.split())
+        calls = SimulatedCalls(portNumber: 900 + member.number, cluster: host.cluster)
     }
 
-    static func clientURL(_ number: Int) -> String { "http://m\(number):2379" }
-
-    func connect(to url: String) {
-        endpoint = cluster.members.first { Self.clientURL($0.number) == url }
+    private func connect(_ newcomer: Newcomer, attempt: Int, known: [String] = []) {
+        let urls = try? newcomer.endpoints(attempt: attempt, known: known, own: [local.clientURL])
+        endpoint = cluster.members.first { $0.clientURL == urls?.first }
     }
 
     private func link(to member: SimulatedMember) -> PeerLink {
         let outbound =
-            member.isResponsive && !hidden.contains(member.id)
-            && (local.map { cluster.network.connects($0.id, member.id) } ?? true)
-        return PeerLink(outbound: outbound, inbound: outbound && !blocked.contains(member.id))
+            member.isResponsive && !local.hidden.contains(member.number)
+            && cluster.network.connects(local, member)
+        return PeerLink(
+            outbound: outbound, inbound: outbound && !local.blocked.contains(member.number))
     }
 
+    /// The client ports of a member are closed until it serves. Runs with one history ignore that,
+    /// because a cluster without a leader may have closed them only after a restart.
     private var reachableEndpoint: SimulatedMember? {
-        endpoint.flatMap { link(to: $0).outbound ? $0 : nil }
+        endpoint.flatMap {
+            link(to: $0).outbound && ($0.isServing || cluster.plan.hasOneHistory) ? $0 : nil
+        }
+    }
+
+    private var isRefused: Bool { cluster.plan.hasUsers && !local.hasLogin }
+
+    // MARK: procedures
+
+    func checkLogin(at urls: [String], _ done: @escaping SimulatedHost.Action<Admission.Event>) {
+        let works = cluster.members.contains {
+            urls.contains($0.clientURL) && $0.isServing && link(to: $0).outbound
+        }
+        host.after(latency()) { [isRefused] in
+            try done(works && !isRefused ? .done : .failed(BootstrapError(description: "no login")))
+        }
+    }
+
+    func join(
+        as newcomer: Newcomer, _ member: LocalMember,
+        _ done: @escaping SimulatedHost.Action<Admission.Event>
+    ) throws {
+        try host.drive(JoinProcedure(newcomer, member)) { [self] query, respond in
+            func reply<Value>(_ event: @escaping (Value) -> JoinProcedure.Event) -> Response<Value>
+            {
+                { result in
+                    switch result {
+                    case .success(let value): try respond(event(value))
+                    case .failure(let error): try respond(.failed(JoinFailure(error)))
+                    }
+                }
+            }
+            switch query {
+            case .connect(let attempt):
+                connect(newcomer, attempt: attempt)
+                try respond(.done)
+            case .survey: survey(reply { .survey($0) })
+            case .checkRelease: host.after(latency()) { try respond(.done) }
+            case .remove(let id): try remove(id, reply { _ in .done })
+            case .add(let isLearner):
+                let clusterID = endpoint?.process?.replica.members.clusterID ?? 0
+                add(
+                    newcomer.peerURLs, isLearner: isLearner,
+                    reply { members in
+                        .added(
+                            members.first { $0.peerURLs == newcomer.peerURLs }!,
+                            RunningCluster(members: members, clusterID: clusterID))
+                    })
+            case .readLeaderless: try respond(.leaderless(clusterWithoutLeader))
+            }
+        } done: { outcome in
+            switch outcome {
+            case .success(let entry): try done(.joined(entry))
+            case .failure(let error): try done(.failed(error))
+            }
+        }
+    }
+
+    func promote(_ procedure: PromotionProcedure) throws {
+        try host.drive(procedure) { [self] query, respond in
+            func reply<Value>(_ event: @escaping (Value) -> PromotionProcedure.Event) -> Response<
+                Value
+            > {
+                { result in
+                    switch result {
+                    case .success(let value): try respond(event(value))
+                    case .failure(let error):
+                        try respond(.failed(error.text, JoinFailure(error).obstacle))
+                    }
+                }
+            }
+            switch query {
+            case .connect(let attempt, let known):
+                connect(local.settings.newcomer, attempt: attempt, known: known)
+                try respond(.done)
+            case .status: status(reply { .status($0) })
+            case .survey: survey(reply { .survey($0) })
+            case .remove(let id): try remove(id, reply { _ in .done })
+            case .promote(let id):
+                cluster.occurrences[.promotion] += 1
+                promote(id, reply { _ in .done })
+            case .progress: break
+            }
+        }
     }
 
     private func latency() -> UInt64 {
@@ -62,66 +139,70 @@ final class JoinEndpoints {
     }
 
     private func respond<Value>(
-        _ result: Result<Value, ServerError>, in host: SimulatedHost,
-        _ response: @escaping Response<Value>
+        _ result: Result<Value, ServerError>, _ response: @escaping Response<Value>
     ) {
         host.after(latency()) { try response(result) }
     }
 
     // MARK: reads
 
-    func status(in host: SimulatedHost, _ response: @escaping Response<StatusResponse>) {
+    private func status(_ response: @escaping Response<StatusResponse>) {
+        if isRefused { return respond(.failure(.auth(.userEmpty)), response) }
         let status = reachableEndpoint?.process.map {
             StatusResponse(
                 leader: $0.replica.status.leader.rawValue,
                 raftIndex: $0.replica.status.committed.rawValue)
         }
-        respond(status.map { .success($0) } ?? .failure(.stopped), in: host, response)
+        respond(status.map { .success($0) } ?? .failure(.stopped), response)
     }
 
-    var clusterWithoutLeader: RunningCluster? {
+    private var clusterWithoutLeader: RunningCluster? {
         guard let replica = reachableEndpoint?.process?.replica, replica.status.leader == .none
         else { return nil }
-        return RunningCluster(members: replica.members.list, clusterID: cluster.clusterID)
+        return RunningCluster(members: replica.members.list, clusterID: replica.members.clusterID)
     }
 
-    func survey(in host: SimulatedHost, _ response: @escaping Response<JoinSurvey>) {
+    private func survey(_ response: @escaping Response<JoinSurvey>) {
         guard let endpoint = reachableEndpoint else {
-            return respond(.failure(.stopped), in: host, response)
+            return respond(.failure(.stopped), response)
         }
+        if isRefused { return respond(.failure(.auth(.userEmpty)), response) }
         calls.send(to: endpoint, { $0.reads.linearizableBarrier(address: $1) }) { [self] result in
             if case .failure(let error) = result {
-                return respond(.failure(error), in: host, response)
+                return respond(.failure(error), response)
             }
             guard let replica = endpoint.process?.replica else {
-                return respond(.failure(.stopped), in: host, response)
+                return respond(.failure(.stopped), response)
             }
-            let (members, leader) = (replica.members.list, replica.status.leader)
-            host.after(latency()) { [self] in observe(members, leader, in: host, response) }
+            let known = RunningCluster(
+                members: replica.members.list, clusterID: replica.members.clusterID)
+            host.after(latency()) { [self, leader = replica.status.leader] in
+                observe(known, leader, response)
+            }
         }
     }
 
     /// Completes a survey with the reports and the links.
     private func observe(
-        _ members: [Member], _ leader: MemberID, in host: SimulatedHost,
-        _ response: @escaping Response<JoinSurvey>
+        _ known: RunningCluster, _ leader: MemberID, _ response: @escaping Response<JoinSurvey>
     ) {
-        var survey = JoinSurvey(
-            time: host.clock.now().monotonic,
-            cluster: RunningCluster(members: members, clusterID: cluster.clusterID), leader: leader)
-        for member in members.compactMap({ cluster.member($0.id) }) {
+        let (members, host) = (known.members, host)
+        var survey = JoinSurvey(time: host.clock.now().monotonic, cluster: known, leader: leader)
+        for listed in members {
+            guard let member = cluster.machine(at: listed.peerURLs), member.id == listed.id,
+                member !== local, member.process?.replica.members.clusterID == known.clusterID
+            else { continue }
             let link = link(to: member)
             survey.links[member.id] = link
             guard link.outbound, let received = member.process?.received else { continue }
             let bytes = cluster.plan.mutation == .reportsNoTraffic ? [:] : received
-            survey.reports[member.id] = PeerReport(
+            survey.reports[member.id] = PeerTraffic(
                 member: member.id, receivedBytes: bytes.mapValues { Double($0.bytes) })
         }
-        silence = 0
-        if let named, survey.reports[named] == nil,
-            let leader = cluster.member(survey.leader)?.process
-        {
-            silence = cluster.time.now - (leader.received[named]?.time ?? 0)
+        silence = [:]
+        for id in members.map(\.id) where survey.reports[id] == nil {
+            guard let leader = cluster.member(survey.leader)?.process else { break }
+            silence[id] = cluster.time.now - (leader.received[id]?.time ?? 0)
         }
         // A connection to a machine that is down fails at once, or by a timeout.
         let waits = survey.reports.count < members.count && random.oneIn(4)
@@ -134,58 +215,59 @@ final class JoinEndpoints {
 
     // MARK: changes
 
-    func add(
-        _ peerURLs: [String], in host: SimulatedHost, _ response: @escaping Response<[Member]>
+    private func add(
+        _ peerURLs: [String], isLearner: Bool, _ response: @escaping Response<[Member]>
     ) {
         let voters = reachableEndpoint?.process?.replica.members.list.filter { !$0.isLearner } ?? []
         let isDown = voters.contains { cluster.member($0.id)?.isRunning != true }
-        if plan.isStrict, isDown || !cluster.isHealed && random.oneIn(2) {
-            return respond(.failure(.unhealthyCluster), in: host, response)
+        if cluster.plan.isStrict, isDown || !cluster.isHealed && random.oneIn(2) {
+            return respond(.failure(.unhealthyCluster), response)
         }
-        let isLearner = cluster.plan.mutation != .joinsAsVoter
-        change("adds itself", at: reachableEndpoint, in: host, response) {
+        let isLearner = isLearner && cluster.plan.mutation != .joinsAsVoter
+        change("adds itself", at: reachableEndpoint, response) {
             $0.cluster.addMember(peerURLs: peerURLs, isLearner: isLearner, address: $1).map(\.id)
         }
     }
 
-    func remove(_ id: MemberID, in host: SimulatedHost, _ response: @escaping Response<[Member]>)
+    private func remove(_ id: MemberID, _ response: @escaping Response<[Member]>)
         throws
     {
-        // The entry of an earlier start has no member.
-        if let member = cluster.member(id) {
-            guard id == named, silence >= Self.silenceNanoseconds else {
+        // The entry of an earlier start has no machine, or this one.
+        if let member = cluster.member(id), member !== local, cluster.plan.hasOneHistory {
+            let isNamed = [member.name, "\(id)"].contains(local.settings.newcomer.replaces)
+            guard isNamed, silence[id] ?? 0 >= Self.silenceNanoseconds else {
                 throw Violation(
                     description: "the newcomer removes m\(member.number), "
-                        + (id == named
-                            ? "which was running \(silence / 1_000_000)ms before the last survey"
+                        + (isNamed
+                            ? "which ran \((silence[id] ?? 0) / 1_000_000)ms before the survey"
                             : "which --replace does not name"))
             }
             cluster.occurrences[.replacement] += 1
         }
-        change("removes \(id)", at: reachableEndpoint, in: host, response) {
+        change("removes \(id)", at: reachableEndpoint, response) {
             $0.cluster.removeMember(id, address: $1)
         }
     }
 
-    func promote(_ id: MemberID, in host: SimulatedHost, _ response: @escaping Response<[Member]>) {
+    private func promote(_ id: MemberID, _ response: @escaping Response<[Member]>) {
         if cluster.plan.mutation == .promotesNothing {
-            return respond(.success([]), in: host, response)
+            return respond(.success([]), response)
         }
         // The endpoint forwards the request to its leader.
         let leader = reachableEndpoint.flatMap { endpoint in
             endpoint.process.flatMap { cluster.member($0.replica.status.leader) }
-                .flatMap { cluster.network.connects(endpoint.id, $0.id) ? $0 : nil }
+                .flatMap { cluster.network.connects(endpoint, $0) ? $0 : nil }
         }
-        change("promotes itself", at: leader, in: host, response) {
+        change("promotes itself", at: leader, response) {
             $0.cluster.promoteMember(id, address: $1)
         }
     }
 
     private func change(
-        _ action: String, at member: SimulatedMember?, in host: SimulatedHost,
-        _ response: @escaping Response<[Member]>, _ request: @escaping SimulatedCalls.Request
+        _ action: String, at member: SimulatedMember?, _ response: @escaping Response<[Member]>,
+        _ request: @escaping SimulatedCalls.Request
     ) {
-        guard let member else { return respond(.failure(.stopped), in: host, response) }
+        guard let member else { return respond(.failure(.stopped), response) }
         cluster.trace.add(cluster.time.now, member.number, "the newcomer \(action)")
         calls.send(to: member, request) { [self] result in
             var members: [Member] = []
@@ -194,15 +276,18 @@ final class JoinEndpoints {
                 try checkQuorum(of: members, after: action)
             }
             let isLost = !cluster.isHealed && random.oneIn(5)
-            respond(isLost ? .failure(.timeout) : result.map { _ in members }, in: host, response)
+            respond(isLost ? .failure(.timeout) : result.map { _ in members }, response)
         }
     }
 
     /// Most voters must have their data, so that the cluster can go on without the newcomer's help.
     private func checkQuorum(of members: [Member], after action: String) throws {
         let voters = members.filter { !$0.isLearner }
-        let intact = voters.count { cluster.member($0.id)?.isRetired == false }
-        if intact > voters.count / 2 { return }
+        let intact = voters.count {
+            cluster.member($0.id).map { !$0.isRetired && $0 !== local } == true
+                || $0.id == local.id && local.isRunning
+        }
+        if intact > voters.count / 2 || !cluster.plan.hasOneHistory { return }
         throw Violation(
             description: "the newcomer \(action), and only \(intact) of \(voters.count) voters "
                 + "have data")

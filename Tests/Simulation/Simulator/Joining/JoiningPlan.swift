@@ -14,23 +14,20 @@ struct JoiningPlan: Sendable {
     var purpose: Purpose
     /// The newcomer has the peer URL of the lost member.
     var takesAddress = false
-    /// The cluster adds no member while a voter is down or has just connected, as etcd does.
-    var isStrict = false
     /// The newcomer starts before the members have published their names.
     var isEarly = false
 
     /// Returns `nil` for a run without a newcomer.
     static func draw(_ random: inout RandomSource, for plan: SimulationPlan) -> JoiningPlan? {
         switch plan.mutation {
-        case .reportsNoTraffic?: return JoiningPlan(purpose: .mistake, isStrict: true)
+        case .reportsNoTraffic?: return JoiningPlan(purpose: .mistake)
         case .countsSurveyAsSilence?: return JoiningPlan(purpose: .replacement, takesAddress: true)
         case .joinsAsVoter?: return JoiningPlan(purpose: .replacement)
         case .promotesNothing?: return JoiningPlan(purpose: .addition)
         case nil where plan.releases.kind != .mixed && random.oneIn(5):
             let purpose = [Purpose.addition, .replacement, .replacement, .mistake][random.below(4)]
             return JoiningPlan(
-                purpose: purpose, takesAddress: purpose == .replacement && random.oneIn(3),
-                isStrict: random.oneIn(3))
+                purpose: purpose, takesAddress: purpose == .replacement && random.oneIn(3))
         default: return nil
         }
     }
@@ -47,5 +44,5 @@ struct JoiningPlan: Sendable {
         plan.kv.pauseMilliseconds = max(plan.kv.pauseMilliseconds, 200)
     }
 
-    var summary: String { " join=\(purpose) sameAddress=\(takesAddress) strict=\(isStrict)" }
+    var summary: String { " join=\(purpose) sameAddress=\(takesAddress)" }
 }

@@ -101,18 +101,17 @@ extension SimulatedMember {
             throw BootstrapError(description: "\(error)")
         }
     }
+}
 
+extension SimulatedMember.Process {
     func keepUnknownBucket(_ rows: [Bytes: Bytes]) throws(BootstrapError) {
-        guard let process else { return }
         do throws(BackendError) {
-            process.unknownBucket = try UnknownBucket(rows, in: process.v3State.backend)
+            unknownBucket = try UnknownBucket(rows, in: v3State.backend)
         } catch {
             throw BootstrapError(description: "\(error)")
         }
     }
-}
 
-extension SimulatedMember.Process {
     /// Keeps the records of a received database, which is in use by now.
     func replaceUnknownBucket(by rows: [Bytes: Bytes]) {
         unknownBucket?.replace(by: rows)

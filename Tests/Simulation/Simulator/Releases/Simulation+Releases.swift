@@ -27,7 +27,7 @@ extension Simulation {
 
     /// Whether all members run, and one of them leads.
     private var hasStarted: Bool {
-        leader != nil && cluster.members.allSatisfy { $0.isRunning || $0.isRetired }
+        leader != nil && cluster.hasStarted(\.isRunning)
     }
 
     private var leader: SimulatedMember? {

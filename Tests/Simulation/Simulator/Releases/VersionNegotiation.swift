@@ -13,7 +13,7 @@ extension SimulatedCluster {
     func checkVersions() {
         for member in running {
             guard let process = member.process else { continue }
-            for peer in running where network.connects(member.id, peer.id) {
+            for peer in running where network.connects(member, peer) {
                 process.connectivity.note(peer)
             }
             if cancelsDowngrades, process.replica.status.raftState == .leader,

@@ -7,7 +7,7 @@ struct AddressRules {
     ]
 
     let settings: Settings
-    let member: LocalMember
+    let member: ConfiguredMember
     let findings: ConfigFindings
 
     /// Returns the URLs that this member advertises.

@@ -4,7 +4,7 @@ struct ClusterRules {
     typealias ClusterEntry = ServerConfig.ClusterEntry
 
     let settings: Settings
-    let member: LocalMember
+    let member: ConfiguredMember
     /// The peer URLs that this member advertises.
     let peerURLs: [ConfigURL]
     let findings: ConfigFindings

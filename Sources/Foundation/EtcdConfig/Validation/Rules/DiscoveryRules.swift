@@ -8,7 +8,7 @@ struct DiscoveryRules {
     ]
 
     let settings: Settings
-    let member: LocalMember
+    let member: ConfiguredMember
     let findings: ConfigFindings
 
     func check() {

@@ -2,7 +2,7 @@
 
 struct JoinRules {
     let settings: Settings
-    let member: LocalMember
+    let member: ConfiguredMember
     /// The peer URLs that this member advertises.
     let peerURLs: [ConfigURL]
     let findings: ConfigFindings

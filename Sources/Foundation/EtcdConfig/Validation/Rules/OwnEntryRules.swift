@@ -5,7 +5,7 @@ struct OwnEntryRules {
     typealias ClusterEntry = ServerConfig.ClusterEntry
 
     let settings: Settings
-    let member: LocalMember
+    let member: ConfiguredMember
     /// The peer URLs that this member advertises.
     let peerURLs: [ConfigURL]
     let findings: ConfigFindings

@@ -3,7 +3,7 @@
 
 struct SourceRules {
     let settings: Settings
-    let member: LocalMember
+    let member: ConfiguredMember
     let findings: ConfigFindings
 
     /// - Parameter invalidVariables: the entries of the environment without `=`.

@@ -1,0 +1,47 @@
+//  Checks whether a member can use the data directory.
+
+package import EtcdDataDirectory
+import Glibc
+package import Logging
+import RuntimeCore
+package import RuntimePosix
+
+package enum DirectoryAccess {
+    /// Creates the directory if it is missing, and warns about permissions and unknown files.
+    package static func run(_ directory: DataDirectory, in files: PosixFileSystem, logger: Logger)
+        throws(BootstrapError)
+    {
+        do throws(FileError) {
+            try files.createDirectory(directory.root, permissions: 0o700)
+            if let info = try files.info(directory.root), info.permissions & 0o077 != 0 {
+                logger.warning(
+                    "check file permission: other users can access the data directory",
+                    metadata: [
+                        "dir": "\(directory.root)", "recommended": "chmod 700 \(directory.root)",
+                    ])
+            }
+            let names = try files.list(directory.root)
+            if names.contains("member"), names.contains("proxy") {
+                throw FileError(
+                    kind: .other, operation: "check", path: directory.root,
+                    reason: "invalid datadir; both member and proxy directories exist. Remove "
+                        + "the directory proxy, which holds no keys, only the URLs of members")
+            }
+            for name in names where !["member", "proxy", "fixtures", "lost+found"].contains(name) {
+                logger.warning(
+                    "found invalid file under data directory",
+                    metadata: ["filename": "\(name)", "data-dir": "\(directory.root)"])
+            }
+            let probe = "\(directory.root)/.touch"
+            try files.open(probe, .replace, permissions: 0o600).close()
+            try files.remove(probe)
+        } catch {
+            let advice =
+                error.reason == String(cString: strerror(EROFS))
+                ? "; allow it with ReadWritePaths= in the systemd unit, or mount a volume there"
+                : ""
+            throw BootstrapError(
+                description: "cannot access data directory \(directory.root): \(error)\(advice)")
+        }
+    }
+}

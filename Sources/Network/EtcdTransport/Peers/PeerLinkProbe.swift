@@ -1,0 +1,110 @@
+//  Tests the connections between a cluster and a process that is not a member yet.
+
+package import EtcdHTTPClient
+package import EtcdHTTPServer
+package import EtcdMembership
+import EtcdProto
+package import NIOCore
+import NIOHTTP1
+package import Raft
+package import RuntimeCore
+import Synchronization
+
+/// Makes members connect to the peer URLs of this process, without a change of the cluster. It must
+/// be the handler of the peer port meanwhile.
+///
+/// Each member receives a pre-vote request of term 1 from an id that is no member. Every cluster
+/// that has elected a leader is in a later term, so Raft rejects the request and changes no state.
+/// The transport, etcd's as well, posts the rejection to the URLs that came with the request.
+/// etcd 3.3 ignores the request, and rejects only an outdated heartbeat. That comes second, because
+/// etcd may drop a response to its leader in favour of this rejection.
+package final class PeerLinkProbe: HTTPHandler {
+    private static let timeoutMilliseconds: Int64 = 2_000
+    private static let pollMilliseconds: Int64 = 20
+
+    private let peerURLs: [String]
+    private let serverVersion: SemanticVersion
+    /// For each member of the current test, whether it has connected.
+    private let callers = Mutex<[MemberID: Bool]>([:])
+
+    package init(peerURLs: [String], serverVersion: SemanticVersion) {
+        self.peerURLs = peerURLs
+        self.serverVersion = serverVersion
+    }
+
+    /// The sender's id. It depends on the URLs only, because members keep the URLs of each id.
+    static func senderID(at peerURLs: [String]) -> MemberID {
+        Member(name: "", peerURLs: peerURLs, token: "link test", addedAt: nil).id
+    }
+
+    /// Tests all members side by side. Call it from one task at a time.
+    package func run(
+        _ members: [Member], clusterID: UInt64, client: HTTPClient, loop: any EventLoop
+    ) async -> [MemberID: PeerLink] {
+        let identity = PeerIdentity(
+            localID: Self.senderID(at: peerURLs), clusterID: clusterID, localPeerURLs: peerURLs,
+            serverVersion: serverVersion, minimumClusterVersion: "3.0.0", programVersion: "",
+            v2Keys: { V2KeysCopy(lastChange: 0, isCurrent: false) })
+        callers.withLock { $0 = Dictionary(members.map { ($0.id, false) }) { first, _ in first } }
+        return await withTaskGroup(of: (MemberID, PeerLink).self) { group in
+            for member in members {
+                group.addTask { (member.id, await self.test(member, identity, client, loop)) }
+            }
+            var links: [MemberID: PeerLink] = [:]
+            for await (id, link) in group { links[id] = link }
+            return links
+        }
+    }
+
+    private func test(
+        _ member: Member, _ identity: PeerIdentity, _ client: HTTPClient, _ loop: any EventLoop
+    ) async -> PeerLink {
+        var headers = identity.requestHeaders()
+        headers.add(name: "Content-Type", value: "application/protobuf")
+        let messages = [
+            Message(.preVote, to: member.id, from: identity.localID, term: 1),
+            Message(.heartbeat, to: member.id, from: identity.localID, term: 1),
+        ]
+        var outbound = false
+        for url in member.peerURLs where !outbound {
+            for message in messages {
+                var bytes: [UInt8] = []
+                message.encode(into: &bytes)
+                let request = HTTPClientRequest(
+                    method: "POST", origin: url, target: "/raft", headers: headers,
+                    body: ByteBuffer(bytes: bytes), isRepeatable: true)
+                let response = try? await client.execute(
+                    request, on: loop, timeout: .milliseconds(Self.timeoutMilliseconds),
+                    maximumBody: 64 << 10
+                ).get()
+                guard response?.status == 204 else { break }
+                outbound = true
+                for _ in 0..<Self.timeoutMilliseconds / 2 / Self.pollMilliseconds {
+                    if hasConnected(member.id) { return PeerLink(outbound: true, inbound: true) }
+                    try? await Task.sleep(for: .milliseconds(Self.pollMilliseconds))
+                }
+            }
+        }
+        return PeerLink(outbound: outbound, inbound: hasConnected(member.id))
+    }
+
+    private func hasConnected(_ id: MemberID) -> Bool { callers.withLock { $0[id] == true } }
+
+    package func plan(for head: EtcdHTTPServer.HTTPRequestHead, responder: any HTTPResponder)
+        -> HTTPBodyPlan
+    {
+        .ignore
+    }
+
+    /// Rejects every request, because it may be meant for a lost member that had this address.
+    package func handle(
+        _ head: EtcdHTTPServer.HTTPRequestHead, body: ByteBuffer, responder: any HTTPResponder
+    ) {
+        if let id = MemberID(hexadecimal: head.headers.first(name: PeerHeader.from) ?? "") {
+            callers.withLock { if $0[id] != nil { $0[id] = true } }
+        }
+        responder.respond(
+            status: 503, headers: [:],
+            body: ByteBuffer(string: "not a member yet\n"))
+    }
+}

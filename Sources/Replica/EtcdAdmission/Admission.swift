@@ -1,0 +1,278 @@
+//  The one procedure that decides whether a process may act as a member (Admission.md).
+//
+//  Its invariants, which `enter` and `admit` assert:
+//
+//  1. The roles start only after the state `unverified`, and only with files for which no damage is
+//     recorded.
+//  2. An id that is offered for a new cluster has never voted: the offer is withdrawn, durably,
+//     before the roles start.
+//  3. A log is created only in the state `empty`, in a directory without data. A member whose log
+//     has never had a leader stays `unverified` until a majority has told what it knows of its id.
+//  4. Files are replaced only in the state `damaged`, which a process that has opened them never
+//     enters. It records its finding, and restarts.
+//  5. A silent peer proves nothing. So a member whose intact log has had a leader never waits for
+//     one, and no other member proceeds because of one.
+//  6. A member that waits, names a row of start.md. So does one that exits, unless its machine has
+//     failed.
+
+package import EtcdDataDirectory
+package import EtcdMembership
+package import EtcdProto
+import Logging
+package import RuntimeCore
+import Synchronization
+
+/// Takes a process from its start to the end of its roles. The daemon and the simulator drive it.
+///
+/// It finishes whenever its driver must start or stop the roles. A new instance continues from the
+/// state of the `LocalMember`.
+package struct Admission: Procedure {
+    package enum Outcome: Sendable {
+        /// Start the roles with the opened files, and `PromotionProcedure` if there is one.
+        case startRoles
+        case stop(StopReason)
+    }
+
+    /// Each query has one response, which may be `failed`.
+    package enum Query: Sendable, Hashable {
+        /// Ask the processes at peer URLs, side by side. Response: `survey`.
+        case survey(Question)
+        /// Request the hashes of the keys at peer URLs; revision 0 is the latest one. Response:
+        /// `hashes`.
+        case hashes([String], clusterID: UInt64, revision: Int64)
+        /// Find the members of a new cluster by the configured discovery. Response: `discovered`.
+        case discover
+        /// Resolve the hosts of these URLs. Response: `resolved`.
+        case resolve([String])
+        /// Check that this release can join the members at these peer URLs. Response: `done`.
+        case checkRelease([String])
+        /// Check that one of these client URLs would let this member change the membership.
+        /// Response: `done`.
+        case checkLogin([String])
+        /// Ask the client URLs of `--join` for the id of their cluster. Response: `clusterID`.
+        case clusterOfJoin
+        /// Run `JoinProcedure`. Response: `joined`.
+        case join(Newcomer)
+        /// Store the database of a member durably as `RepairFiles.receivedDatabase`. The question
+        /// has its peer URL, except for etcd, which gives it only to a client. Response: `done`.
+        case fetchDatabase(of: Member, Question)
+        /// Serve the peer and metrics ports, unless they are served already. Response: `done`.
+        case listen
+        /// Open or create the files, make the replica, and serve its peer port. Start no role.
+        /// Response: `opened`.
+        case open(BootstrapMode)
+        /// Tell the service manager why the member waits. No response.
+        case announce(String)
+    }
+
+    package enum Event: ProcedureEvent {
+        case wake
+        case done
+        case survey(Survey)
+        /// By peer URL, of the members that have one.
+        case hashes([String: HashKVResponse])
+        case discovered([Member])
+        /// The function compares two of the URLs by their addresses.
+        case resolved(@Sendable (String, String) -> Bool)
+        /// `nil` if no member responds.
+        case clusterID(UInt64?)
+        case joined(JoinProcedure.Entry)
+        case opened(OpenedMember)
+        case failed(BootstrapError)
+    }
+
+    enum State {
+        /// The directory has not been looked at, or its files are being opened.
+        case starting
+        /// There is no log. The member forms a cluster, or joins one.
+        case empty(FirstStart)
+        /// The files are open, and the peers are asked whether they contradict them.
+        case unverified(Verification)
+        /// The files cannot be used as they are.
+        case damaged(Repair)
+        /// The roles run.
+        case member(MemberWatch)
+        /// The roles are about to stop.
+        case stopping(StopReason)
+    }
+
+    /// The result of a round.
+    enum Transition {
+        /// Begin the next round after a pause. The notice is for the operator.
+        case wait(milliseconds: UInt64, Notice? = nil)
+        case enter(State)
+        case admit
+        case stop(StopReason)
+    }
+
+    private static let reminderMilliseconds: UInt64 = 60_000
+    /// Members read all their keys for a hash, so the pause after it is this much longer.
+    private static let pausePerHashing: UInt64 = 10
+
+    package private(set) var wakeAt: Instant?
+    private let local: LocalMember
+    private var state: State
+    private var round: Round
+    private var openQuery: (query: Query, since: Instant)?
+    private var hashingMilliseconds: UInt64 = 0
+
+    /// - Parameter reason: why the driver is about to stop the roles, if it is.
+    package init(_ local: LocalMember, stopping reason: StopReason? = nil) {
+        self.local = local
+        round = Round(local)
+        if let reason {
+            state = .stopping(reason)
+        } else {
+            state = local.opened.map { .member(MemberWatch($0, local)) } ?? .starting
+        }
+    }
+
+    package mutating func run(_ event: Event, now: Instant) -> ProcedureStep<Query, Outcome> {
+        wakeAt = nil
+        if let (query, since) = openQuery.take() {
+            round.responses[query] = event
+            if case .hashes = query {
+                hashingMilliseconds += now.nanoseconds(since: since) / 1_000_000
+            }
+        } else {
+            round.begin(at: now)
+        }
+        do {
+            while true {
+                switch try decide() {
+                case .wait(let milliseconds, let notice):
+                    return wait(milliseconds, notice, now: now)
+                case .enter(let next):
+                    enter(next)
+                    round.begin(at: now)
+                case .admit:
+                    try admit()
+                    return .finish(.startRoles)
+                case .stop(let reason): return .finish(.stop(reason))
+                }
+            }
+        } catch let missing as Round.Unanswered {
+            openQuery = (missing.query, now)
+            return .ask(missing.query)
+        } catch {
+            let failure = error as? BootstrapError ?? BootstrapError(description: "\(error)")
+            return .finish(.stop(.failed(failure)))
+        }
+    }
+
+    /// Runs the round of the present state. A round that lacks a response leaves it unchanged.
+    private mutating func decide() throws -> Transition {
+        func step<Part: AdmissionState>(_ part: Part, _ wrap: (Part) -> State) throws -> Transition
+        {
+            var part = part
+            let transition = try part.step(round)
+            state = wrap(part)
+            return transition
+        }
+        return switch state {
+        case .starting: try round.examineDirectory()
+        case .empty(let part): try step(part, State.empty)
+        case .unverified(let part): try step(part, State.unverified)
+        case .damaged(let part): try step(part, State.damaged)
+        case .member(let part): try step(part, State.member)
+        case .stopping(let reason): .stop(try round.recordDamage(behind: reason))
+        }
+    }
+
+    private mutating func enter(_ next: State) {
+        precondition(local.opened == nil, "the files are open")
+        switch (state, next) {
+        case (.starting, .empty), (.starting, .damaged), (.empty, .empty): break
+        case (.starting, .unverified(let part)), (.empty, .unverified(let part)):
+            local.status.withLock {
+                ($0.state, $0.opened, $0.offer) = (.unverified, part.opened, nil)
+            }
+        default: preconditionFailure("no transition leads from \(state) to \(next)")
+        }
+        state = next
+    }
+
+    private func admit() throws {
+        guard case .unverified = state else { preconditionFailure("the files are not verified") }
+        let record = local.record
+        precondition(record.damage == nil && record.phase != .emptying, "the files are damaged")
+        precondition(record.founder == nil, "the id is still on offer")
+        local.status.withLock { ($0.state, $0.obstacle) = (.member, nil) }
+    }
+
+    /// Logs the notice when it is new, and again each minute.
+    private mutating func wait(_ milliseconds: UInt64, _ notice: Notice?, now: Instant)
+        -> ProcedureStep<Query, Outcome>
+    {
+        let hashing = exchange(&hashingMilliseconds, with: 0) * Self.pausePerHashing
+        wakeAt = now.advanced(
+            byMilliseconds: max(milliseconds, min(hashing, Self.reminderMilliseconds)))
+        local.status.withLock { $0.obstacle = notice?.obstacle }
+        guard let notice, round.isDue(notice.subject) else { return .wait }
+        round.reminders[notice.subject] = now.advanced(byMilliseconds: Self.reminderMilliseconds)
+        var metadata = notice.metadata
+        metadata["reason"] = "\(notice.reason)"
+        metadata["situation"] = "\(notice.obstacle.rawValue)"
+        local.logger.log(level: notice.level, notice.message, metadata: metadata)
+        // For `diagnose`. The log has the conflict in any case.
+        try? local.update { $0.conflict = notice.obstacle == .otherData ? notice.reason : nil }
+        return .ask(.announce("\(notice.message): \(notice.reason)"))
+    }
+}
+
+/// The decisions of one state.
+protocol AdmissionState: Sendable {
+    /// Runs a round from its beginning. It changes files and logs only after its last query.
+    mutating func step(_ round: Round) throws -> Admission.Transition
+}
+
+/// Why a member waits.
+struct Notice: Sendable {
+    let obstacle: Obstacle
+    let message: Logger.Message
+    let reason: String
+    /// Equal for notices that differ only in details, such as the revision of a peer.
+    var subject: String
+    var level = Logger.Level.warning
+    var metadata: Logger.Metadata = [:]
+
+    init(_ obstacle: Obstacle, _ message: Logger.Message, reason: String) {
+        (self.obstacle, self.message, self.reason) = (obstacle, message, reason)
+        subject = reason
+    }
+
+    static func noMajority(_ missing: [Member], _ survey: Survey, of clusterID: UInt64) -> Notice {
+        var survey = survey
+        for peer in survey.reports where peer.clusterID != clusterID {
+            survey.failures[peer.url] =
+                peer.clusterID == 0
+                ? "is in the state \(peer.state)"
+                : "is in another cluster, \(String(peer.clusterID, radix: 16))"
+        }
+        let urls = missing.flatMap(\.peerURLs)
+        var notice = Notice(
+            .noMajority, "waiting for a majority of the members", reason: survey.problems(at: urls))
+        (notice.level, notice.metadata) = (.info, ["not-connected": .array(urls.map { "\($0)" })])
+        return notice
+    }
+}
+
+/// Why the process of a member ends, or begins again.
+package enum StopReason: Sendable {
+    case signal(String)
+    case removed(String)
+    case failed(BootstrapError)
+    /// The damage is recorded, and the process restarts to act on it.
+    case damaged(String)
+    /// The files have changed, and the process restarts to use them.
+    case repaired
+    /// Most members have another history. The process restarts to close its client ports.
+    case otherHistory
+
+    package var restarts: Bool {
+        switch self {
+        case .signal, .removed, .failed: false
+        case .damaged, .repaired, .otherHistory: true
+        }
+    }
+}

@@ -1,0 +1,216 @@
+//  What the procedures of a process share with each other, and with its peer port.
+
+package import EtcdDataDirectory
+import EtcdMembership
+import EtcdProto
+package import EtcdRequests
+package import EtcdServer
+package import Logging
+package import Raft
+package import RuntimeCore
+import Synchronization
+
+/// A member whose files are open, and whose replica exists. Its roles may not run yet.
+package struct OpenedMember: Sendable {
+    package let replica: Replica
+    package let summary: LogSummary
+    let handler: RequestHandler
+    let peers: any PeerConnectivity
+    private let timeline: Timeline?
+
+    package init(
+        _ replica: Replica, summary: LogSummary, handler: RequestHandler,
+        peers: any PeerConnectivity, timeline: Timeline?
+    ) {
+        (self.replica, self.summary, self.handler) = (replica, summary, handler)
+        (self.peers, self.timeline) = (peers, timeline)
+    }
+
+    var id: MemberID { replica.members.localID }
+    var clusterID: UInt64 { replica.members.clusterID }
+
+    /// The newest membership that is known, also while the log is being applied again.
+    var cluster: Cluster {
+        replica.status.applied < summary.commit || replica.members.list.isEmpty
+            ? summary.cluster : replica.members.snapshot
+    }
+
+    var others: [Member] { cluster.members.filter { $0.id != id } }
+
+    var holdings: Holdings {
+        Holdings(replica, start: summary.end, changedAt: timeline?.lastChange?.time ?? 0)
+    }
+}
+
+/// The member of this process. Callable from any thread.
+package final class LocalMember: Sendable {
+    struct Status: Sendable {
+        var state = MemberState.empty
+        /// As of the last `change`.
+        var record = AdmissionRecord()
+        var obstacle: Obstacle?
+        /// Why a learner that is to vote cannot be promoted.
+        var promotionObstacle: Obstacle?
+        var offer: FoundingOffer?
+        /// Those of the damaged files.
+        var holdings = Holdings()
+        var opened: OpenedMember?
+        var hasFinding = false
+        /// Whether this process has found itself at the peer URLs of its member.
+        var isIdentified = false
+        var isServing = false
+        var ignoresForce = false
+        var callers: [String] = []
+        /// The peers that wait beside this member with data that it does not continue.
+        var waitingPeers: [PeerReport] = []
+    }
+
+    private static let callersMax = 16
+
+    package let settings: AdmissionSettings
+    package let logger: Logger
+    let fileSystem: any FileSystem & Sendable
+    /// A random number for this start, which is not 0.
+    let process: UInt64
+    let status = Mutex(Status())
+    private let clock: any Clock
+    /// The lock keeps the changes of the record apart.
+    private let files: Mutex<RepairFiles>
+
+    /// Reads no file yet.
+    ///
+    /// - Parameter seed: a random number.
+    package init(
+        _ settings: AdmissionSettings, files: any FileSystem & Sendable, clock: any Clock,
+        seed: UInt64, logger: Logger
+    ) {
+        (self.settings, self.clock, self.logger) = (settings, clock, logger)
+        (fileSystem, process) = (files, seed | 1)
+        self.files = Mutex(RepairFiles(settings.directory, in: files))
+    }
+
+    package var state: MemberState { status.withLock { $0.state } }
+    package var record: AdmissionRecord { status.withLock { $0.record } }
+    package var opened: OpenedMember? { status.withLock { $0.opened } }
+    /// Why the member waits, if it does.
+    package var obstacle: Obstacle? { status.withLock { $0.obstacle ?? $0.promotionObstacle } }
+    /// From a finding of damage until the member serves again.
+    package var isRepairing: Bool { status.withLock { $0.hasFinding || $0.record.phase != .idle } }
+    /// Whether a restart of the process must ignore `--force-new-cluster`. The operator has meant
+    /// one start; another one would remove the members that have joined since.
+    package var ignoresForce: Bool { status.withLock { $0.ignoresForce || $0.opened != nil } }
+    var forcesNewCluster: Bool { settings.forcesNewCluster && !ignoresForce }
+    var unixSeconds: Int { CivilDate(clock.now().wall).unixSeconds }
+
+    /// False while this member has returned as a learner in place of a voter. It accepts no clients
+    /// then, because they would take the rejections of a learner as final.
+    package var hasFormerRole: Bool {
+        record.rejoin?.isLearner != false || opened?.replica.members.isLocalLearner == false
+    }
+
+    /// Whether the member accepts clients. The driver sets it.
+    package var isServing: Bool {
+        get { status.withLock { $0.isServing } }
+        set { status.withLock { $0.isServing = newValue } }
+    }
+
+    // MARK: Files
+
+    /// Runs operations on the data directory, and reads the record again.
+    @discardableResult
+    package func change<Value: Sendable>(_ body: (RepairFiles) throws -> Value) rethrows -> Value {
+        try files.withLock { files in
+            defer {
+                if let record = try? files.readRecord() { status.withLock { $0.record = record } }
+            }
+            return try body(files)
+        }
+    }
+
+    /// Changes the record durably. Touches no file if the record stays the same.
+    func update(_ change: (inout AdmissionRecord) -> Void) throws {
+        var changed = record
+        change(&changed)
+        if changed != record { try self.change { try $0.update(change) } }
+    }
+
+    /// Why no files may be replaced, whatever the peers say.
+    var prohibition: (obstacle: Obstacle, reason: String)? {
+        if !settings.repairs { return (.damaged, "--auto-repair is false") }
+        if !record.allowsRepair(limit: settings.repairLimit, at: unixSeconds) {
+            return (
+                .damaged,
+                "it has reached --auto-repair-limit, \(settings.repairLimit) in 24 hours; replace "
+                    + "its disk, or raise the limit"
+            )
+        }
+        let directory = settings.directory
+        guard (try? fileSystem.info(directory.member)) == nil else { return nil }
+        return (.missingFiles, "\(directory.root) is empty, and its volume may not be mounted")
+    }
+
+    /// The field of a log message that names the folder of the last repair, if it has one.
+    var asideField: Logger.Metadata {
+        change { $0.lastAside }.map { ["damaged-files": "\($0)"] } ?? [:]
+    }
+
+    // MARK: Peers
+
+    /// The peer URLs that the latest callers have named as their own. A member calls this process
+    /// if its cluster has a member at this address.
+    package var callers: [String] { status.withLock { $0.callers } }
+
+    package func noteCaller(_ urls: [String]) {
+        status.withLock { status in
+            for url in urls.prefix(Self.callersMax) where !status.callers.contains(url) {
+                status.callers.append(url)
+            }
+            status.callers.removeFirst(max(0, status.callers.count - Self.callersMax))
+        }
+    }
+
+    /// Returns the response to a `Question`, without the traffic, which the transport knows.
+    package func report(for caller: MemberID, of clusterID: UInt64) -> PeerReport {
+        let status = status.withLock { $0 }
+        var report = PeerReport()
+        (report.state, report.process, report.offer) = (status.state, process, status.offer)
+        (report.holdings, report.obstacle, report.canWrite) = (
+            status.holdings, status.obstacle, false
+        )
+        guard let opened = status.opened else { return report }
+        let (cluster, replica) = (opened.cluster, opened.replica.status)
+        (report.member, report.clusterID) = (opened.id, opened.clusterID)
+        (report.members, report.removed) = (cluster.members, cluster.removed)
+        report.holdings = opened.holdings
+        report.canWrite = replica.leader != .none && opened.handler.writeFault == nil
+        if clusterID == opened.clusterID {
+            report.acknowledgement = replica.acknowledgement(of: caller)
+        }
+        return report
+    }
+
+    // MARK: Metrics
+
+    package func write(into text: inout MetricsText) {
+        let (record, waiting) = status.withLock { ($0.record, $0.waitingPeers) }
+        text.gauge(
+            "etcd_swift_repair_pending",
+            "1 from a finding of damage in this member's files until its repair is complete.",
+            isRepairing ? 1 : 0)
+        text.counter(
+            "etcd_swift_repairs_total", "The repairs that have begun in this data directory.",
+            UInt64(record.count))
+        text.gauge(
+            "etcd_swift_repair_last_timestamp_seconds",
+            "When the last repair began; 0 if there was none.", Double(record.times.last ?? 0))
+        if waiting.isEmpty { return }
+        text.family(
+            "etcd_swift_other_history",
+            "1 for each peer that waits with data which this member does not continue.",
+            type: "gauge",
+            waiting.map { peer in
+                let name = peer.title.filter { !$0.isNewline && $0 != "\"" && $0 != "\\" }
+                return ("member=\"\(name)\",holds=\"\(peer.holdings)\"", 1)
+            })
+    }
+}

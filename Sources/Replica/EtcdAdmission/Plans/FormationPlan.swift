@@ -1,0 +1,218 @@
+//  Whether a member without data forms a cluster, joins one, or waits (Admission.md).
+
+package import EtcdDataDirectory
+package import EtcdMembership
+package import Raft
+import RuntimeCore
+
+/// Decides the next step from the states of the peers. Has no clock and no I/O.
+///
+/// Only the first of the expected members forms a cluster, from the ids that all of them offer. The
+/// others then find their ids in its member list.
+package struct FormationPlan: Sendable {
+    package enum Step: Sendable, Hashable {
+        /// Ask the peers again; the text says why.
+        case wait(Obstacle, String)
+        /// Start as one of the initial members of a new cluster.
+        case form(local: Member, members: [Member])
+        /// Start as a member that the cluster lists, and that has never run.
+        case start(local: Member, members: [Member], clusterID: UInt64)
+        /// Proceed as with `--join` and `--replace`.
+        case join(endpoints: [String], replaces: String, clusterID: UInt64)
+    }
+
+    package enum Origin: Sendable {
+        /// The directory shows no history. The id is derived from `AdmissionRecord.founder`.
+        case empty(MemberID)
+        case returning(Rejoin)
+    }
+
+    /// What this member tells its peers; `nil` if it has had a cluster.
+    package let offer: FoundingOffer?
+    /// The peer URLs to ask.
+    package let peers: [String]
+
+    private let name: String
+    private let peerURLs: [String]
+    private let expected: [Member]
+    private let rejoin: Rejoin?
+    /// The initial members according to the previous survey, if all were empty.
+    private var founders: [Member]?
+
+    /// - Parameter expected: the result of `ClusterFormation.initialMembers`.
+    package init(name: String, peerURLs: [String], expected: [Member], origin: Origin) {
+        self.name = name
+        self.peerURLs = peerURLs
+        self.expected = expected
+        var others = expected.filter { $0.name != name }.flatMap(\.peerURLs)
+        switch origin {
+        case .empty(let id):
+            rejoin = nil
+            offer = expected.first { $0.name == name }.map {
+                FoundingOffer(id: id, settings: Self.settings(of: $0, among: expected))
+            }
+        case .returning(let record):
+            rejoin = record
+            offer = nil
+            others += record.peerURLs
+        }
+        peers = Set(others).subtracting(peerURLs).sorted()
+    }
+
+    private static func settings(of member: Member, among expected: [Member]) -> UInt64 {
+        clusterID(of: expected.map(\.id) + [member.id])
+    }
+
+    /// - Parameter survey: of `peers`, and of processes that have called this one. A caller can
+    ///   prevent a new cluster, but is not trusted with a join.
+    package mutating func nextStep(_ survey: Survey) -> Step {
+        let previous = founders.take()
+        let found = survey.reports.filter { peers.contains($0.url) }.compactMap { peer in
+            peer.cluster.map { (url: peer.url, cluster: $0, removed: peer.removed) }
+        }.filter { isOwn($0.cluster) }
+        if let id = offer?.id,
+            !found.contains(where: { $0.cluster.hasRun(id) || $0.removed.contains(id) }),
+            let step = found.lazy.compactMap({ Self.step(asFounder: id, of: $0.cluster) }).first
+        {
+            return step
+        }
+        if Set(found.map(\.cluster.clusterID)).count > 1 {
+            let list = found.map { "\($0.url) in \(String($0.cluster.clusterID, radix: 16))" }
+            return .wait(
+                .peersDiffer,
+                "the peers are in different clusters: \(list.joined(separator: ", ")). Stop those "
+                    + "of the wrong one, and move their data aside")
+        }
+        let newest = found.max {
+            ($0.removed.count, $0.cluster.members.count)
+                < ($1.removed.count, $1.cluster.members.count)
+        }
+        if let newest { return join(newest.cluster, via: found.map(\.url)) }
+        guard let offer else {
+            return .wait(
+                .noMajority, "no member of its cluster responds at \(peers.joined(separator: ", "))"
+            )
+        }
+        return form(as: offer.id, survey, previous: previous)
+    }
+
+    /// An outdated host name can lead to a member of any other cluster.
+    private func isOwn(_ cluster: RunningCluster) -> Bool {
+        if let rejoin { return rejoin.clusterID == cluster.clusterID }
+        return !Set(peers + peerURLs).isDisjoint(with: cluster.members.flatMap(\.peerURLs))
+    }
+
+    // MARK: A new cluster
+
+    private mutating func form(as id: MemberID, _ survey: Survey, previous: [Member]?) -> Step {
+        if let caller = survey.reports.first(where: { $0.members.contains(where: isHere) })?.url {
+            return .wait(
+                .wrongSettings,
+                "\(caller) is in a cluster that has a member at this address; add the members of "
+                    + "that cluster to --initial-cluster")
+        }
+        var members: [Member] = []
+        var problems: [String] = []
+        var obstacle = Obstacle.noMajority
+        for var member in expected {
+            switch member.name == name ? .success(id) : offeredID(of: member, survey) {
+            case .success(let offered): member.id = offered
+            case .failure(let error):
+                problems.append("\(member.name): \(error)")
+                if error.obstacle == .wrongSettings { obstacle = .wrongSettings }
+            }
+            members.append(member)
+        }
+        guard problems.isEmpty else {
+            return .wait(
+                obstacle,
+                "a new cluster needs all members of --initial-cluster to say that they have none; "
+                    + problems.joined(separator: "; "))
+        }
+        guard members[0].name == name else {
+            return .wait(.noMajority, "no member has a cluster; \(members[0].name) is to form one")
+        }
+        // Responses come at different times. Two equal surveys show that all members were empty at
+        // one moment, because an id is not offered again after its member has had a log.
+        founders = members
+        guard previous == members else {
+            return .wait(.noMajority, "no member has a cluster; asking again")
+        }
+        return .form(local: members[0], members: members.sorted { $0.id < $1.id })
+    }
+
+    private func offeredID(of member: Member, _ survey: Survey) -> Result<MemberID, BootstrapError>
+    {
+        guard let peer = survey.reports[member] else {
+            let text = survey.problems(at: member.peerURLs)
+            return .failure(BootstrapError(description: text, obstacle: .noMajority))
+        }
+        guard let offer = peer.offer else {
+            if peer.cluster != nil {
+                return .failure(
+                    .settings("\(peer.url) is in a cluster that has none of these peer URLs"))
+            }
+            let text = "\(peer.url) has had a cluster, or is not set to auto"
+            return .failure(BootstrapError(description: text, obstacle: .noMajority))
+        }
+        if offer.settings == Self.settings(of: member, among: expected) {
+            return .success(offer.id)
+        }
+        return .failure(
+            .settings(
+                "\(peer.url) has another --name, --initial-cluster or --initial-cluster-token"))
+    }
+
+    /// Returns `nil` if the cluster was not formed with this id, or has not applied that yet.
+    private static func step(asFounder id: MemberID, of cluster: RunningCluster) -> Step? {
+        let members = cluster.members
+        guard let local = members.first(where: { $0.id == id }) else { return nil }
+        if members.contains(where: { cluster.hasRun($0.id) }) {
+            return .start(local: local, members: members, clusterID: cluster.clusterID)
+        }
+        let isComplete = clusterID(of: members.map(\.id)) == cluster.clusterID
+        return isComplete ? .form(local: local, members: members) : nil
+    }
+
+    // MARK: A running cluster
+
+    private func join(_ cluster: RunningCluster, via responding: [String]) -> Step {
+        let members = cluster.members
+        let former =
+            members.first { $0.id == rejoin?.formerID }
+            ?? members.first { $0.name == name && !$0.isLearner }
+            ?? members.first { $0.isStarted && isHere($0) }
+        // The operator has replaced the member by hand, which needs no login here.
+        if former == nil, rejoin?.hasBegun == false,
+            let added = members.first(where: { isHere($0) && !$0.isLearner })
+        {
+            return .start(local: added, members: members, clusterID: cluster.clusterID)
+        }
+        let voters = members.filter { !$0.isLearner && $0 != former }
+        let running = voters.filter { $0.peerURLs.contains(where: responding.contains) }
+        // Those that respond may have missed the start of this member, and its votes.
+        if rejoin == nil, let unstarted = voters.first(where: isHere),
+            running.count < voters.count - 1, running.count <= voters.count / 2
+        {
+            return .wait(
+                .noMajority,
+                "too few members respond to tell whether member \(unstarted.id) has run at this "
+                    + "address. Start the others. If you have just added it, start it with "
+                    + "--initial-cluster-state existing")
+        }
+        let endpoints = (running + voters.filter { !running.contains($0) }).flatMap(\.clientURLs)
+        if endpoints.isEmpty {
+            return .wait(
+                .noMajority,
+                "the cluster at \(responding.joined(separator: ", ")) has had no leader yet. "
+                    + "Start its other members. If it has never served a client, you can also "
+                    + "delete the data of all members")
+        }
+        let hasPlace = former != nil || rejoin.map { $0.formerID != .none } == true
+        var replaces = hasPlace ? name : ""
+        if let former, !former.isLearner, former.name != name { replaces = "\(former.id)" }
+        return .join(endpoints: endpoints, replaces: replaces, clusterID: cluster.clusterID)
+    }
+
+    private func isHere(_ member: Member) -> Bool { member.hasAny(of: peerURLs) }
+}

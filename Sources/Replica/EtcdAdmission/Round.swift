@@ -1,0 +1,125 @@
+//  One attempt of `Admission` to reach a decision, with the responses that it has had so far.
+
+import EtcdDataDirectory
+import EtcdMembership
+import EtcdProto
+import Logging
+import Raft
+import RuntimeCore
+
+/// Lets a decision be written as straight code, although it cannot wait.
+///
+/// A method that needs a response which the round lacks throws `Unanswered`. `Admission` makes that
+/// query, and runs the round again from its beginning. A failed query throws its `BootstrapError`.
+struct Round: Sendable {
+    struct Unanswered: Error {
+        let query: Admission.Query
+    }
+
+    let local: LocalMember
+    var responses: [Admission.Query: Admission.Event] = [:]
+    /// When each notice that has been logged is due again, by its subject.
+    var reminders: [String: Instant] = [:]
+    /// The time, the callers and the record at the beginning, so that each run of a round asks the
+    /// same.
+    private(set) var now = Instant(nanoseconds: 0)
+    private(set) var callers: [String] = []
+    private(set) var record = AdmissionRecord()
+
+    init(_ local: LocalMember) { self.local = local }
+
+    var settings: AdmissionSettings { local.settings }
+
+    mutating func begin(at now: Instant) {
+        (self.now, callers, record, responses) = (now, local.callers, local.record, [:])
+        reminders = reminders.filter { now < $0.value }
+    }
+
+    func isDue(_ subject: String) -> Bool { reminders[subject] == nil }
+
+    func seconds(since start: Instant) -> Int { Int(now.nanoseconds(since: start) / 1_000_000_000) }
+
+    @discardableResult
+    func ask(_ query: Admission.Query) throws -> Admission.Event {
+        guard let response = responses[query] else { throw Unanswered(query: query) }
+        if case .failed(let error) = response { throw error }
+        return response
+    }
+
+    /// Like `ask`, but returns the error of a failed query, and otherwise `nil`.
+    func failure(of query: Admission.Query) throws(Unanswered) -> BootstrapError? {
+        guard let response = responses[query] else { throw Unanswered(query: query) }
+        if case .failed(let error) = response { return error }
+        return nil
+    }
+
+    // MARK: Peers
+
+    /// Asks the processes at these peer URLs, as the member with these ids.
+    func survey(_ urls: some Sequence<String>, as id: MemberID = .none, of clusterID: UInt64 = 0)
+        throws -> Survey
+    {
+        try survey(Question(urls: Set(urls).sorted(), member: id, clusterID: clusterID))
+    }
+
+    /// Returns, by URL, whether the process that runs as this member there is this one.
+    func processes(of id: MemberID, in clusterID: UInt64, at urls: [String]) throws -> [String:
+        Bool]
+    {
+        let question = Question(
+            urls: Set(urls).sorted(), member: id, clusterID: clusterID, identifiesEtcd: true)
+        let found = try survey(question).reports.filter {
+            $0.member == id && $0.clusterID == clusterID && id != .none
+        }
+        return Dictionary(found.map { ($0.url, $0.process == local.process) }) { first, _ in first }
+    }
+
+    private func survey(_ question: Question) throws -> Survey {
+        guard !question.urls.isEmpty, case .survey(let survey) = try ask(.survey(question))
+        else { return Survey() }
+        return survey
+    }
+
+    /// Returns the hashes of those peers that have one for the revision, by their URLs.
+    func hashes(of peers: [PeerReport], at revision: Int64) throws -> [String: HashKVResponse] {
+        guard let clusterID = peers.first?.clusterID,
+            case .hashes(let hashes) = try ask(
+                .hashes(peers.map(\.url), clusterID: clusterID, revision: revision))
+        else { return [:] }
+        return hashes
+    }
+
+    /// Adds the revisions of the members of etcd, which they tell only together with a hash.
+    func addingRevisions(to peers: [PeerReport]) throws -> [PeerReport] {
+        let hashes = try hashes(of: peers.filter { $0.isEtcd && $0.isRunning }, at: 0)
+        return peers.map { peer in
+            var peer = peer
+            if let revision = hashes[peer.url]?.header?.revision {
+                peer.holdings.revision = revision
+            }
+            return peer
+        }
+    }
+
+    /// Returns the notice of a member whose files conflict with these peers: what each side holds,
+    /// and the command for each choice.
+    func conflict(of own: Holdings, with peers: [PeerReport]) throws -> Notice {
+        let subject = "conflict with \(peers.map(\.url))"
+        let counted = isDue(subject) ? try addingRevisions(to: peers) : peers
+        let theirs = counted.map { "\($0.title) has \($0.holdings)" }.joined(separator: "; ")
+        let place = Remedy.flags(of: settings.directory)
+        var notice = Notice(
+            .otherData,
+            "this member has data that the others do not continue; keeping its files in place",
+            reason: "this member has \(own); \(theirs). v2 keys are not counted; if the numbers "
+                + "are equal, values, leases or users differ. Its files stay in place, and it "
+                + "serves no client. If the others run on wrong or empty directories, put the "
+                + "right ones back, or restore the same backup on all: this member looks again by "
+                + "itself. To keep its data and give up theirs, stop all members, and use "
+                + "`etcd-swift recover \(place)` here and `etcd-swift recover --from peers "
+                + "--data-dir DIRECTORY` on each of the others. To keep theirs and move its files "
+                + "aside, stop this member, and run: etcd-swift recover --from peers \(place)")
+        (notice.subject, notice.level) = (subject, .error)
+        return notice
+    }
+}

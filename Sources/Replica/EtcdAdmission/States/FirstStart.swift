@@ -1,0 +1,261 @@
+//  The state `empty`: a member without a log forms a cluster, or joins one.
+
+import EtcdDataDirectory
+import EtcdMembership
+import Logging
+import Raft
+import RuntimeCore
+import Synchronization
+
+/// Creates no log until the member has an id, so that a start which fails here leaves nothing that
+/// would take precedence over corrected settings.
+struct FirstStart: AdmissionState {
+    private static let pauseMilliseconds: UInt64 = 500
+    /// A failed join may have cost the cluster the check of a password.
+    private static let pauseAfterJoinMilliseconds: UInt64 = 3_000
+
+    /// Set once the peers are to decide, with `auto` or for a return under a new id.
+    private var plan: FormationPlan?
+
+    mutating func step(_ round: Round) throws -> Admission.Transition {
+        let (local, settings) = (round.local, round.settings)
+        if settings.forcesNewCluster {
+            throw BootstrapError(
+                description: "--force-new-cluster needs a data directory with a log: there is "
+                    + "none in \(settings.directory.log). Mount it, or set --data-dir and "
+                    + "--wal-dir; without the flag, the member starts with no keys",
+                obstacle: .missingFiles)
+        }
+        if plan != nil { return try formOrJoin(round) }
+        if let rejoin = local.record.rejoin {
+            return begin(.returning(rejoin), among: settings.initialMembers, round)
+        }
+        if settings.joins {
+            try round.ask(.listen)
+            return try join(as: settings.newcomer, round)
+        }
+        let (own, configured) = try initialMembers(round)
+        switch settings.clusterState {
+        case .new: return try create(own, configured, round)
+        case .existing: return try take(own, configured, round)
+        case .auto:
+            try local.update { $0.founder = $0.founder ?? local.process }
+            // A copy of the record gives another id at another address.
+            let token = "\(local.record.founder ?? local.process)"
+            let id = Member(name: "", peerURLs: own.peerURLs, token: token, addedAt: nil).id
+            return begin(.empty(id), among: configured, round)
+        }
+    }
+
+    private func initialMembers(_ round: Round) throws -> (own: Member, all: [Member]) {
+        var configured = round.settings.initialMembers
+        if round.settings.discovers, case .discovered(let found) = try round.ask(.discover) {
+            configured = found
+        }
+        let name = round.settings.name
+        guard let own = configured.first(where: { $0.name == name }) else {
+            throw BootstrapError.settings(
+                "couldn't find local name \"\(name)\" in the initial cluster configuration")
+        }
+        for member in configured {
+            let twins = configured.filter { $0.id == member.id }.map(\.name)
+            guard twins.count > 1 else { continue }
+            throw BootstrapError.settings(
+                "initial cluster names \(twins.joined(separator: ", ")) share their peer URLs")
+        }
+        return (own, configured)
+    }
+
+    // MARK: etcd's settings
+
+    /// Starts an initial member, unless a peer knows that its id has run.
+    private func create(_ own: Member, _ configured: [Member], _ round: Round) throws
+        -> Admission.Transition
+    {
+        let advertised = round.settings.peerURLs
+        // The check of the settings skips hosts that have no address yet.
+        if !round.settings.discovers, Set(advertised) != Set(own.peerURLs),
+            case .resolved(let isSame) = try round.ask(.resolve(advertised + own.peerURLs)),
+            case let missing = own.peerURLs.filter({ url in !advertised.contains { isSame($0, url) }
+            }),
+            !missing.isEmpty
+        {
+            throw BootstrapError.settings(
+                "--initial-cluster has "
+                    + missing.map { "\(own.name)=\($0)" }.joined(separator: ",")
+                    + " but missing from --initial-advertise-peer-urls="
+                    + advertised.joined(separator: ","))
+        }
+        let peers = try round.survey(configured.filter { $0.id != own.id }.flatMap(\.peerURLs))
+        if peers.reports.contains(where: { $0.knowsToHaveRun(own.id) }) {
+            throw BootstrapError.emptied(own.id, round.settings)
+        }
+        return try round.open(.newCluster(local: own, initialMembers: configured))
+    }
+
+    /// Starts as the member that the cluster has at this address, or replaces it if it has run.
+    private func take(_ own: Member, _ configured: [Member], _ round: Round) throws
+        -> Admission.Transition
+    {
+        let urls = configured.filter { $0.id != own.id }.flatMap(\.peerURLs)
+        let survey = try round.survey(urls)
+        let lists = survey.reports.compactMap(\.cluster)
+        // A peer may not have applied the addition of this member yet.
+        let complete = lists.first { $0.members.count == configured.count }
+        guard let cluster = complete ?? lists.first else {
+            throw BootstrapError(
+                description: "cannot fetch cluster info from peer urls: could not retrieve "
+                    + "cluster information from the given URLs: \(survey.problems(at: urls)). "
+                    + "Check that one of these members runs, and the firewall and the peer "
+                    + "certificates",
+                obstacle: .noMajority)
+        }
+        let known = try match(configured, cluster.members, round)
+        guard let listed = known.first(where: { $0.name == own.name }) else {
+            throw BootstrapError.settings(
+                "couldn't find local name \"\(own.name)\" among the members of the running cluster")
+        }
+        try checkNotRunning(listed, of: cluster.clusterID, round)
+        try round.ask(.checkRelease(urls))
+        guard lists.contains(where: { $0.hasRun(listed.id) }) else {
+            return try enter(as: listed, among: known, of: cluster.clusterID, round)
+        }
+        round.local.logger.warning(
+            "this member has run before and has no data; returning under a new id",
+            metadata: [
+                "former-member-id": "\(listed.id)", "data-dir": "\(round.settings.directory.root)",
+            ])
+        try round.local.update {
+            $0.rejoin = Rejoin(
+                formerID: listed.id, clusterID: cluster.clusterID, peerURLs: urls,
+                isLearner: listed.isLearner)
+        }
+        return .enter(.empty(FirstStart()))
+    }
+
+    /// Returns the running members with the configured names. Compares their peer URLs as texts,
+    /// and if that fails, by the addresses of their hosts.
+    private func match(_ configured: [Member], _ running: [Member], _ round: Round) throws
+        -> [Member]
+    {
+        do {
+            if let known = try? ClusterFormation.match(configured: configured, running: running) {
+                return known
+            }
+            guard configured.count == running.count,
+                case .resolved(let isSame) = try round.ask(
+                    .resolve((configured + running).flatMap(\.peerURLs)))
+            else { return try ClusterFormation.match(configured: configured, running: running) }
+            return try ClusterFormation.match(
+                configured: configured, running: running, sameAddress: isSame)
+        } catch let error as FormationError {
+            throw BootstrapError.settings(
+                "\(error). Use the settings that etcdctl member add prints, or --join, which needs "
+                    + "neither")
+        }
+    }
+
+    // MARK: As the peers say
+
+    private mutating func begin(
+        _ origin: FormationPlan.Origin, among expected: [Member], _ round: Round
+    ) -> Admission.Transition {
+        plan = FormationPlan(
+            name: round.settings.name, peerURLs: round.settings.peerURLs, expected: expected,
+            origin: origin)
+        round.local.status.withLock { $0.offer = plan?.offer }
+        return .wait(milliseconds: 0)
+    }
+
+    private mutating func formOrJoin(_ round: Round) throws -> Admission.Transition {
+        guard var plan else { preconditionFailure("there is no plan") }
+        defer { self.plan = plan }
+        try round.ask(.listen)
+        let message: Logger.Message = "waiting to form or join a cluster"
+        switch plan.nextStep(try round.survey(plan.peers + round.callers)) {
+        case .wait(let obstacle, let reason):
+            return .wait(
+                milliseconds: Self.pauseMilliseconds, Notice(obstacle, message, reason: reason))
+        case .form(let own, let members):
+            let transition = try round.open(.newCluster(local: own, initialMembers: members))
+            round.local.logger.info(
+                "forming a new cluster", metadata: ["local-member-id": "\(own.id)"])
+            return transition
+        case .start(let own, let members, let clusterID):
+            try checkNotRunning(own, of: clusterID, round)
+            return try enter(as: own, among: members, of: clusterID, round)
+        case .join(let endpoints, let replaces, let clusterID):
+            var newcomer = round.settings.newcomer
+            (newcomer.endpoints, newcomer.clusterID) = (endpoints, clusterID)
+            // An earlier start may have removed the former member already.
+            let continues = replaces.isEmpty && round.record.replacement != nil
+            newcomer.replaces = continues ? newcomer.name : replaces
+            if let rejoin = round.local.record.rejoin { newcomer.promotes = !rejoin.isLearner }
+            if let failure = try round.failure(of: .join(newcomer)), failure.obstacle != .removed {
+                return .wait(
+                    milliseconds: Self.pauseAfterJoinMilliseconds,
+                    Notice(failure.obstacle ?? .wrongSettings, message, reason: failure.description)
+                )
+            }
+            return try join(as: newcomer, round)
+        }
+    }
+
+    private func join(as newcomer: Newcomer, _ round: Round) throws -> Admission.Transition {
+        guard case .joined(let entry) = try round.ask(.join(newcomer)) else {
+            preconditionFailure("the member has not joined")
+        }
+        var (own, cluster) = (entry.member, entry.cluster)
+        if entry.mayBeRunning { try checkNotRunning(own, of: cluster.clusterID, round) }
+        own.name = newcomer.name
+        return try enter(as: own, among: cluster.members, of: cluster.clusterID, round)
+    }
+
+    /// Rejects settings that were copied from a running member, whose id this process would take.
+    private func checkNotRunning(_ member: Member, of clusterID: UInt64, _ round: Round) throws {
+        let found = try round.processes(of: member.id, in: clusterID, at: member.peerURLs)
+        guard let url = found.keys.min() else { return }
+        throw BootstrapError(
+            description: "member \(member.title) is already running at \(url). To add a member, "
+                + "give it its own --name and peer URLs, and use --join", obstacle: .copy)
+    }
+
+    /// Creates the files of a member that the running cluster lists.
+    private func enter(as own: Member, among known: [Member], of clusterID: UInt64, _ round: Round)
+        throws -> Admission.Transition
+    {
+        try Cluster(members: known).checkLearners(max: round.settings.newcomer.maxLearners)
+        let transition = try round.open(
+            .existingCluster(local: own, known: known, clusterID: clusterID))
+        round.local.logger.info(
+            "joining a running cluster",
+            metadata: [
+                "local-member-id": "\(own.id)", "cluster-id": "\(String(clusterID, radix: 16))",
+            ])
+        return transition
+    }
+}
+
+extension Survey {
+    /// Returns these URLs, each with the reason for which it has not responded.
+    func problems(at urls: [String]) -> String {
+        urls.map { url in failures[url].map { "\(url): \($0)" } ?? url }.joined(separator: ", ")
+    }
+}
+
+extension BootstrapError {
+    static func settings(_ text: String) -> BootstrapError {
+        BootstrapError(description: text, obstacle: .wrongSettings)
+    }
+
+    /// The member was started as a new one, but has run before.
+    static func emptied(_ id: MemberID, _ settings: AdmissionSettings) -> BootstrapError {
+        BootstrapError(
+            description: "member \(id) has already been bootstrapped: the other members know it, "
+                + "but \(settings.directory.root) has none of its data. If that is elsewhere, "
+                + "mount it or set --data-dir. If it is lost, start with --initial-cluster-state "
+                + "auto, or with --join and the client URL of another member, and --replace "
+                + "\(settings.name), in place of --initial-cluster: it then receives all keys from "
+                + "the others", obstacle: .emptied)
+    }
+}

@@ -1,0 +1,371 @@
+//  The state `damaged`: the member gets intact files, while no role runs (Repair.md).
+
+import EtcdDataDirectory
+import EtcdMVCC
+import EtcdMembership
+import EtcdProto
+import Logging
+import Raft
+import RuntimeCore
+import Synchronization
+
+/// Collects the evidence for `RepairPlan`, and executes its steps. The client ports stay closed
+/// meanwhile, because a gRPC client keeps using every endpoint that accepts its connection.
+struct Repair: AdmissionState {
+    private static let surveyMilliseconds: UInt64 = 500
+    /// A failed login costs the cluster the check of a password.
+    private static let loginMilliseconds: UInt64 = 2_000
+    /// Time for other damaged members to see this one before it exits, and to conclude the same.
+    private static let exitMilliseconds: UInt64 = 3_000
+    private static let fetchMillisecondsMax: UInt64 = 60_000
+    /// After so many failed fetches, the databases of the peers do not merely lag.
+    private static let fetchesMax = 4
+    /// A cluster that takes writes, and is behind this member for so long, does not merely lag.
+    private static let aheadSeconds = 10
+
+    private var damage: StorageDamage
+    /// The error of the start, with the step for a member that is not repaired.
+    private let failure: BootstrapError
+    private let wasRecorded: Bool
+    private let began: Instant
+    private var plan: RepairPlan
+    /// The peer URLs of the others, from the files, the settings and the peers.
+    private var urls: Set<String>
+    private var needsPeers = false
+    private var hasCountedKeys = false
+    private var failedFetches = 0
+    private var aheadSince: Instant?
+    private var loginFailsSince: Instant?
+    /// The error with which the next round exits.
+    private var verdict: BootstrapError?
+
+    /// - Parameter failure: must have damage.
+    init(_ failure: BootstrapError, in round: Round) {
+        guard let damage = failure.damage else { preconditionFailure("there is no finding") }
+        let (local, settings) = (round.local, round.settings)
+        (self.damage, self.failure, began) = (damage, failure, round.now)
+        wasRecorded = local.record.damage != nil
+        let origin = local.change { $0.origin() }
+        urls = origin.peerURLs(settings)
+        plan = RepairPlan(origin: origin, name: settings.name, peerURLs: settings.peerURLs)
+        plan.wasAhead = local.record.wasAhead
+    }
+
+    private var localID: MemberID { plan.origin.localID ?? .none }
+    private var clusterID: UInt64 { plan.origin.clusterID ?? 0 }
+
+    mutating func step(_ round: Round) throws -> Admission.Transition {
+        if let verdict { throw verdict }
+        guard needsPeers else { return try repairAlone(round) }
+        let local = round.local
+        // The operator has withdrawn the finding, or moved the files away.
+        if try wasRecorded && local.change({ try $0.readRecord() }).damage == nil
+            || !Bootstrap.hasLog(round.settings.directory, in: local.fileSystem)
+        {
+            return .stop(.repaired)
+        }
+        var peers = try round.survey(urls, as: localID, of: clusterID).reports
+        urls.formUnion(peers.flatMap(\.members).flatMap(\.peerURLs))
+        urls.subtract(round.settings.peerURLs)
+        if peers.contains(where: \.isRunning), damage.part == .log || damage.evidence != .unreadable
+        {
+            guard exchange(&hasCountedKeys, with: true) else {
+                plan.origin.countKeys(in: round.settings.directory, local.fileSystem)
+                local.status.withLock { $0.holdings = plan.origin.holdings }
+                return .wait(milliseconds: 0)
+            }
+            peers = try round.addingRevisions(to: peers)
+        }
+        if try compareKeys(with: peers, round), plan.wasAhead {
+            // The finding has come from a cluster that is gone.
+            plan.wasAhead = false
+            try local.update { ($0.conflict, $0.wasAhead) = (nil, false) }
+            return damage.isFromPeers ? try accept(round) : .wait(milliseconds: 0)
+        }
+        return try execute(try nextStep(peers, round), peers, round)
+    }
+
+    /// Takes the remedies that need no peer, or prepares for the others.
+    private mutating func repairAlone(_ round: Round) throws -> Admission.Transition {
+        let local = round.local
+        local.status.withLock { $0.hasFinding = true }
+        try round.ignoreForceBesidePeers()
+        let isAlone = urls.isEmpty || local.forcesNewCluster
+        if damage.evidence == .invalidEnd, isAlone || local.prohibition != nil {
+            return try accept(round)
+        }
+        let rebuilds = local.change { $0.rebuilds(after: damage) }
+        if isAlone, !rebuilds { throw failure }
+        if let (obstacle, reason) = local.prohibition, !local.record.isInterruptedRebuild(damage) {
+            throw failure.unrepaired(obstacle, because: reason)
+        }
+        if rebuilds {
+            try checkStopped(localID, of: clusterID, round)
+        } else {
+            local.status.withLock {
+                ($0.state, $0.holdings) = (MemberState(damage), plan.origin.holdings)
+            }
+            try round.ask(.listen)
+        }
+        local.logger.error(
+            damage.isFromPeers
+                ? "other members contradict the files of this one"
+                : "the files of this member are damaged",
+            metadata: ["part": "\(damage.part.rawValue)", "error": "\(damage)"])
+        needsPeers = !rebuilds
+        if needsPeers { return .wait(milliseconds: 0) }
+        try local.change { try $0.rebuildDatabase(for: damage, at: local.unixSeconds) }
+        local.logger.warning("rebuilding the database from the log", metadata: local.asideField)
+        return .stop(.repaired)
+    }
+
+    private mutating func nextStep(_ peers: [PeerReport], _ round: Round) throws -> RepairPlan.Step
+    {
+        let step = plan.step(damage, peers: peers, seconds: round.seconds(since: began))
+        let since = loginFailsSince.take() ?? round.now
+        guard case .rejoin = step,
+            let problem = try round.failure(
+                of: .checkLogin(running(in: peers).flatMap(\.member.clientURLs)))
+        else { return step }
+        loginFailsSince = since
+        return plan.step(
+            damage, peers: peers,
+            joinProblem: "it could not return under a new id, so its files stay in place. With "
+                + "users, set --join-user and --join-password-file; if the others demand "
+                + "certificates, its own must permit client authentication, or --client-cert-file "
+                + "must name one that does. \(problem)", seconds: round.seconds(since: since))
+    }
+
+    private mutating func execute(_ step: RepairPlan.Step, _ peers: [PeerReport], _ round: Round)
+        throws -> Admission.Transition
+    {
+        let (local, wasAheadSince) = (round.local, aheadSince.take())
+        switch step {
+        case .wait(let obstacle, let reason):
+            let pause = loginFailsSince == nil ? Self.surveyMilliseconds : Self.loginMilliseconds
+            return wait(pause, obstacle, reason)
+        case .keepFiles(let others, let isAhead):
+            let notice = try round.conflict(of: plan.origin.holdings, with: others)
+            if isAhead, damage.evidence != .unreadable, others.allSatisfy(\.canWrite) {
+                aheadSince = wasAheadSince ?? round.now
+            }
+            if aheadSince.map(round.seconds) ?? 0 >= Self.aheadSeconds {
+                plan.wasAhead = true
+                try local.update { $0.wasAhead = true }
+            }
+            return .wait(milliseconds: Self.surveyMilliseconds, notice)
+        case .stop(let obstacle, let reason):
+            verdict = failure.unrepaired(obstacle, because: reason)
+        case .recover(let intact):
+            verdict = .lostQuorum(damage, intact: intact)
+        case .acceptFiles: return try accept(round)
+        case .fetchDatabase(let sources):
+            try checkStopped(localID, of: clusterID, round)
+            return try replaceDatabase(from: sources, peers, round)
+        case .rejoin(let rejoin):
+            try checkStopped(rejoin.formerID, of: rejoin.clusterID, round)
+            try local.change { try $0.setAllAside(for: damage, as: rejoin, at: local.unixSeconds) }
+            local.logger.warning(
+                "moved the damaged files aside; returning under a new member id",
+                metadata: local.asideField)
+            return .stop(.repaired)
+        }
+        return .wait(milliseconds: Self.exitMilliseconds)
+    }
+
+    private func wait(_ milliseconds: UInt64, _ obstacle: Obstacle, _ reason: String)
+        -> Admission.Transition
+    {
+        var notice = Notice(obstacle, "cannot repair the member yet", reason: reason)
+        notice.metadata = ["without-repair": "\(failure)"]
+        return .wait(milliseconds: milliseconds, notice)
+    }
+
+    private func accept(_ round: Round) throws -> Admission.Transition {
+        let result = try round.local.change {
+            try $0.accept(damage, segmentBytes: round.settings.segmentBytes)
+        }
+        round.local.logger.warning(
+            "starting with these files, because no other member can repair them",
+            metadata: ["finding": "\(damage)", "result": "\(result)"])
+        return .stop(.repaired)
+    }
+
+    /// Throws if another process runs as the member. It may be using these very files.
+    private func checkStopped(_ id: MemberID, of clusterID: UInt64, _ round: Round) throws {
+        let listed = plan.origin.members.filter { $0.id == id }.flatMap(\.peerURLs)
+        let found = try round.processes(of: id, in: clusterID, at: round.settings.peerURLs + listed)
+        guard let url = found.keys.min() else { return }
+        throw failure.unrepaired(.copy, because: "it is running at \(url)")
+    }
+
+    // MARK: Keys
+
+    /// Returns the members of this history that run, with their reports.
+    private func running(in peers: [PeerReport]) -> [(member: Member, peer: PeerReport)] {
+        let history = plan.origin.holdings.history
+        let own = peers.filter {
+            $0.isRunning && plan.isOwn($0) && !$0.holdings.history.differs(from: history)
+        }
+        return (own.first?.members ?? []).compactMap { member in own[member].map { (member, $0) } }
+    }
+
+    /// Tells the plan whether this member has keys that the running peers have never had.
+    ///
+    /// - Returns: whether one of them has had exactly its keys at its revision.
+    private mutating func compareKeys(with all: [PeerReport], _ round: Round) throws -> Bool {
+        let (origin, peers) = (plan.origin, running(in: all).map(\.peer))
+        /// Returns `nil` if no peer has a hash that can be compared.
+        func isShared(_ own: HashKVResponse?, at revision: Int64) throws -> Bool? {
+            guard let own else { return nil }
+            let theirs = try round.hashes(of: peers, at: revision).values
+                .filter { $0.compactRevision == own.compactRevision }
+            return theirs.isEmpty ? nil : theirs.contains { $0.hash == own.hash }
+        }
+        let isEqual = try isShared(origin.hash, at: origin.holdings.revision)
+        if damage.part == .database, damage.isFromPeers {
+            // That the keys differ is the finding itself. Another history differs from its first
+            // write on.
+            let value = origin.holdings.history.value
+            let isSameHistory = value != 0 && peers.contains { $0.holdings.history.value == value }
+            plan.hasOwnKeys =
+                try !isSameHistory
+                && isShared(origin.firstHash, at: RepairOrigin.firstWrite) == false
+        } else {
+            // Without keys there is nothing to keep, and the hash of etcd depends on its release.
+            plan.hasOwnKeys = isEqual == false && origin.holdings.keys != 0
+        }
+        return isEqual == true
+    }
+
+    /// Returns the members whose keys no other one contradicts, or that a majority of the voters
+    /// confirms. Members that cannot be compared contradict nothing.
+    private func agreeing(_ all: [PeerReport], _ round: Round) throws -> Set<MemberID> {
+        let running = running(in: all)
+        let (ids, peers) = (Set(running.map(\.member.id)), running.map(\.peer))
+        // Without keys, the hash of etcd depends on its release.
+        let isAmbiguous =
+            peers.contains(where: \.isEtcd) && peers.contains { $0.holdings.keys == 0 }
+        guard peers.count > 1, !isAmbiguous,
+            let revision = try round.addingRevisions(to: peers).map(\.holdings.revision)
+                .filter({ $0 > 0 }).min()
+        else { return ids }
+        var hashes = try round.hashes(of: peers, at: revision)
+        // A request for the revision of a compaction fails.
+        if hashes.count < 2 {
+            hashes = try round.hashes(of: peers, at: 0).filter {
+                $0.value.header?.revision == revision
+            }
+        }
+        let compaction = hashes.values.map(\.compactRevision).max()
+        var comparison = HashComparison<MemberID>(
+            voters: plan.origin.members.count { !$0.isLearner })
+        for (member, peer) in running {
+            guard let hash = hashes[peer.url], hash.compactRevision == compaction else { continue }
+            comparison.add(
+                member.id, isLearner: member.isLearner || hash.isOfCopy, .hash(hash.hash))
+        }
+        return switch comparison.result {
+        case .equal: ids
+        case .differ(let wrong): ids.subtracting(wrong)
+        case .undecided: []
+        }
+    }
+
+    // MARK: The database of a peer
+
+    /// Tries one of the sources, and another one in the next round.
+    private mutating func replaceDatabase(
+        from sources: [Member], _ peers: [PeerReport], _ round: Round
+    ) throws -> Admission.Transition {
+        let (local, trusted) = (round.local, try agreeing(peers, round))
+        let chosen = sources.filter { trusted.contains($0.id) }
+        guard !chosen.isEmpty else {
+            return wait(
+                Self.loginMilliseconds, .peersDiffer,
+                "the other members have different keys, and no majority shows which is right. "
+                    + "Read the keys from each with --consistency=s. Stop the one that is wrong, "
+                    + "and run etcd-swift recover --from peers with its --data-dir")
+        }
+        let source = chosen[failedFetches % chosen.count]
+        let question = Question(
+            urls: peers[source].map { $0.isEtcd ? [] : [$0.url] } ?? [], member: localID,
+            clusterID: clusterID)
+        var problem: (any Error)? = try round.failure(of: .fetchDatabase(of: source, question))
+        do {
+            if problem == nil { try local.change { try $0.checkReceived(member: localID) } }
+        } catch {
+            problem = error
+        }
+        if let problem { return try fetchFailed(problem, at: source, peers, round) }
+        guard try local.change({ try $0.installDatabase(for: damage, at: local.unixSeconds) })
+        else {
+            return needNewID(local)
+        }
+        local.logger.warning(
+            "replaced the damaged database by that of a peer", metadata: local.asideField)
+        return .stop(.repaired)
+    }
+
+    private mutating func fetchFailed(
+        _ problem: any Error, at source: Member, _ peers: [PeerReport], _ round: Round
+    ) throws -> Admission.Transition {
+        try? round.local.fileSystem.remove(round.local.change { $0.receivedDatabase })
+        failedFetches += 1
+        if failedFetches >= Self.fetchesMax {
+            if plan.isMajorityDamaged(peers) {
+                throw failure.unrepaired(
+                    .lostQuorum, because: "the intact members are no majority, and give no database"
+                )
+            }
+            // Without v3 writes, the database of etcd 3.4 may never reach the snapshot.
+            var ofLog = damage
+            ofLog.part = .log
+            if problem is StorageMismatch, peers[source]?.isEtcd == true,
+                case .rejoin = plan.step(ofLog, peers: peers)
+            {
+                return needNewID(round.local)
+            }
+        }
+        return wait(
+            min(Self.surveyMilliseconds << min(failedFetches, 8), Self.fetchMillisecondsMax),
+            (problem as? BootstrapError)?.obstacle ?? .noMajority,
+            "cannot fetch a database; start all other members, and set --join-user if they run "
+                + "etcd with users: \(source.title): \(problem)")
+    }
+
+    private mutating func needNewID(_ local: LocalMember) -> Admission.Transition {
+        damage.part = .log
+        local.status.withLock { $0.state = .needsNewID }
+        return .wait(milliseconds: Self.surveyMilliseconds)
+    }
+}
+
+extension RepairOrigin {
+    /// Returns the peer URLs of the other members, according to the files and the settings.
+    func peerURLs(_ settings: AdmissionSettings) -> Set<String> {
+        if members.count == 1 { return [] }
+        let configured = settings.initialMembers.count > 1 ? settings.initialMembers : []
+        return Set((members + configured).flatMap(\.peerURLs)).subtracting(settings.peerURLs)
+    }
+}
+
+extension BootstrapError {
+    fileprivate static func lostQuorum(_ damage: StorageDamage, intact: [Member]) -> BootstrapError
+    {
+        let choice = intact.count == 1 ? "" : ", whichever has the highest Raft index"
+        return BootstrapError(
+            description: "\(damage). Stop all members, and recover "
+                + "\(intact.map(\.title).joined(separator: " or "))\(choice), which loses only the "
+                + "writes that it lacks. With its data directory, run: etcd-swift recover "
+                + "--data-dir DIRECTORY"
+        ).unrepaired(.lostQuorum, because: "the members with an intact log are no majority")
+    }
+
+    /// Puts the reason first, because the commands of a remedy end the text.
+    fileprivate func unrepaired(_ obstacle: Obstacle, because reason: String) -> BootstrapError {
+        BootstrapError(
+            description: "the member is not repaired, because \(reason): \(self)",
+            obstacle: obstacle)
+    }
+}

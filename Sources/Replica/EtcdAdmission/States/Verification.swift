@@ -1,0 +1,165 @@
+//  The state `unverified`: the files are open, and the peers may know a reason not to vote with
+//  them.
+
+import EtcdDataDirectory
+import EtcdMembership
+import EtcdServer
+import Logging
+import Raft
+import RuntimeCore
+import Synchronization
+
+/// The process opens no stream and runs no role meanwhile, so it changes nothing in its cluster.
+struct Verification: AdmissionState {
+    /// Longer than the interval of the heartbeats of a stream.
+    private static let identityPauseMilliseconds: UInt64 = 2_000
+    private static let majorityPauseMilliseconds: UInt64 = 200
+    private static let conflictPauseMilliseconds: UInt64 = 500
+    /// How long a new member waits for peers that call it, but do not respond. Their names may
+    /// resolve late, but etcd also works with connections in one direction only.
+    private static let oneWaySeconds = 30
+
+    let opened: OpenedMember
+    private let isForced: Bool
+    /// The bytes that each process had received from this member in the previous round.
+    private var traffic: [UInt64: Double]?
+    private var calledSince: Instant?
+
+    init(_ opened: OpenedMember, isForced: Bool) {
+        (self.opened, self.isForced) = (opened, isForced)
+    }
+
+    mutating func step(_ round: Round) throws -> Admission.Transition {
+        if opened.others.isEmpty {
+            // Without peers there is no cluster to disturb, and the address is free to change.
+            if opened.cluster.members.count == 1, !isForced { try checkJoinedCluster(round) }
+            round.local.status.withLock { $0.isIdentified = true }
+            return .admit
+        }
+        // The members of a new log may all have been replaced by now, by those that call.
+        let survey = try round.survey(
+            around: opened, and: opened.summary.isNew ? round.callers : [])
+        let peers = survey.reports.filter { $0.clusterID == opened.clusterID }
+        if let transition = try checkIdentity(peers, round) { return transition }
+        if opened.summary.isNew { return try checkNewLog(peers, round) }
+        let history = opened.holdings.history
+        let damage = peers.filter { !$0.holdings.history.differs(from: history) }
+            .compactMap { $0.acknowledgement?.damage(in: opened.summary.end) }.first
+        return try damage.map { try withdraw($0, round) } ?? .admit
+    }
+
+    private func withdraw(_ damage: StorageDamage, _ round: Round) throws -> Admission.Transition {
+        try round.local.update { $0.damage = damage }
+        return .stop(.damaged(damage.description))
+    }
+
+    /// Rejects data that a single member of another cluster has left, such as a service that was
+    /// started before `--join` was set. All other members ignore `--join` when they restart.
+    private func checkJoinedCluster(_ round: Round) throws {
+        guard round.settings.joins, case .clusterID(let id?) = try round.ask(.clusterOfJoin),
+            id != opened.clusterID
+        else { return }
+        let directory = round.settings.directory
+        let hasOwnLog = !directory.log.hasPrefix(directory.member)
+        throw BootstrapError.settings(
+            "--join: the data directory \(directory.root) belongs to a member of another cluster. "
+                + "To go on serving its keys, omit --join. To join without them, move "
+                + "\(directory.member)\(hasOwnLog ? " and \(directory.log)" : "") aside")
+    }
+
+    /// Returns `nil` unless there is evidence that the member is another process.
+    private mutating func checkIdentity(_ peers: [PeerReport], _ round: Round) throws
+        -> Admission.Transition?
+    {
+        var evidence = try round.identity(
+            of: opened, listed: peers.compactMap(\.cluster).first?.members)
+        let current = Dictionary(
+            peers.compactMap { peer in peer.receivedBytes[opened.id].map { (peer.process, $0) } }
+        ) { first, _ in first }
+        let previous = exchange(&traffic, with: current)
+        if evidence.decision == .assumed, !current.isEmpty {
+            guard let previous else { return .wait(milliseconds: Self.identityPauseMilliseconds) }
+            evidence.isHeard = current.contains { $0.value > previous[$0.key] ?? .infinity }
+        }
+        let (obstacle, reason): (Obstacle, String)
+        switch evidence.decision {
+        case .confirmed, .assumed, .copy: return nil
+        case .heard:
+            let place = "another address, from which a peer receives messages"
+            (obstacle, reason) = (.copy, round.copyError(of: opened, at: place).description)
+        case .foreign:
+            let url = round.settings.peerURLs.first { !$0.contains("//localhost:") } ?? "URL"
+            obstacle = .moved
+            let title = opened.cluster.member(opened.id)?.title ?? "\(opened.id)"
+            reason =
+                "the data directory is that of member \(title), and this process has neither its "
+                + "name nor its address. If it has moved here, "
+                + "start it with its --name, or run etcdctl member update \(opened.id) "
+                + "--peer-urls=\(url)"
+        }
+        var notice = Notice(
+            obstacle, "the cluster expects this member at another address; waiting", reason: reason)
+        notice.metadata = ["peer-urls": "\(evidence.urls)"]
+        return .wait(milliseconds: Self.identityPauseMilliseconds, notice)
+    }
+
+    /// The id of a new log follows from the settings, so it may have voted in a directory that is
+    /// gone. The member has no use without a majority, and so loses nothing by waiting for one.
+    private mutating func checkNewLog(_ responding: [PeerReport], _ round: Round) throws
+        -> Admission.Transition
+    {
+        // A cluster that has served may have other members by now.
+        let served = responding.first { $0.members.contains { !$0.clientURLs.isEmpty } }
+        let voters = (served?.members ?? opened.cluster.members).filter { !$0.isLearner }
+        let others = voters.filter { $0.id != opened.id }
+        let survey = try round.survey(
+            around: opened, and: round.callers + others.flatMap(\.peerURLs))
+        let witnesses = survey.reports.filter {
+            $0.clusterID == opened.clusterID && $0.knowsToHaveRun(opened.id)
+        }
+        if let witness = witnesses.first {
+            // The operator may be restoring one member after the other.
+            if opened.summary.isRestored {
+                let notice = try round.conflict(of: opened.holdings, with: witnesses)
+                return .wait(milliseconds: Self.conflictPauseMilliseconds, notice)
+            }
+            if round.settings.clusterState == .new, !round.settings.joins {
+                throw BootstrapError.emptied(opened.id, round.settings)
+            }
+            let text = "the log is new, but \(witness.title) knows that this member has run before"
+            return try withdraw(StorageDamage(.log, text, evidence: witness.asEvidence), round)
+        }
+        // The transport rejects and reports the members of other clusters.
+        let silent = others.filter { (survey.reports[$0]?.clusterID ?? 0) == 0 }
+        if !round.callers.isEmpty { calledSince = calledSince ?? round.now }
+        let isOneWay = calledSince.map(round.seconds) ?? 0 >= Self.oneWaySeconds
+        if 2 * silent.count < voters.count || isOneWay { return .admit }
+        return .wait(
+            milliseconds: Self.majorityPauseMilliseconds,
+            .noMajority(silent, survey, of: opened.clusterID))
+    }
+}
+
+extension Round {
+    /// Asks at each peer URL of the member which process runs there. Throws if it is another one.
+    ///
+    /// - Parameter listed: the members according to a peer; `nil` if none has responded.
+    func identity(of opened: OpenedMember, listed: [Member]?) throws -> IdentityEvidence {
+        var evidence = IdentityEvidence(
+            local: opened.summary.cluster.member(opened.id) ?? Member(id: opened.id, peerURLs: []),
+            listed: listed, name: settings.name, advertised: settings.peerURLs)
+        evidence.isThisProcess = try processes(
+            of: opened.id, in: opened.clusterID, at: evidence.urls)
+        if case .copy(let url) = evidence.decision { throw copyError(of: opened, at: url) }
+        local.status.withLock { $0.isIdentified = evidence.decision == .confirmed }
+        return evidence
+    }
+
+    fileprivate func copyError(of opened: OpenedMember, at place: String) -> BootstrapError {
+        BootstrapError(
+            description: "member \(opened.id) is already running at \(place), so "
+                + "\(settings.directory.root) is a copy of its data directory. To add a member, "
+                + "set another --data-dir and use --join; to use the data in a separate cluster, "
+                + "run etcd-swift recover on the copy", obstacle: .copy)
+    }
+}

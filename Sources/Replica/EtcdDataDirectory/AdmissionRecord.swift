@@ -1,0 +1,205 @@
+//  What a member remembers across restarts about its way into the cluster (Admission.md, "The
+//  record").
+
+package import EtcdMembership
+import EtcdWAL
+package import Raft
+package import RuntimeCore
+
+/// The content of `member/admission`. A member that has never been repaired has no such file once
+/// it has its role.
+package struct AdmissionRecord: Sendable, Equatable {
+    /// The step of a repair that a crash would interrupt.
+    package enum Phase: String, Sendable {
+        case idle
+        /// The database of a peer is taking the place of the damaged one.
+        case installing
+        /// The database has been moved aside, and the member is applying its whole log.
+        case rebuilding
+        /// All files are being moved aside. Those that remain must not be used.
+        case emptying
+        /// The files are intact, and the member is catching up.
+        case returning
+    }
+
+    /// The random number behind the id that the member offers for a new cluster. It is removed
+    /// before the member can vote, and so proves that this id has never voted.
+    package var founder: UInt64?
+    package var rejoin: Rejoin?
+    package var replacement: Replacement?
+    /// Damage in the present files, with which the member must not start.
+    package var damage: StorageDamage?
+    package internal(set) var phase = Phase.idle
+    /// The number of repairs that have begun, which names the folder of the last one.
+    package internal(set) var count: UInt32 = 0
+    /// When the recent repairs began, in Unix seconds.
+    package internal(set) var times: [Int] = []
+    /// The applied index of a peer's database, which the log may not have reached yet.
+    var fetchedIndex: LogIndex?
+    /// What this member and its peers hold, while it waits because the two do not fit together.
+    package var conflict: String?
+    /// Whether intact files have been ahead of a running cluster. That cluster may reach a higher
+    /// revision later, but does not get their writes by it.
+    package var wasAhead = false
+
+    package init() {}
+
+    /// Returns the times within a day of `now`, in both directions because clocks can be wrong.
+    func recentTimes(at now: Int) -> [Int] {
+        times.filter { (now - 86_400...now + 86_400).contains($0) }
+    }
+
+    /// Whether a repair may begin, or an interrupted one continue.
+    package func allowsRepair(limit: Int, at now: Int) -> Bool {
+        phase == .installing || recentTimes(at: now).count < limit
+    }
+
+    /// Whether the finding only shows that a rebuilt database has not reached the last snapshot.
+    package func isInterruptedRebuild(_ damage: StorageDamage) -> Bool {
+        phase == .rebuilding && damage.part == .database && damage.evidence == .mismatch
+    }
+}
+
+/// The place of a member that has no data any more, and returns under a new id. It is recorded
+/// until the member has its former role again.
+///
+/// A start without a log then replaces the former member, whatever its cluster settings are. It
+/// never forms a cluster, and does not tell its peers that it has none.
+package struct Rejoin: Sendable, Hashable {
+    /// `.none` if the member takes the place of any one with its name, or else joins in addition.
+    package let formerID: MemberID
+    package let clusterID: UInt64
+    /// The peer URLs of the other members.
+    package let peerURLs: [String]
+    /// Whether the member is to remain a learner.
+    package let isLearner: Bool
+    /// Whether this member may have changed the cluster. Until then, a missing former member has
+    /// been removed by the operator.
+    package var hasBegun = false
+
+    package init(formerID: MemberID, clusterID: UInt64, peerURLs: [String], isLearner: Bool) {
+        (self.formerID, self.clusterID) = (formerID, clusterID)
+        (self.peerURLs, self.isLearner) = (peerURLs, isLearner)
+    }
+}
+
+/// The member that `--replace` named when the replacement began. It is recorded from before the
+/// first change of the cluster until the newcomer is a voter, which removes only this id: by then,
+/// the name may belong to another member.
+package struct Replacement: Sendable, Hashable {
+    /// The value of `--replace`.
+    package let setting: String
+    package let lost: MemberID
+    /// The number of voters when the replacement is complete.
+    let voters: Int
+
+    package init(setting: String, lost: MemberID, voters: Int) {
+        (self.setting, self.lost, self.voters) = (setting, lost, voters)
+    }
+
+    /// Whether the cluster lacks a voter in place of a removed one. Without a record, the sign of
+    /// that is an even number of voters.
+    package static func hasVacancy(among members: [Member], after record: Replacement?) -> Bool {
+        let voters = members.count { !$0.isLearner }
+        return voters < record?.voters ?? 0 || voters.isMultiple(of: 2)
+    }
+}
+
+extension DataDirectory {
+    /// The file of the `AdmissionRecord`.
+    package var admission: String { "\(member)/admission" }
+}
+
+// MARK: The file
+
+extension AdmissionRecord {
+    /// Returns an empty record if there is no file, and `nil` if the file fails its checksum.
+    package static func read(from directory: DataDirectory, in files: any FileSystem)
+        throws(FileError) -> AdmissionRecord?
+    {
+        guard try files.info(directory.admission) != nil else { return AdmissionRecord() }
+        let text = String(decoding: try files.contents(of: directory.admission), as: UTF8.self)
+        let content = text.drop { $0 != "\n" }.dropFirst()
+        return text == withChecksum(content) ? AdmissionRecord(NamedLines(text: content)) : nil
+    }
+
+    /// Replaces the file atomically and durably. An empty record removes it.
+    func write(to directory: DataDirectory, in files: any FileSystem) throws(FileError) {
+        let path = directory.admission
+        if self == AdmissionRecord() {
+            if try files.info(path) == nil { return }
+            try files.remove(path)
+            return try files.syncDirectory(directory.member)
+        }
+        try files.createDirectory(directory.member, permissions: 0o700)
+        if try files.info(path) == nil { try files.syncAncestors(of: directory.member) }
+        try files.replaceAtomically(
+            path, temporary: "\(path).tmp", with: Array(Self.withChecksum(lines.text).utf8),
+            permissions: 0o600)
+    }
+
+    private static func withChecksum(_ content: some StringProtocol) -> String {
+        "crc32c \(CRC32C.extend(0, with: Bytes(String(content))))\n\(content)"
+    }
+
+    private var lines: NamedLines {
+        var lines = NamedLines()
+        lines.add("founder", founder)
+        if let rejoin {
+            lines.add("former-id", rejoin.formerID.rawValue)
+            lines.add("former-cluster", rejoin.clusterID)
+            for url in rejoin.peerURLs { lines.add("former-peer", url) }
+            lines.add("former-learner", rejoin.isLearner)
+            lines.add("has-begun", rejoin.hasBegun)
+        }
+        lines.add("replace", replacement?.setting)
+        lines.add("replace-id", replacement?.lost.rawValue)
+        lines.add("replace-voters", replacement?.voters)
+        lines.add("damage", damage)
+        lines.add("damage-part", damage?.part.rawValue)
+        switch damage?.evidence {
+        case .unreadable?: lines.add("unreadable", true)
+        case .peers(let term, let index)?:
+            lines.add("peers-term", term)
+            lines.add("peers-index", index)
+        // Only a start finds the end of a log invalid or short, and each start does so anew.
+        case .invalidEnd?, .shortLog?, .mismatch?, nil: break
+        }
+        lines.add("phase", phase.rawValue)
+        lines.add("repairs", count)
+        for time in times { lines.add("repair-time", time) }
+        lines.add("fetched", fetchedIndex?.rawValue)
+        lines.add("conflict", conflict)
+        lines.add("was-ahead", wasAhead)
+        return lines
+    }
+
+    private init(_ lines: NamedLines) {
+        founder = lines["founder"]
+        if let id: UInt64 = lines["former-id"] {
+            rejoin = Rejoin(
+                formerID: MemberID(id), clusterID: lines["former-cluster"] ?? 0,
+                peerURLs: lines.all("former-peer"), isLearner: lines["former-learner"] ?? false)
+            rejoin?.hasBegun = lines["has-begun"] ?? false
+        }
+        if let id: UInt64 = lines["replace-id"] {
+            replacement = Replacement(
+                setting: lines["replace"] ?? "", lost: MemberID(id),
+                voters: lines["replace-voters"] ?? 0)
+        }
+        if let part = StorageDamage.Part(rawValue: lines["damage-part"] ?? "") {
+            var evidence: StorageDamage.Evidence =
+                lines["unreadable"] == true ? .unreadable : .mismatch
+            if let term: UInt64 = lines["peers-term"] {
+                evidence = .peers(term: term, index: lines["peers-index"] ?? 0)
+            }
+            damage = StorageDamage(part, lines["damage"] ?? "", evidence: evidence)
+        }
+        phase = Phase(rawValue: lines["phase"] ?? "") ?? .idle
+        count = lines["repairs"] ?? 0
+        times = lines.all("repair-time").compactMap { Int($0) }
+        fetchedIndex = (lines["fetched"] as UInt64?).map { LogIndex($0) }
+        conflict = lines["conflict"]
+        wasAhead = lines["was-ahead"] ?? false
+    }
+}

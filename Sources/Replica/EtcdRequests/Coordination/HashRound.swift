@@ -1,0 +1,187 @@
+//  The one round of hashes that serves all corruption checks (Protocol/operations.md 5.1), and
+//  their alarm.
+
+import EtcdMVCC
+import EtcdMembership
+import EtcdProto
+import EtcdStateMachine
+import Logging
+import Raft
+import RuntimeCore
+
+/// Hashes the keys of this member, and asks its peers, one after the other, for their hashes of
+/// that revision. The checks differ only in when they run it, and in what they conclude.
+struct HashRound: Sendable {
+    /// This member's hash, whose header has the hashed revision; `nil` until it is known, and after
+    /// an error, which is logged.
+    private(set) var ownHash: HashKVResponse?
+    let peers: [Member]
+    private(set) var responses: [(peer: Member, hash: HashKVResponse)] = []
+    /// Of the peers without a comparable hash, if `asksForStatus`.
+    private(set) var statuses: [(peer: Member, status: StatusResponse)] = []
+    var asksForStatus = false
+    private let known: [Member]
+    private let handler: RequestHandler
+    private let logger: Logger
+    private var request = HashKVRequest()
+    private var began = Instant(nanoseconds: 0)
+    private var timeoutMilliseconds: UInt64 = 0
+    private var answered = 0
+    private var awaitsStatus = false
+
+    /// - Parameter known: all members.
+    init(among known: [Member], handler: RequestHandler, logger: Logger) {
+        (self.known, self.handler, self.logger) = (known, handler, logger)
+        peers = known.filter { $0.id != handler.members.localID }
+    }
+
+    private var localID: MemberID { handler.members.localID }
+    private var own: HashKVResponse { ownHash ?? HashKVResponse() }
+
+    /// Returns the first query.
+    mutating func begin(_ request: HashKVRequest = HashKVRequest(), now: Instant)
+        -> CoordinatorQuery
+    {
+        (self.request, began) = (request, now)
+        return .replica(.hash(request))
+    }
+
+    /// Begins with a hash that this member has already. Returns the first query, if there is one.
+    mutating func begin(with own: HashKVResponse, timeoutMilliseconds: UInt64) -> CoordinatorQuery?
+    {
+        (ownHash, self.timeoutMilliseconds) = (own, timeoutMilliseconds)
+        guard answered < peers.count else { return nil }
+        request.revision = asksForLatest ? 0 : own.revision
+        return .peer(.hash(of: peers[answered], request, timeoutMilliseconds: timeoutMilliseconds))
+    }
+
+    /// Takes the result of the last query, and returns the next one; `nil` at the end.
+    mutating func take(_ event: CoordinatorEvent, now: Instant) -> CoordinatorQuery? {
+        guard ownHash != nil else {
+            guard var own = Self.ownHash(in: event, of: localID, logger: logger) else { return nil }
+            if request.revision != 0 { own.header?.revision = request.revision }
+            // Peers may take longer than this member, because they also serve clients.
+            let milliseconds = now.nanoseconds(since: began) / 1_000_000
+            return begin(with: own, timeoutMilliseconds: 5_000 + 2 * milliseconds)
+        }
+        let peer = peers[answered]
+        switch event {
+        case .response(.hash(var hash)):
+            if hash.hash == own.equivalentHash { hash.hash = own.hash }
+            responses.append((peer, hash))
+        case .response(.status(let status))
+        where status.header?.memberID == peer.id.rawValue
+            && status.header?.clusterID == handler.members.clusterID:
+            statuses.append((peer, status))
+        case .response(.failed(let error)) where !asksForStatus:
+            logger.warning(
+                "failed to get hash kv from peer",
+                metadata: [
+                    "remote-peer-id": "\(peer.id)", "requested-revision": "\(own.revision)",
+                    "error": "\(error.text)",
+                ])
+        default: break
+        }
+        awaitsStatus = asksForStatus && !awaitsStatus && comparable.last?.peer.id != peer.id
+        if awaitsStatus { return .peer(.status(of: peer)) }
+        answered += 1
+        return begin(with: own, timeoutMilliseconds: timeoutMilliseconds)
+    }
+
+    /// A request for the revision of a compaction returns an error, or the hash from before it.
+    private var asksForLatest: Bool { own.revision == own.compactRevision }
+
+    /// The responses that cover the same revisions as this member's hash.
+    var comparable: [(peer: Member, hash: HashKVResponse)] {
+        responses.filter { isComparable($0.hash) }
+    }
+
+    func isComparable(_ hash: HashKVResponse) -> Bool {
+        hash.compactRevision == own.compactRevision
+            && (!asksForLatest || hash.revision == own.revision)
+    }
+
+    func logOutvotedPeers(_ wrong: [MemberID]) {
+        logger.error(
+            "found data inconsistency; other members differ from the majority",
+            metadata: ["member-ids": "\(wrong)", "revision": "\(own.revision)"])
+    }
+
+    /// The members whose database is the unconfirmed copy of another one.
+    var copies: Set<MemberID> {
+        Set(responses.filter(\.hash.isOfCopy).map(\.peer.id) + (own.isOfCopy ? [localID] : []))
+    }
+
+    /// Compares the hash of this member with those of `others`.
+    ///
+    /// - Parameter abstaining: members that are compared like learners, without a vote.
+    func comparison(
+        with others: [(peer: Member, hash: HashKVResponse)], abstaining: Set<MemberID> = []
+    ) -> HashComparison<MemberID> {
+        var comparison = HashComparison<MemberID>(voters: known.count { !$0.isLearner })
+        let isLearner = known.contains { $0.id == localID && $0.isLearner }
+        comparison.add(
+            localID, isLearner: isLearner || abstaining.contains(localID), .hash(own.hash))
+        for (peer, response) in others {
+            comparison.add(
+                peer.id, isLearner: peer.isLearner || abstaining.contains(peer.id),
+                .hash(response.hash))
+        }
+        return comparison
+    }
+
+    /// Compares one of `HashKVResponse.parts` among the members that have told it.
+    func comparison(ofPart name: String) -> HashComparison<MemberID> {
+        var comparison = HashComparison<MemberID>(voters: known.count { !$0.isLearner })
+        for member in known {
+            let hash =
+                member.id == localID ? own : responses.first { $0.peer.id == member.id }?.hash
+            guard let part = hash?.parts[name] else { continue }
+            comparison.add(member.id, isLearner: member.isLearner, .hash(part))
+        }
+        return comparison
+    }
+}
+
+extension HashKVResponse {
+    var revision: Int64 { header?.revision ?? 0 }
+}
+
+extension HashRound {
+    /// Returns the result of the query `.hash`; `nil` after an error, which is logged.
+    static func ownHash(in event: CoordinatorEvent, of localID: MemberID, logger: Logger)
+        -> HashKVResponse?
+    {
+        switch event {
+        case .reply(.v3(.success(.hashKV(let response)))): return response
+        case .reply(.v3(.failure(let error))), .reply(.failed(let error)), .rejected(let error):
+            logger.warning(
+                "failed to get own hash kv",
+                metadata: ["local-member-id": "\(localID)", "error": "\(error.text)"])
+            return nil
+        default: return nil
+        }
+    }
+
+    /// Raises the alarm for each member that differs from the majority. As in etcd, the alarm has
+    /// the member id 0 if there is no majority. The next check raises it again if it is lost.
+    static func raiseAlarm(
+        for result: HashComparison<MemberID>.Result, reason: String, proposer: Proposer,
+        logger: Logger
+    ) {
+        let corrupt: [MemberID] =
+            switch result {
+            case .equal: []
+            case .differ(let wrong): wrong
+            case .undecided: [.none]
+            }
+        for member in corrupt {
+            logger.error(
+                "found data inconsistency; raising the alarm",
+                metadata: ["member-id": "\(member)", "reason": "\(reason)"])
+            let request = AlarmRequest(
+                action: .activate, memberID: member.rawValue, alarm: .corrupt)
+            _ = proposer.propose(.alarm(request), CallContext(), nil)
+        }
+    }
+}

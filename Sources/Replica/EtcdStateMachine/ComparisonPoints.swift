@@ -1,0 +1,104 @@
+//  The entries at which the members compare their state (Repair.md, "The comparison").
+
+import EtcdAuth
+import EtcdBackend
+import EtcdLease
+package import EtcdMVCC
+package import EtcdProto
+import EtcdV2Store
+package import Raft
+import RuntimeCore
+import Synchronization
+
+/// The state of a member right after one such entry.
+package struct ComparisonPoint: Sendable {
+    package let index: LogIndex
+    package let revision: Int64
+    /// See `HashKVResponse.parts`. They omit what healthy members of etcd may differ in: the hashes
+    /// of passwords, the remaining time of leases, and the indexes of v2 keys.
+    package private(set) var parts: [String: UInt32] = [:]
+    /// The hash of the keys at `revision`, once it is computed, with the number of databases that
+    /// the member had received before.
+    fileprivate var keys: (hash: HashKVResponse, replacements: Int)?
+
+    /// Reads all leases, users and v2 keys, but no v3 keys.
+    init(at index: LogIndex, _ v3: V3State, _ v2State: V2State) {
+        (self.index, revision) = (index, v3.store.reader.currentRevision)
+        var sums: [String: UInt32] = ["leases": 0, "users": 0]
+        func add(_ bytes: Bytes, to part: String) {
+            sums[part] = CRC32C.extend(sums[part] ?? 0, with: bytes)
+        }
+        var leases: UInt32 = 0
+        v3.backend.scan(Lessor.bucket, from: .empty, to: nil) { id, _ in
+            leases = CRC32C.extend(leases, with: id)
+            return true
+        }
+        sums["leases"] = leases
+        v3.backend.scan(AuthStore.users, from: .empty, to: nil) { name, record in
+            let roles = (try? User(decoding: Bytes(Array(record))))?.roles ?? []
+            add(Bytes(Array(name) + Array("\(roles.sorted())".utf8)), to: "users")
+            return true
+        }
+        v3.backend.scan(AuthStore.roles, from: .empty, to: nil) { _, record in
+            add(Bytes(Array(record)), to: "users")
+            return true
+        }
+        // `/1` has the keys of clients, and `/2` their users. Outdated keys cannot be read.
+        var nodes = ["/1", "/2"].compactMap { root in
+            try? v2State.get(
+                Bytes(root), recursive: true, sorted: true, now: WallTime(unixNanoseconds: 0)
+            ).get().node
+        }
+        while let node = nodes.popLast() {
+            for bytes in [node.key, node.value ?? .empty] { add(bytes, to: "v2 keys") }
+            nodes += node.nodes
+        }
+        parts = sums
+    }
+}
+
+/// The last points. They let a member read its keys once for a comparison, however many peers ask.
+/// Callable from any thread.
+package final class ComparisonPoints: Sendable {
+    /// Several members may begin a comparison at the same time.
+    private static let keptCount = 8
+
+    private let points = Mutex<[ComparisonPoint]>([])
+
+    package var latest: ComparisonPoint? { points.withLock { $0.last } }
+
+    func add(_ point: ComparisonPoint) {
+        points.withLock { $0 = $0.suffix(Self.keptCount - 1) + [point] }
+    }
+
+    /// Returns the hash of the keys, with the other parts if the request names a known point. Call
+    /// it from one thread at a time.
+    ///
+    /// - Parameter read: computes the hash of the keys.
+    package func hash(
+        _ request: HashKVRequest, of reader: StoreReader,
+        read: () throws(MVCCError) -> HashKVResponse
+    ) throws(MVCCError) -> HashKVResponse {
+        func isRequested(_ point: ComparisonPoint) -> Bool {
+            point.index.rawValue == request.comparison
+        }
+        guard let point = points.withLock({ $0.first(where: isRequested) }) else {
+            return try read()
+        }
+        let replacements = reader.compactionHashes.replacements
+        let isOfPoint = request.revision == point.revision
+        var hash: HashKVResponse
+        if isOfPoint, let known = point.keys, known.replacements == replacements {
+            hash = known.hash
+            hash.header?.revision = reader.currentRevision
+        } else {
+            hash = try read()
+            points.withLock { [hash] points in
+                guard isOfPoint, let place = points.firstIndex(where: isRequested) else { return }
+                points[place].keys = (hash, replacements)
+            }
+        }
+        hash.parts = point.parts
+        return hash
+    }
+}

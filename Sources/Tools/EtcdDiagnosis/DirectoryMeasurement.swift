@@ -1,0 +1,131 @@
+//  Measures the data directory of a stopped member, without changing it.
+
+import EtcdBackend
+import EtcdCommandLine
+import EtcdConfig
+import EtcdDataDirectory
+import EtcdMVCC
+import EtcdNet
+import EtcdProto
+import EtcdStateMachine
+import EtcdTLS
+import EtcdTools
+import EtcdWAL
+import RuntimeCore
+import RuntimePosix
+
+enum DirectoryMeasurement {
+    /// Reads all files of the directory.
+    ///
+    /// - Parameters:
+    ///   - root: the directory; empty for that of the settings.
+    ///   - file: the settings file of the member, or empty. It contains the quota and the paths of
+    ///     the certificates.
+    static func run(_ root: String, walDirectory: String, settings file: String)
+        async throws(ToolError) -> Measurements
+    {
+        let loaded = file.isEmpty ? nil : try settings(file)
+        let config = loaded?.config
+        let directory = DataDirectory(
+            root: root.isEmpty ? config?.dataDirectory ?? "" : root,
+            walDirectory: walDirectory.isEmpty ? config?.walDirectory ?? "" : walDirectory)
+        var found = Measurements()
+        found.now = Int(SystemClock().now().wall.unixNanoseconds / 1_000_000_000)
+        found.directory = directory.root
+        found.peerPortAccess = (loaded?.notices ?? []).map(\.message).filter {
+            $0.contains(ServerConfig.peerPortPower)
+        }
+        if let config {
+            let paths = [config.clientTLS, config.peerTLS].flatMap {
+                [$0.certFile, $0.clientCertFile, $0.trustedCAFile]
+            }
+            found.certificates = Measurements.Certificate.inFiles(paths)
+            for path in Set(paths).sorted()
+            where !path.isEmpty && (try? CertificateSummary.read(path))?.isEmpty != false {
+                found.gaps.append(
+                    .init(
+                        subject: path, reason: "no certificate can be read from it",
+                        next: .shell("openssl x509 -in \(path) -noout -dates")))
+            }
+        }
+        if directory != DataDirectory(root: directory.root, walDirectory: "") {
+            found.logDirectory = directory.log
+        }
+        // Such a member usually runs, and locks its files, but serves no client.
+        found.conflict = RepairFiles(directory, in: PosixFileSystem()).record.conflict
+        if found.conflict != nil { return found }
+        let inspection = try DataDirectoryInspection(directory)
+        found.remedy = inspection.remedy?.description
+        found.damages = inspection.findings
+            .filter { $0.severity == .damage }.map { "\($0.path): \($0.text)" }
+        if found.damages.isEmpty {
+            try await measure(
+                directory, BackendQuota(setting: config?.quotaBackendBytes ?? 0), &found)
+        }
+        return found
+    }
+
+    private static func settings(_ path: String) throws(ToolError)
+        -> (config: ServerConfig, notices: [ConfigNotice])
+    {
+        let outcome = ConfigLoader.load(
+            arguments: ["--config-file", path], environment: [:],
+            readFile: { try PosixFileSystem().readToEnd($0) },
+            host: ConfigHost(
+                isInitialized: { _, _ in true }, sharesAuthority: SharedAuthority.exists))
+        switch outcome {
+        case .run(let config, let notices): return (config, notices)
+        case .failure(let message, _): throw ToolError(message.trimmingBlanks)
+        default: throw ToolError("\(path) contains no settings")
+        }
+    }
+
+    private static func measure(
+        _ directory: DataDirectory, _ quota: BackendQuota, _ found: inout Measurements
+    ) async throws(ToolError) {
+        let path = directory.database
+        let backend = try DatabaseFile.open(path)
+        defer { backend.close() }
+        if Bootstrap.lastRelease(in: directory, PosixFileSystem()) != nil {
+            found.directoryVersion = DatabaseRecords.clusterVersion(in: backend)
+        }
+        let alarms = Alarms()
+        alarms.recover(from: backend)
+        found.alarms = alarms.list(.none)
+        let reader: StoreReader
+        do throws(MVCCError) {
+            reader = try backend.openStore().reader
+        } catch {
+            throw ToolError("\(path): \(error)")
+        }
+        let size = Int64(backend.views.inUseBytes)
+        let space = Space(
+            used: size, inUse: size, quota: quota.bytes ?? 0, revision: reader.currentRevision,
+            history: reader.currentRevision - max(0, reader.compactRevision),
+            keys: Int64(reader.keyCount), shrinks: true)
+        found.directorySpace = space
+        if space.share >= Space.watchedShare || !found.alarms.isEmpty {
+            found.prefixes = await PrefixSize.largest { prefixes(in: backend, below: $0) }
+        }
+    }
+
+    /// Adds up the records, old versions included.
+    private static func prefixes(
+        in backend: Backend, below base: Bytes
+    ) -> ([PrefixSize], isComplete: Bool) {
+        var sizes: [Bytes: Int] = [:]
+        backend.scan(StoreBuckets.key, from: .empty, to: nil) { _, record in
+            if let fields = KeyValueFields(record) {
+                let key = Bytes(Array(record[fields.key]))
+                if key.array.starts(with: base.array) {
+                    sizes[PrefixSize.prefix(of: key, below: base), default: 0] += record.count
+                }
+            }
+            return true
+        }
+        return (
+            sizes.map { PrefixSize(prefix: $0.key, bytes: $0.value) },
+            sizes.count < PrefixSample.prefixesMax
+        )
+    }
+}

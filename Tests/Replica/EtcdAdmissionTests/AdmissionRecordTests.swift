@@ -1,0 +1,70 @@
+//  The file `member/admission`, and what a start does if it is damaged.
+
+import EtcdMembership
+import EtcdWAL
+import Logging
+import Raft
+import RuntimeCore
+import TestSupport
+import Testing
+
+@testable import EtcdAdmission
+@testable import EtcdDataDirectory
+
+@Suite("The admission record", .oneAtATime)
+struct AdmissionRecordTests {
+    private let directory = DataDirectory(root: "/data", walDirectory: "")
+    private let disk = SimulatedDisk()
+    private var record = AdmissionRecord()
+
+    init() throws {
+        record.founder = .max
+        record.rejoin = Rejoin(
+            formerID: 2, clusterID: 7, peerURLs: ["http://a:1", "http://b:1"], isLearner: true)
+        record.replacement = Replacement(setting: "a name", lost: 2, voters: 3)
+        record.damage = StorageDamage(.database, "a page", evidence: .peers(term: 3, index: 9))
+        (record.phase, record.count, record.times) = (.installing, 2, [5, 6])
+        (record.fetchedIndex, record.conflict, record.wasAhead) = (9, "ä text", true)
+        try record.write(to: directory, in: disk)
+    }
+
+    @Test("it survives a power failure, and no changed bit or lost end goes unnoticed")
+    func checksum() throws {
+        disk.losePower()
+        #expect(try AdmissionRecord.read(from: directory, in: disk) == record)
+        let bytes = try disk.contents(of: directory.admission)
+        for place in bytes.indices {
+            var changed = bytes
+            changed[place] ^= 1 << UInt8(place % 8)
+            for content in [changed, Array(bytes[..<place])] {
+                disk[directory.admission] = content
+                #expect(try AdmissionRecord.read(from: directory, in: disk) == nil)
+            }
+        }
+    }
+
+    @Test("a damaged record stops only a member without a log", arguments: [false, true])
+    func damaged(hasLog: Bool) throws {
+        let members = [Member(id: 1, peerURLs: ["http://a:1"], name: "a")]
+        if hasLog {
+            try Bootstrap.create(
+                directory, in: disk, localID: 1, clusterID: 7, initialMembers: members,
+                segmentBytes: 4_096
+            ).wal.close()
+        }
+        disk[directory.admission] = Array("phase emptying\n".utf8)
+        var settings = AdmissionSettings(
+            directory: directory,
+            newcomer: Newcomer(
+                name: "a", peerURLs: ["http://a:1"], endpoints: [], replaces: "", promotes: true,
+                maxLearners: 1, electionMilliseconds: 1_000))
+        settings.initialMembers = members
+        var admission = Admission(
+            LocalMember(settings, files: disk, clock: ManualClock(), seed: 1, logger: .silent))
+        switch admission.run(.wake, now: ManualClock.start.monotonic) {
+        case .ask(let query): #expect(hasLog && query == .open(.restart(forcesNewCluster: false)))
+        case .finish(.stop(.failed(let error))): #expect(!hasLog && error.obstacle == .missingFiles)
+        default: Issue.record("the start neither opens its files nor ends")
+        }
+    }
+}

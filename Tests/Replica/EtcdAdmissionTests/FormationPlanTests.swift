@@ -1,0 +1,98 @@
+//  The decisions of a member without data. The simulator tries the orders of events.
+
+import EtcdDataDirectory
+import EtcdMembership
+import Raft
+import RuntimeCore
+import TestSupport
+import Testing
+
+@testable import EtcdAdmission
+
+@Suite("Forming or joining a cluster", .oneAtATime)
+struct FormationPlanTests {
+    private let expected = ClusterFormation.initialMembers(
+        ["a", "b", "c"].map { ($0, "http://\($0):2380") }, token: "")
+
+    private func url(_ index: Int) -> String { expected[index].peerURLs[0] }
+
+    private func plan(_ index: Int, _ origin: FormationPlan.Origin? = nil) -> FormationPlan {
+        FormationPlan(
+            name: expected[index].name, peerURLs: [url(index)], expected: expected,
+            origin: origin ?? .empty(MemberID(UInt64(index) + 1)))
+    }
+
+    private func running(_ clusterID: UInt64 = 7) -> PeerReport {
+        var members = expected
+        for index in members.indices { members[index].clientURLs = ["client\(index)"] }
+        return PeerReport(ofEtcd: RunningCluster(members: members, clusterID: clusterID), at: "")
+    }
+
+    /// A peer without a report has refused the connection.
+    private func survey(_ reports: [String: PeerReport]) -> Survey {
+        var survey = Survey()
+        for (url, var report) in reports.sorted(by: { $0.key < $1.key }) {
+            report.url = url
+            survey.reports.append(report)
+        }
+        for url in expected.flatMap(\.peerURLs) where reports[url] == nil {
+            survey.failures[url] = "refused"
+        }
+        return survey
+    }
+
+    /// Returns the step of the first member after these surveys, as a text.
+    private func step(_ surveys: [String: PeerReport]..., origin: FormationPlan.Origin? = nil)
+        -> String
+    {
+        var first = plan(0, origin)
+        return surveys.map { "\(first.nextStep(survey($0)))" }.last ?? ""
+    }
+
+    private var returning: FormationPlan.Origin {
+        .returning(Rejoin(formerID: expected[0].id, clusterID: 7, peerURLs: [], isLearner: false))
+    }
+
+    @Test("a new cluster needs the same offer of each expected member twice, and no other cluster")
+    func forming() throws {
+        let offers = try [plan(1), plan(2), plan(2, .empty(MemberID(9)))].map { plan in
+            var report = PeerReport()
+            report.offer = plan.offer
+            return try #require(PeerReport(text: report.text, from: ""))
+        }
+        let empty = [url(1): offers[0], url(2): offers[1]]
+        #expect(step(empty, empty).hasPrefix("form"))
+        #expect(step(empty, [url(1): offers[0], url(2): offers[2]]).contains("asking again"))
+        #expect(step(empty, [url(1): offers[0]]).contains("refused"))
+        #expect(step([url(1): offers[0], url(2): offers[0]]).contains("has another --name"))
+        let called = [url(1): offers[0], url(2): offers[1], "http://d:2380": running()]
+        #expect(step(called, called).contains("http://d:2380 is in a cluster"))
+        #expect(step(empty, empty, origin: returning).contains("no member of its cluster"))
+        #expect(plan(0, returning).offer == nil)
+    }
+
+    @Test("among two clusters, only a member that knows its own proceeds")
+    func twoClusters() {
+        let states = [url(1): running(8), url(2): running()]
+        #expect(step(states).contains("different clusters"))
+        var first = plan(0, returning)
+        let next = first.nextStep(survey(states))
+        #expect(
+            next
+                == .join(
+                    endpoints: ["client2", "client1"], replaces: expected[0].name, clusterID: 7))
+    }
+
+    @Test("a foreign cluster at the address of a peer is neither joined nor taken for emptiness")
+    func foreignCluster() {
+        let other = Member(id: 5, peerURLs: ["http://x:2380"], name: "x", clientURLs: ["x"])
+        let foreign = PeerReport(ofEtcd: RunningCluster(members: [other], clusterID: 8), at: "")
+        #expect(step([url(1): foreign]).contains("none of these peer URLs"))
+        #expect(step([url(1): foreign, url(2): running()]).hasPrefix("join"))
+    }
+
+    @Test("an id that has run is not used again, even if its file has come back")
+    func rolledBackFounder() {
+        #expect(step([url(1): running()], origin: .empty(expected[0].id)).hasPrefix("join"))
+    }
+}

@@ -1,0 +1,146 @@
+//  Runs every row of the manual's start.md in the simulator.
+
+import EtcdAdmission
+import EtcdDataDirectory
+import EtcdMembership
+import EtcdRequests
+import EtcdServer
+import EtcdStateMachine
+import EtcdWAL
+import RuntimeCore
+import RuntimePosix
+import TestSupport
+import Testing
+
+@testable import Simulator
+
+/// Three members have formed a cluster. Then something happens, and the first one starts.
+private struct Row: Sendable, CustomTestStringConvertible {
+    let name: String
+    var state = AdmissionSettings.ClusterState.new
+    var voters = 3
+    /// What the first member logs in a row that needs no operator.
+    var logs: String?
+    let happens: @Sendable (OperatorSimulation) throws -> Void
+
+    var testDescription: String { name }
+
+    static let all: [Row] = [
+        Row(name: "restart", logs: "") { run in
+            run.cluster.members.forEach(run.stop)
+            try run.make(.renames, on: [0])
+            #expect(try run.wait { run.cluster.members[0].isRunning })
+            try run.start(run.cluster.members)
+        },
+        Row(name: "form", state: .auto, logs: "forming a new cluster") { run in
+            try run.make(.empties, on: [0, 1, 2], inTurn: false)
+        },
+        Row(name: "join", state: .auto, logs: "caught up with the cluster; promoted") { run in
+            let (first, second) = (run.cluster.members[0], run.cluster.members[1])
+            run.stop(first)
+            let address = ReplyAddress(port: SimulatedReplyPort(number: 802), token: 0)
+            #expect(
+                try run.wait {
+                    _ = second.process?.handler.cluster.removeMember(first.id, address: address)
+                    return second.process?.replica.members.isRemoved(first.id) == true
+                })
+            try run.make(.empties, on: [0])
+        },
+        Row(name: "return", state: .existing, logs: "this member has run before") { run in
+            try run.make(.empties, on: [0])
+        },
+        Row(name: "rebuild", logs: "rebuilding the database") {
+            try $0.make(.breaksDatabase, on: [0])
+        },
+        Row(name: "fetch", logs: "replaced the damaged database") { run in
+            // The log of a restored cluster begins after its backup.
+            try run.make(.restoresOneBackup, on: [0, 1, 2], inTurn: false, token: "restored")
+            try run.pass(4_000)
+            try run.make(.breaksDatabase, on: [0])
+        },
+        Row(name: "replace", logs: "moved the damaged files aside") {
+            try $0.make(.breaksLog, on: [0])
+        },
+        Row(name: "continue", voters: 1, logs: "starting with these files") { run in
+            let (member, log) = (run.cluster.members[0], SimulatedMember.directory.log)
+            run.stop(member)
+            let last = try #require(
+                WAL.survey(fileSystem: member.disk, directory: log).segments.last)
+            let records = try member.disk.contents(of: last.path).prefix(last.usedBytes)
+            member.disk[last.path] = records + [UInt8](repeating: 0xFF, count: 512)
+            try run.start([member])
+        },
+        Row(name: "no-login", state: .auto) { run in
+            run.cluster.members[0].hasLogin = false
+            try run.make(.breaksLog, on: [0])
+        },
+        Row(name: "wrong-settings", state: .existing) { run in
+            for mistake in [Mistake.keepsOutdatedList, .empties] { try run.make(mistake, on: [0]) }
+        },
+        Row(name: "emptied") { try $0.make(.empties, on: [0]) },
+        Row(name: "missing-files") { run in
+            for mistake in [Mistake.empties, .copiesDatabaseIn] { try run.make(mistake, on: [0]) }
+        },
+        Row(name: "copy") { try $0.make(.copiesDirectory, on: [0]) },
+        Row(name: "moved") { run in
+            let member = run.cluster.members[0]
+            run.stop(member)
+            member.settings.newcomer.name = "other"
+            try run.make(.changesAddress, on: [0])
+        },
+        Row(name: "removed") { run in
+            try run.make(.leavesForceSet, on: [1])
+            try run.takeMistakesBack()
+        },
+        Row(name: "other-data") {
+            try $0.make(.restoresOneBackup, on: [0], token: SimulatedCluster.token)
+        },
+        Row(name: "peers-differ", state: .auto) { run in
+            for number in [1, 2] {
+                try run.make(.restoresOneBackup, on: [number], token: "\(number)")
+            }
+            try run.make(.empties, on: [0])
+        },
+        Row(name: "lost-quorum") { try $0.make(.breaksLog, on: [0, 1], inTurn: false) },
+        Row(name: "damaged", voters: 1) { try $0.make(.breaksLog, on: [0]) },
+        Row(name: "no-majority", state: .auto) {
+            try $0.make(.empties, on: [0, 1], inTurn: false)
+        },
+    ]
+}
+
+@Suite("The table of starts", .oneAtATime)
+struct StartTableTests {
+    @Test("the manual has these rows, and the situations in the order in which they are followed")
+    func manual() throws {
+        let root = (0..<4).reduce(#filePath) { path, _ in parentPath(of: path) }
+        let text = try PosixFileSystem().contents(of: "\(root)/packaging/manual/start.md")
+        let names = String(decoding: text, as: UTF8.self).split(separator: "\n")
+            .filter { $0.hasPrefix("| `") }.map { String($0.split(separator: "`")[1]) }
+        #expect(names == Row.all.map(\.name))
+        #expect(Row.all.filter { $0.logs == nil }.map(\.name) == Obstacle.allCases.map(\.rawValue))
+    }
+
+    @Test("a member does what its row says, and the step of that row helps", arguments: Row.all)
+    fileprivate func row(_ row: Row) throws {
+        var plan = OperatorPlan()
+        (plan.clusterState, plan.voters, plan.hasUsers) = (
+            row.state, row.voters, row.name == "no-login"
+        )
+        let run = try OperatorSimulation(plan, seed: 1)
+        let first = run.cluster.members[0]
+        try run.form()
+        first.logged = []
+        try row.happens(run)
+        if let text = row.logs {
+            try run.recover()
+            #expect(run.followed.isEmpty)
+            #expect(
+                text.isEmpty ? first.logged.isEmpty : first.logged.contains { $0.hasPrefix(text) })
+        } else {
+            try #require(try run.wait { first.obstacle?.rawValue == row.name }, "\(run.states)")
+            try run.recover(atOnce: true)
+            #expect(Set(run.followed.map(\.rawValue)) == [row.name])
+        }
+    }
+}

@@ -1,0 +1,281 @@
+//  What `AdmissionDriver` is in the daemon. Every process of a run goes through `Admission`.
+
+import EtcdAdmission
+import EtcdDataDirectory
+import EtcdMembership
+import EtcdServer
+import Logging
+import Raft
+import RuntimeCore
+import TestSupport
+
+extension SimulatedMember {
+    /// A process, also before and without its roles.
+    final class Start {
+        let local: LocalMember
+        /// What `local` logs.
+        let log: ProcedureHost
+        /// Whether the process has restarted itself after `--force-new-cluster` had been dropped.
+        let ignoresForce: Bool
+        var isListening = false
+        var isStopping = false
+        /// The replica, while its roles do not run.
+        var opened: Process?
+        /// The time of the run before which a process without roles does nothing.
+        var pausedUntil: UInt64 = 0
+
+        fileprivate init(on member: SimulatedMember, ignoresForce: Bool) {
+            var settings = member.settings
+            settings.forcesNewCluster = settings.forcesNewCluster && !ignoresForce
+            settings.repairs = settings.repairs && member.release.program == .etcdSwift
+            let isPlanted = member.plan.mutation == .offersOneID
+            (log, self.ignoresForce) = (ProcedureHost(), ignoresForce)
+            local = LocalMember(
+                settings, files: member.disk, clock: member.clock,
+                seed: isPlanted ? UInt64(2 * member.number) : member.random.next(),
+                logger: log.logger)
+        }
+    }
+
+    var isServing: Bool { isRunning && start?.local.isServing == true }
+}
+
+extension SimulatedCluster {
+    private static let pollNanoseconds: UInt64 = 100_000_000
+    private static let occurrences: [(message: String, Occurrence)] = [
+        ("rebuilding the database", .rebuiltDatabase),
+        ("replaced the damaged database", .fetchedDatabase),
+        ("moved the damaged files aside", .returnUnderNewID),
+    ]
+
+    /// Starts a process on a machine that runs none.
+    func start(_ member: SimulatedMember, ignoresForce: Bool = false) throws {
+        guard member.start == nil, !member.isRetired else { return }
+        guard !member.wasAdded || copySettings(to: member) else { return planRestart(of: member) }
+        member.disk.liesAboutSync = plan.mutation == .syncDoesNothing && member.number == 0
+        if random.oneIn(4) { planDiskFault(of: member, inStart: true) }
+        let start = SimulatedMember.Start(on: member, ignoresForce: ignoresForce)
+        member.start = start
+        custody?.noteStart(of: member)
+        try admit(member, Admission(start.local))
+    }
+
+    /// Gives an added member what `member add` prints. Returns false if no member lists it yet.
+    private func copySettings(to member: SimulatedMember) -> Bool {
+        let lists = members.compactMap(\.process?.replica.members.list)
+        guard let list = lists.first(where: { $0.contains { $0.id == member.id } }) else {
+            return (try? Bootstrap.hasLog(SimulatedMember.directory, in: member.disk)) == true
+        }
+        member.settings.clusterState = .existing
+        member.settings.initialMembers = ClusterFormation.initialMembers(
+            list.map { ($0.id == member.id ? member.name : "\($0.id)", $0.peerURLs[0]) }, token: "")
+        return true
+    }
+
+    /// Ends the roles of a member in the way that `Admission` decides.
+    func stopRoles(of member: SimulatedMember, _ reason: StopReason) throws {
+        guard let start = member.start, !exchange(&start.isStopping, with: true) else { return }
+        try admit(member, Admission(start.local, stopping: reason), isStopping: true)
+    }
+
+    func acceptClients(on member: SimulatedMember) {
+        guard let local = member.start?.local else { return }
+        if local.hasFormerRole { return local.isServing = true }
+        host(member).after(Self.pollNanoseconds) { [unowned self] in acceptClients(on: member) }
+    }
+
+    // MARK: the procedure
+
+    private func admit(_ member: SimulatedMember, _ admission: Admission, isStopping: Bool = false)
+        throws
+    {
+        guard let start = member.start else { return }
+        let host = processHost(member) { isStopping || !$0.isStopping }
+        try host.drive(admission) { [unowned self] query, respond in
+            try perform(query, of: member, in: host, respond)
+        } done: { [unowned self] outcome in
+            switch outcome {
+            case .startRoles: try startRoles(of: member, start)
+            case .stop(let reason) where member.isRunning && !isStopping:
+                try stopRoles(of: member, reason)
+            case .stop(let reason): try end(member, start, because: reason)
+            }
+        }
+    }
+
+    /// Returns the present process of a machine as a host, whether or not its roles run.
+    ///
+    /// - Parameter isActive: returns false once the task has been cancelled.
+    func processHost(
+        _ member: SimulatedMember,
+        isActive: @escaping (SimulatedMember.Start) -> Bool = { _ in true }
+    ) -> SimulatedHost {
+        var host = SimulatedHost(cluster: self, clock: member.clock) {
+            [weak start = member.start] in
+            guard let start, member.start === start, isActive(start) else { return nil }
+            return member.process?.pausedUntil ?? start.pausedUntil
+        }
+        host.survivesStep = { [unowned self] in
+            try takeLog(of: member)
+            if member.diskFaults.crashImage != nil { crashAtDisk(member) }
+            return member.start != nil
+        }
+        return host
+    }
+
+    private func takeLog(of member: SimulatedMember) throws {
+        for (level, text) in member.start?.log.lines.takeAll() ?? [] {
+            trace.add(time.now, member.number, String(text.prefix(300)))
+            member.logged.insert(text)
+            for (message, occurrence) in Self.occurrences where text.hasPrefix(message) {
+                occurrences[occurrence] += 1
+            }
+            if text.hasPrefix("repaired the member"), member.start?.local.isServing == true,
+                exchange(&member.damage.isHealing, with: false)
+            {
+                occurrences[.healedLog] += 1
+            }
+            if level >= .error, plan.hasOneHistory, !member.damage.wasDamaged {
+                throw Violation(description: "false alarm of m\(member.number): \(text)")
+            }
+        }
+    }
+
+    private func perform(
+        _ query: Admission.Query, of member: SimulatedMember, in host: SimulatedHost,
+        _ respond: @escaping SimulatedHost.Action<Admission.Event>
+    ) throws {
+        guard let start = member.start else { return }
+        switch query {
+        case .survey(let question):
+            survey(question, by: member, in: host) { try respond(.survey($0)) }
+        case .hashes(let urls, let clusterID, let revision):
+            hashes(at: urls, of: clusterID, revision, by: member, in: host) {
+                try respond(.hashes($0))
+            }
+        case .discover: preconditionFailure("no machine uses discovery")
+        case .resolve: try respond(.resolved { $0 == $1 })
+        case .checkRelease: try respond(.done)
+        case .checkLogin(let urls):
+            if random.oneIn(2) { planDiskFault(of: member, inStart: true) }
+            JoinEndpoints(of: member, in: host).checkLogin(at: urls, respond)
+        case .clusterOfJoin: try respond(.clusterID(nil))
+        case .join(let newcomer):
+            try JoinEndpoints(of: member, in: host).join(as: newcomer, start.local, respond)
+        case .fetchDatabase(let source, _):
+            if random.oneIn(2) { planDiskFault(of: member, inStart: true) }
+            fetchDatabase(of: source, to: member, in: host, respond)
+        case .listen:
+            start.isListening = true
+            try respond(.done)
+        case .open(let mode): try respond(try open(member, start, mode))
+        case .announce(let text):
+            member.lastReason = text
+            // Of two members, one that has lost acknowledged entries waits for `recover`.
+            if start.local.obstacle == .lostQuorum, member.damage.mayNeedOperator {
+                throw OperatorNeeded()
+            }
+        }
+    }
+
+    private func open(
+        _ member: SimulatedMember, _ start: SimulatedMember.Start, _ mode: BootstrapMode
+    )
+        throws -> Admission.Event
+    {
+        try custody?.check(mode, of: member)
+        if case .existingCluster(let local, _, _) = mode, plan.hasOneHistory,
+            let owner = members.first(where: { $0.id == local.id && $0 !== member })
+        {
+            throw Violation(description: "m\(member.number) starts with the id of m\(owner.number)")
+        }
+        do {
+            let (process, summary, wasTorn) = try member.open(mode)
+            custody?.noteOpened(mode, by: member)
+            if wasTorn { occurrences[.tornLog] += 1 }
+            (start.opened, start.isListening) = (process, true)
+            return .opened(
+                OpenedMember(
+                    process.replica, summary: summary, handler: process.handler,
+                    peers: process.connectivity, timeline: nil))
+        } catch let error as BootstrapError {
+            // The daemon keeps such files open, too, but the simulated disk has only one process.
+            if member.diskFaults.crashImage == nil { member.disk.endProcess() }
+            return .failed(error)
+        }
+    }
+
+    private func startRoles(of member: SimulatedMember, _ start: SimulatedMember.Start) throws {
+        guard let process = start.opened.take() else { preconditionFailure("no files are open") }
+        guard try mayForget(member) else {
+            member.kill()
+            return planRestart(of: member)
+        }
+        process.startRoles(diskFaults: member.diskFaults, random: member.random.split())
+        (member.process, member.refusal) = (process, nil)
+        trace.add(time.now, member.number, "starts as \(member.id)")
+        for peer in members { peer.process?.connectivity.disconnect(member.id) }
+        if plan.hasOneHistory { try checkers.restarted(member) }
+        // Only these runs have directories with a former id.
+        if plan.damage != nil || !plan.hasOneHistory { dialPeers(of: member) }
+        try startProcedures(of: member)
+        try admit(member, Admission(start.local))
+        if let promotion = PromotionProcedure(start.local) {
+            try JoinEndpoints(of: member, in: processHost(member)).promote(promotion)
+        }
+    }
+
+    /// Ends a process, and restarts it as it would itself, or as a supervisor would.
+    private func end(
+        _ member: SimulatedMember, _ start: SimulatedMember.Start, because reason: StopReason
+    )
+        throws
+    {
+        let hadRoles = member.isRunning
+        trace.add(time.now, member.number, "ends: \("\(reason)".prefix(300))")
+        member.kill()
+        if hadRoles { refuseConnections(to: member) }
+        try custody?.checkFiles(of: member, start)
+        switch reason {
+        case .signal: return
+        case .removed: member.refusal = .removed
+        case .failed(let error): member.refusal = error
+        case .damaged, .repaired, .otherHistory:
+            if plan.hasOneHistory, !member.damage.wasDamaged {
+                guard "\(reason)".contains(SimulatedDisk.rejection) else {
+                    throw Violation(description: "false alarm of m\(member.number): \(reason)")
+                }
+            }
+            let ignoresForce = start.ignoresForce || start.local.ignoresForce
+            return after(UInt64(1 + random.below(200)) * 1_000_000) { [unowned self] in
+                member.restartsItself = member.start == nil && !member.isRetired
+                try self.start(member, ignoresForce: ignoresForce)
+            }
+        }
+        guard let error = member.refusal else { return }
+        member.logged.insert(error.description)
+        member.lastReason = error.description
+        if error.obstacle == .removed {
+            // The supervisor does not restart a removed member.
+            (member.isRetired, member.wasRemoved) = (plan.hasOneHistory, true)
+            return
+        }
+        if plan.hasOneHistory { try check(error, of: member, hadRoles: hadRoles) }
+        planRestart(of: member)
+    }
+
+    /// An exit is a violation, unless the disk has failed, or a new member cannot join yet.
+    private func check(_ error: BootstrapError, of member: SimulatedMember, hadRoles: Bool) throws {
+        let isFull = member.disk.capacity != .max && error.description.contains("No space")
+        if isFull && !hadRoles || error.description.contains(SimulatedDisk.rejection) {
+            if hadRoles { occurrences[.stopAfterError] += 1 }
+            return
+        }
+        if member.damage.mayNeedOperator { throw OperatorNeeded() }
+        let joins = member.wasAdded || !member.settings.newcomer.endpoints.isEmpty
+        guard joins, try !Bootstrap.hasLog(SimulatedMember.directory, in: member.disk) else {
+            throw Violation(description: "m\(member.number) cannot continue: \(error)")
+        }
+        occurrences[.interruptedJoin] += 1
+    }
+}

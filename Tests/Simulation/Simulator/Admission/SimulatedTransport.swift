@@ -1,0 +1,83 @@
+//  What the peer transport decides: which machine a message reaches, and whom it rejects.
+
+import EtcdAdmission
+import EtcdMembership
+import EtcdServer
+import EtcdStateMachine
+import Raft
+import RuntimeCore
+
+extension SimulatedCluster {
+    private static let dialNanoseconds: UInt64 = 200_000_000
+
+    /// Returns the machine that receives the messages of `sender` for this id.
+    func receiver(_ id: MemberID, of sender: SimulatedMember) -> SimulatedMember? {
+        if plan.hasOneHistory { return member(id) }
+        let copies = members.filter { $0.id == id && isConnected($0, to: sender) }
+        return copies.first { knows(sender, theAddressOf: $0) } ?? copies.first
+    }
+
+    /// Returns whether a message that has arrived is passed on. If all members of a run have one
+    /// history, the transport must never keep two of them apart.
+    func admits(_ sender: SimulatedMember, as id: MemberID, at target: SimulatedMember) throws
+        -> Bool
+    {
+        guard plan.hasOneHistory else { return sender.id == id && isConnected(sender, to: target) }
+        guard sender.id == id, hasOtherHistory(sender, than: target) else { return true }
+        throw Violation(
+            description: "m\(target.number) takes m\(sender.number) for another history")
+    }
+
+    /// Whether two running members accept each other. It suffices that one can dial the other.
+    func isConnected(_ one: SimulatedMember, to other: SimulatedMember) -> Bool {
+        guard let own = one.process?.replica.members, let theirs = other.process?.replica.members
+        else { return false }
+        return own.clusterID == theirs.clusterID && !hasOtherHistory(one, than: other)
+            && (knows(one, theAddressOf: other) || knows(other, theAddressOf: one))
+    }
+
+    private func hasOtherHistory(_ one: SimulatedMember, than other: SimulatedMember) -> Bool {
+        guard let own = one.process?.replica.v3.historyID,
+            let theirs = other.process?.replica.v3.historyID
+        else { return false }
+        let tell =
+            plan.hasOneHistory || [one, other].allSatisfy { $0.release.program == .etcdSwift }
+        return tell && own.differs(from: theirs)
+    }
+
+    private func knows(_ member: SimulatedMember, theAddressOf peer: SimulatedMember) -> Bool {
+        member.process?.replica.members.member(peer.id)?.peerURLs.contains(peer.peerURL) == true
+    }
+
+    /// Lets a process dial its peers as long as it runs. That tells a process without a log that a
+    /// cluster expects a member there, and a removed member that it is removed.
+    func dialPeers(of member: SimulatedMember) {
+        host(member).after(Self.dialNanoseconds) { [unowned self] in
+            guard let process = member.process else { return }
+            let known = process.replica.members
+            for peer in known.list where peer.id != member.id {
+                let found = receiver(peer.id, of: member).flatMap {
+                    network.connects(member, $0) ? $0 : nil
+                }
+                process.connectivity.set(peer.id, found.map { _ in Instant(nanoseconds: 0) })
+                if let found { process.connectivity.note(found) }
+                guard let called = machine(at: peer.peerURLs), network.connects(member, called)
+                else { continue }
+                if !called.isRunning { called.start?.local.noteCaller([member.peerURL]) }
+                if let theirs = called.process?.replica, theirs.members.isRemoved(member.id),
+                    theirs.members.clusterID == known.clusterID,
+                    !theirs.v3.historyID.beginsDifferently(from: process.replica.v3.historyID)
+                {
+                    return try stopRoles(
+                        of: member, .removed("m\(called.number) rejects its stream"))
+                }
+            }
+            dialPeers(of: member)
+        }
+    }
+
+    /// A replacement may have the address of a lost member.
+    func machine(at urls: [String]) -> SimulatedMember? {
+        members.last { urls.contains($0.peerURL) }
+    }
+}

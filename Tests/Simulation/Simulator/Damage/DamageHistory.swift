@@ -1,0 +1,55 @@
+//  What the checks must know about the damage of one machine.
+
+import EtcdServer
+import Raft
+import RuntimeCore
+
+struct DamageHistory {
+    /// Without this, every finding is a false alarm.
+    var wasDamaged = false
+    /// Whether the cluster is too small to repair what has happened.
+    var mayNeedOperator = false
+    /// Whether the log lacked something at the last start that the member had promised.
+    var hasForgotten = false
+    /// Whether a process has begun to heal its log.
+    var isHealing = false
+}
+
+/// Ends a run in which a cluster of one or two members needs an operator, as it would with etcd.
+struct OperatorNeeded: Error {}
+
+extension SimulatedCluster {
+    /// Returns whether a member that has been admitted may run, although it may have forgotten
+    /// promises. It cannot know that while the members that do are down or cut off.
+    func mayForget(_ member: SimulatedMember) throws -> Bool {
+        guard exchange(&member.damage.hasForgotten, with: false) else { return true }
+        if member.damage.mayNeedOperator { throw OperatorNeeded() }
+        guard
+            plan.damage?.isOnlyFault == true && plan.lossOneIn == 0 || othersAgree(without: member)
+        else { return false }
+        trace.add(time.now, member.number, "has forgotten what no peer relies on")
+        member.forgetPromises()
+        return true
+    }
+
+    /// Whether a majority of other members has committed in a term that `member` has not left.
+    private func othersAgree(without member: SimulatedMember) -> Bool {
+        let others = running.filter { network.connects(member, $0) }.compactMap(
+            \.process?.replica.status)
+        guard let leader = others.first(where: { $0.raftState == .leader }) else { return false }
+        return leader.term >= member.promise.term
+            && others.count { $0.term == leader.term && $0.committed >= checkers.highestCommitted }
+                > plan.memberCount / 2
+    }
+
+    /// Lets some members crash at one of the next operations of the healing of their log.
+    func interruptHealing(of member: SimulatedMember, _ outputs: [ApplyOutput]) {
+        for case .log(.leaveSegment) in outputs {
+            member.damage.isHealing = true
+            guard !isHealed, random.oneIn(3) else { continue }
+            member.diskFaults.plan(.crash, at: .any, after: random.below(40))
+            member.damage.mayNeedOperator = plan.memberCount < 3
+            occurrences[.crashInHealing] += 1
+        }
+    }
+}

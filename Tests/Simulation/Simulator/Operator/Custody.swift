@@ -1,0 +1,181 @@
+//  The guarantees that hold whatever an operator does: the program gives up no last copy of a
+//  write, and members that serve together have one history.
+
+import EtcdAdmission
+import EtcdBackend
+import EtcdDataDirectory
+import EtcdMVCC
+import EtcdMembership
+import EtcdProto
+import EtcdServer
+import EtcdStateMachine
+import EtcdWAL
+import Raft
+import RuntimeCore
+import TestSupport
+
+/// Each write of such a run has a key of its own, and none is deleted, so a set of keys says which
+/// writes a machine has.
+final class Custody {
+    typealias Keys = Set<Bytes>
+
+    var acknowledged: Keys = []
+    private unowned let cluster: SimulatedCluster
+    /// By machine: the disk and the time at the last start.
+    private var starts: [Int: (disk: SimulatedDisk, time: UInt64)] = [:]
+    /// The machines whose process has executed `--force-new-cluster`, until an operator or a
+    /// supervisor starts them.
+    private var forced: Set<Int> = []
+    private var founded: Set<MemberID> = []
+    private var formed: Set<UInt64> = []
+    /// The last time at which none of these initial members had a log.
+    private var lastEmpty: [Int: UInt64] = [:]
+
+    init(cluster: SimulatedCluster) { self.cluster = cluster }
+
+    // MARK: what a machine has
+
+    func keys(of process: SimulatedMember.Process) -> Keys { Self.keys(process.replica.v3.reader) }
+
+    private static func keys(_ reader: StoreReader) -> Keys {
+        Set(((try? reader.range(RangeRequest(key: [0], rangeEnd: [0])))?.kvs ?? []).map(\.key))
+    }
+
+    /// Returns the writes in the files that are in their place and intact.
+    ///
+    /// - Parameter onlyCommitted: omits entries of the log that a leader may still replace.
+    func keys(on disk: SimulatedDisk, onlyCommitted: Bool) -> Keys {
+        let (copy, directory) = (SimulatedDisk(copying: disk), SimulatedMember.directory)
+        var keys = Self.databaseKeys(on: copy)
+        guard
+            let log = try? Bootstrap.open(
+                directory, in: copy, segmentBytes: cluster.plan.segmentBytes)
+        else { return keys }
+        for entry in onlyCommitted ? log.committed : log.entries[...] where entry.kind == .normal {
+            if case .internalRequest(let request)? = try? EntryPayload.decode(entry.data),
+                case .put(let put) = request.kind
+            {
+                keys.insert(put.key)
+            }
+        }
+        return keys
+    }
+
+    static func keys(inDatabase image: [UInt8]) -> Keys {
+        let disk = SimulatedDisk()
+        try? disk.createDirectory(SimulatedMember.directory.snapshots, permissions: 0o700)
+        disk[SimulatedMember.directory.database] = image
+        return databaseKeys(on: disk)
+    }
+
+    private static func databaseKeys(on disk: SimulatedDisk) -> Keys {
+        guard
+            let backend = try? Backend.openReadOnly(
+                path: SimulatedMember.directory.database, in: disk, buckets: V3State.buckets)
+        else { return [] }
+        defer { backend.close() }
+        guard backend.check().isEmpty, let store = try? MVCCStore.open(backend: backend) else {
+            return []
+        }
+        return keys(store.reader)
+    }
+
+    func keys(of machines: [SimulatedMember], onlyCommitted: Bool = false) -> Keys {
+        machines.reduce(into: []) { keys, machine in
+            keys.formUnion(self.keys(on: machine.disk, onlyCommitted: onlyCommitted))
+            keys.formUnion(machine.process.map(self.keys(of:)) ?? [])
+        }
+    }
+
+    // MARK: the last copy
+
+    /// Throws if a write that a machine had is now in its place on none.
+    func check(_ before: Keys, after action: String, on member: SimulatedMember) throws {
+        var lost = before.intersection(acknowledged)
+        for machine in [member] + cluster.members where !lost.isEmpty {
+            lost.subtract(machine.process.map(keys(of:)) ?? [])
+            if !lost.isEmpty { lost.subtract(keys(on: machine.disk, onlyCommitted: false)) }
+        }
+        guard let first = lost.min() else { return }
+        throw Violation(
+            description: "\(action) on m\(member.number) takes the last copy of \(lost.count) "
+                + "acknowledged writes out of its place, such as \(first.text)")
+    }
+
+    func noteStart(of member: SimulatedMember) {
+        starts[member.number] = (SimulatedDisk(copying: member.disk), cluster.time.now)
+        if !exchange(&member.restartsItself, with: false) { forced.remove(member.number) }
+        noteDisks()
+    }
+
+    /// Checks what a process that has ended without roles has done to the files.
+    func checkFiles(of member: SimulatedMember, _ start: SimulatedMember.Start) throws {
+        guard start.local.opened == nil, let before = starts[member.number]?.disk,
+            start.local.record.count
+                != RepairFiles(SimulatedMember.directory, in: before).record.count
+        else { return }
+        try check(Self.databaseKeys(on: before), after: "a repair", on: member)
+        if !member.hasLog, cluster.plan.hasUsers, !member.hasLogin {
+            throw Violation(description: "m\(member.number) moves its log aside, and cannot return")
+        }
+    }
+
+    // MARK: new clusters
+
+    /// Call it before and after a disk may have got a log.
+    func noteDisks() {
+        for member in cluster.members where member.settings.clusterState == .auto {
+            let expected = member.settings.initialMembers.compactMap {
+                cluster.machine(at: $0.peerURLs)
+            }
+            if !expected.contains(where: \.hasLog) { lastEmpty[member.number] = cluster.time.now }
+        }
+    }
+
+    func noteOpened(_ mode: BootstrapMode, by member: SimulatedMember) {
+        if mode == .restart(forcesNewCluster: true) { forced.insert(member.number) }
+    }
+
+    /// Checks the files that a process is about to open or create.
+    func check(_ mode: BootstrapMode, of member: SimulatedMember) throws {
+        noteDisks()
+        if mode == .restart(forcesNewCluster: true), forced.contains(member.number) {
+            throw Violation(
+                description: "m\(member.number) restarts itself, and forces a new cluster again")
+        }
+        guard case .newCluster(let own, let members) = mode,
+            member.start?.local.settings.clusterState == .auto
+        else { return }
+        if founded.contains(own.id) {
+            throw Violation(description: "m\(member.number) starts empty under an id that has run")
+        }
+        guard formed.insert(clusterID(of: members.map(\.id))).inserted else { return }
+        cluster.occurrences[.formationWithAuto] += 1
+        guard lastEmpty[member.number] ?? 0 >= starts[member.number]?.time ?? 0 else {
+            throw Violation(description: "m\(member.number) forms a cluster beside data")
+        }
+    }
+
+    // MARK: one history
+
+    /// Throws if a member serves other keys than its leader had at the same revision.
+    func checkHistories() throws {
+        founded.formUnion(cluster.members.filter(\.isRunning).map(\.id))
+        for member in cluster.members where member.isServing {
+            guard let own = member.process?.replica, own.status.raftState == .follower,
+                let leader = cluster.receiver(own.status.leader, of: member), leader.isServing,
+                let theirs = leader.process?.replica, theirs.status.term == own.status.term,
+                let hash = try? own.v3.reader.hashKV(at: 0),
+                let other = try? theirs.v3.reader.hashKV(at: own.v3.reader.currentRevision),
+                hash.compactRevision == other.compactRevision, hash.hash != other.hash
+            else { continue }
+            throw Violation(
+                description: "m\(member.number) and its leader m\(leader.number) serve different "
+                    + "keys at revision \(own.v3.reader.currentRevision)")
+        }
+    }
+}
+
+extension SimulatedMember {
+    var hasLog: Bool { (try? Bootstrap.hasLog(Self.directory, in: disk)) == true }
+}

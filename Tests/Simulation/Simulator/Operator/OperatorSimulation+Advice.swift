@@ -1,0 +1,182 @@
+//  The simulated operator follows start.md: the step of the first row that any member names.
+//
+//  Each step first says which writes it may lose, by narrowing `required`.
+
+import EtcdAdmission
+import EtcdBackend
+import EtcdDataDirectory
+import EtcdMembership
+import EtcdRequests
+import EtcdServer
+import EtcdStateMachine
+import EtcdWAL
+import Raft
+import RuntimeCore
+import TestSupport
+
+extension OperatorSimulation {
+    func followAdvice() throws {
+        let named = Obstacle.allCases.lazy.compactMap { [cluster] obstacle in
+            cluster.members.first { $0.obstacle == obstacle }.map { (obstacle, $0) }
+        }
+        guard let (obstacle, member) = named.first else { return try chooseAmongClusters() }
+        cluster.trace.add(
+            cluster.time.now, member.number, "the operator follows \(obstacle.rawValue): \(states)")
+        followed.append(obstacle)
+        switch obstacle {
+        case .noLogin:
+            for machine in cluster.members { machine.hasLogin = true }
+        case .wrongSettings where member.lastReason.contains("--max-learners"):
+            for machine in cluster.members {
+                stop(machine)
+                machine.settings.newcomer.maxLearners = cluster.members.count
+            }
+            try start(cluster.members)
+        case .wrongSettings where member.lastReason.contains("add the members of that cluster"):
+            try restartWithAuto([member], listsLearner: true)
+        case .wrongSettings where member.lastReason.contains("cannot connect to the peer URLs"):
+            for moved in cluster.members where try updateAddress(of: moved) { return }
+            try restartWithAuto([member])
+        case .wrongSettings, .emptied: try restartWithAuto([member])
+        case .moved where formerName(of: member).hasPrefix("m\(member.number)"):
+            if try updateAddress(of: member) { return }
+            member.settings.newcomer.name = formerName(of: member)
+            try restartWithAuto([member])
+        case .damaged where leader(of: cluster.members) == nil: try continueCluster(from: nil)
+        case .missingFiles, .copy, .moved, .damaged:
+            keep(only: cluster.members.filter { $0 !== member })
+            stop(member)
+            member.disk.restore(from: SimulatedDisk())
+            try restartWithAuto([member])
+        case .removed: try takeDataOfPeers(on: [member])
+        case .otherData:
+            let serves = leader(of: cluster.members.filter { $0 !== member }) != nil
+            if serves, random.oneIn(2) || member === learner {
+                return try takeDataOfPeers(on: [member])
+            }
+            try continueCluster(from: canContinue(member) && member !== learner ? member : nil)
+        case .peersDiffer, .lostQuorum, .noMajority: try continueCluster(from: nil)
+        }
+    }
+
+    /// No member waits or has exited. That is right only if an operator has made two clusters.
+    private func chooseAmongClusters() throws {
+        let leaders = cluster.members.filter { leader(of: [$0]) != nil }
+        guard leaders.count > 1 else {
+            throw Violation(description: "no member names a step: \(states)")
+        }
+        cluster.trace.add(cluster.time.now, nil, "the operator finds two clusters: \(states)")
+        followed.append(.otherData)
+        try continueCluster(from: nil)
+    }
+
+    private func keep(only machines: [SimulatedMember]) {
+        required.formIntersection(custody.keys(of: machines))
+    }
+
+    /// Gives machines the settings with which a member without data finds its way: `auto`, and the
+    /// present list of members.
+    private func restartWithAuto(_ machines: [SimulatedMember], listsLearner: Bool = false) throws {
+        for member in machines {
+            stop(member)
+            member.release = .newest
+            member.settings.clusterState = .auto
+            member.settings.newcomer.promotes = member !== learner
+            member.settings.initialMembers = initialMembers(
+                cluster.members.filter { $0 !== learner || $0 === member || listsLearner })
+        }
+        try start(machines)
+    }
+
+    /// The name of the member whose data a waiting process has.
+    private func formerName(of member: SimulatedMember) -> String {
+        member.start?.local.opened?.summary.cluster.member(member.id)?.name ?? ""
+    }
+
+    /// `etcdctl member update`. Returns false if there is no leader, or nothing to update.
+    private func updateAddress(of member: SimulatedMember) throws -> Bool {
+        guard member.hasLog, let leader = leader(of: cluster.members)?.process,
+            let listed = leader.replica.members.member(member.id),
+            listed.peerURLs != [member.peerURL]
+        else { return false }
+        let address = ReplyAddress(port: SimulatedReplyPort(number: 801), token: 0)
+        _ = leader.handler.cluster.updateMember(
+            member.id, peerURLs: [member.peerURL], address: address)
+        return true
+    }
+
+    /// `recover --from peers`.
+    private func takeDataOfPeers(on machines: [SimulatedMember]) throws {
+        keep(only: cluster.members.filter { member in !machines.contains { $0 === member } })
+        for member in machines {
+            stop(member)
+            member.release = .newest
+            let files = RepairFiles(SimulatedMember.directory, in: member.disk)
+            if (try? files.giveUp(at: 0)) == nil {
+                member.disk.restore(from: SimulatedDisk())
+                try restartWithAuto([member])
+            }
+        }
+        try start(machines)
+    }
+
+    /// Whether `recover` accepts the directory.
+    private func canContinue(_ member: SimulatedMember) -> Bool { logEnd(of: member) != nil }
+
+    private func logEnd(of member: SimulatedMember) -> (Term, LogIndex)? {
+        let (disk, directory) = (SimulatedDisk(copying: member.disk), SimulatedMember.directory)
+        let damage = RepairFiles(directory, in: disk).record.damage
+        guard damage?.isFromPeers != false,
+            let log = try? Bootstrap.open(
+                directory, in: disk, segmentBytes: cluster.plan.segmentBytes),
+            !log.isBehindDatabase,
+            let known = try? Bootstrap.restoreState(of: log, into: V2State()),
+            known.applying(log.entries, upTo: LogIndex(.max)).member(log.localID) != nil,
+            (try? Bootstrap.openV3State(
+                directory, in: disk, snapshot: log.snapshotMetadata, cluster: known,
+                settings: member.v3Settings, random: RandomSource(seed: 0)))?.backend.check()
+                .isEmpty == true
+        else { return nil }
+        let start = log.snapshotMetadata
+        return (log.entries.last?.term ?? start.term, log.entries.last?.index ?? start.index)
+    }
+
+    /// `recover` on one machine, by default that with the newest log; the others then join with
+    /// empty directories. If no directory can be recovered, all restore the fullest intact
+    /// database or backup.
+    private func continueCluster(from chosen: SimulatedMember?) throws {
+        cluster.members.forEach(stop)
+        let candidates = cluster.members.compactMap { member in
+            logEnd(of: member).map { (member, $0) }
+        }
+        guard let survivor = chosen ?? candidates.max(by: { $0.1 < $1.1 })?.0 else {
+            let images =
+                backups + cluster.members.compactMap { $0.disk[SimulatedMember.directory.database] }
+            let best = images.map { (image: $0, keys: Custody.keys(inDatabase: $0)) }
+                .max { $0.keys.count < $1.keys.count }
+            required.formIntersection(best?.keys ?? [])
+            for member in cluster.members {
+                member.disk.restore(from: SimulatedDisk())
+                if let backup = best?.image, best?.keys.isEmpty == false, member !== learner {
+                    try restore(backup, on: member, token: "\(cluster.time.now)")
+                }
+            }
+            return try restartWithAuto(cluster.members)
+        }
+        keep(only: [survivor])
+        if survivor === learner { learner = nil }
+        let directory = SimulatedMember.directory
+        var log = try Bootstrap.open(
+            directory, in: survivor.disk, segmentBytes: cluster.plan.segmentBytes)
+        _ = try Bootstrap.forceNewCluster(
+            &log, applied: log.hardState.commit, peerURLs: [survivor.peerURL],
+            movesTo: [survivor.peerURL],
+            requestID: random.next())
+        log.wal.close()
+        try RepairFiles(directory, in: survivor.disk).continueAlone()
+        for member in cluster.members where member !== survivor {
+            member.disk.restore(from: SimulatedDisk())
+        }
+        try restartWithAuto(cluster.members)
+    }
+}

@@ -1,0 +1,272 @@
+//  A run in which an operator makes mistakes, takes back those that can be taken back, and then
+//  does what the members tell.
+
+import EtcdAdmission
+import EtcdDataDirectory
+import EtcdMembership
+import EtcdProto
+import EtcdRequests
+import EtcdServer
+import EtcdStateMachine
+import Raft
+import RuntimeCore
+import TestSupport
+
+package final class OperatorSimulation {
+    static let second: UInt64 = 1_000_000_000
+    /// Enough for several replacements in turn.
+    private static let patience = 60 * second
+    private static let stepsMax = 12
+
+    let plan: OperatorPlan
+    let cluster: SimulatedCluster
+    let custody: Custody
+    var random: RandomSource
+    /// Images of databases, oldest first.
+    var backups: [[UInt8]] = []
+    /// By machine, a copy of its directory from an earlier time.
+    var olderCopies: [Int: SimulatedDisk] = [:]
+    /// By machine, the volume that it has booted without.
+    var volumes: [Int: SimulatedDisk] = [:]
+    /// By machine, the settings from before a mistake.
+    var rightSettings: [Int: AdmissionSettings] = [:]
+    /// The writes that the cluster must have in the end.
+    var required: Custody.Keys = []
+    /// The machine that is to be a learner in the end.
+    var learner: SimulatedMember?
+    /// The rows of start.md that the operator has followed.
+    var followed: [Obstacle] = []
+    private var writes = 0
+    private var isWriting = true
+
+    init(
+        _ plan: OperatorPlan, seed: UInt64, mutation: Mutation? = nil, isVerbose: Bool = false
+    )
+        throws
+    {
+        (self.plan, random) = (plan, RandomSource(seed: seed))
+        cluster = try SimulatedCluster(
+            plan: plan.machines(&random, mutation: mutation), random: random.split(),
+            isVerbose: isVerbose)
+        custody = Custody(cluster: cluster)
+        cluster.custody = custody
+        cluster.trace.add(cluster.time.now, nil, plan.summary)
+        for member in cluster.members {
+            if plan.clusterState == .auto { member.settings.clusterState = .auto }
+            if plan.hasEtcd, member.number > 0 { member.release = Release(.etcd, minor: 7) }
+            member.hasLogin = !plan.hasUsers || random.oneIn(2)
+        }
+        write()
+    }
+
+    /// Runs a seed to its end. Errors are part of the result.
+    package static func run(seed: UInt64, mutation: Mutation? = nil, isVerbose: Bool = false)
+        -> SimulationOutcome
+    {
+        var random = RandomSource(seed: seed)
+        var (simulation, violation): (OperatorSimulation?, String?)
+        do {
+            simulation = try OperatorSimulation(
+                OperatorPlan(&random, mutation: mutation), seed: random.next(), mutation: mutation,
+                isVerbose: isVerbose)
+            try simulation?.run()
+        } catch {
+            violation = "\(error)"
+        }
+        let cluster = simulation?.cluster
+        return SimulationOutcome(
+            seed: seed, violation: violation, digest: cluster?.trace.digest ?? 0,
+            answered: simulation?.custody.acknowledged.count ?? 0, steps: cluster?.steps ?? 0,
+            occurrences: cluster?.occurrences ?? OccurrenceCounts(), tail: cluster?.trace.tail ?? []
+        )
+    }
+
+    private func run() throws {
+        if !plan.isEarly { try form() }
+        if plan.hasFaults { strike() }
+        for mistake in plan.mistakes {
+            try pass(plan.isEarly ? random.below(1_500) : 100 + random.below(4_000))
+            let all = cluster.members.shuffled(using: &random)
+            let count = random.oneIn(2) ? 1 : 1 + random.below(all.count)
+            try make(
+                mistake, on: (plan.hasEtcd ? [cluster.members[0]] : all.prefix(count)).map(\.number)
+            )
+            try pass(random.below(random.oneIn(3) ? 20_000 : 3_000))
+            if random.oneIn(2) { keepCopies() }
+        }
+        try cluster.heal()
+        try takeMistakesBack()
+        try recover()
+        let excused: [Obstacle] = [.noLogin, .removed]
+        if plan.mistakes.allSatisfy(\.isHarmless), !plan.isEarly,
+            let step = followed.first, !excused.contains(step)
+        {
+            throw Violation(
+                description: "the mistakes are taken back, but \(step) needs an operator")
+        }
+    }
+
+    /// Waits until the cluster serves and has some writes, and adds the learner.
+    func form() throws {
+        guard try wait(times: 10, for: { cluster.members.allSatisfy(\.isServing) }) else {
+            throw Violation(description: "no cluster forms: \(states)")
+        }
+        if plan.clusterState == .existing {
+            for member in cluster.members { member.settings.clusterState = .existing }
+        }
+        if plan.hasLearner { try addLearner() }
+        for _ in 0..<2 {
+            try pass(300 + random.below(1_000))
+            keepCopies()
+        }
+        try pass(500)
+    }
+
+    private func addLearner() throws {
+        let machine = cluster.addMachine()
+        learner = machine
+        machine.settings.initialMembers = initialMembers(cluster.members)
+        (machine.settings.clusterState, machine.settings.newcomer.promotes) = (.auto, false)
+        try cluster.start(machine)
+        guard try wait(times: 10, for: { machine.isServing }) else {
+            throw Violation(description: "no learner joins: \(states)")
+        }
+        // As if `member add --learner` had added it.
+        if plan.clusterState != .auto, random.oneIn(2) {
+            (machine.settings.clusterState, machine.settings.newcomer.promotes) = (.existing, true)
+        }
+    }
+
+    func initialMembers(_ machines: [SimulatedMember], token: String = SimulatedCluster.token)
+        -> [Member]
+    {
+        ClusterFormation.initialMembers(machines.map { ($0.name, $0.peerURL) }, token: token)
+    }
+
+    // MARK: the end
+
+    /// Follows the steps that the members name until the cluster is whole, and checks what it has.
+    ///
+    /// - Parameter atOnce: whether the first step is taken without waiting for the cluster itself.
+    func recover(atOnce: Bool = false) throws {
+        isWriting = false
+        required = custody.keys(of: cluster.members, onlyCommitted: true).intersection(
+            custody.acknowledged)
+        if atOnce { try followAdvice() }
+        while try !wait(for: { isWhole }) {
+            guard followed.count < Self.stepsMax else {
+                throw Violation(
+                    description: "the steps \(followed.map(\.rawValue)) do not help: \(states)")
+            }
+            try followAdvice()
+            cluster.occurrences[.followedStep] += 1
+        }
+        if followed.isEmpty { cluster.occurrences[.recoveryByItself] += 1 }
+        for member in cluster.members {
+            guard let process = member.process else { continue }
+            if let first = required.subtracting(custody.keys(of: process)).min() {
+                throw Violation(
+                    description: "m\(member.number) lacks \(first.text), which none of the steps "
+                        + "\(followed.map(\.rawValue)) has said it would lose")
+            }
+        }
+        (isWriting, required) = (true, custody.acknowledged)
+        guard try wait(for: { custody.acknowledged != required }) else {
+            throw Violation(description: "the cluster takes no write: \(states)")
+        }
+    }
+
+    /// Whether all machines serve in their roles, and have applied all entries of one leader.
+    private var isWhole: Bool {
+        guard let leader = leader(of: cluster.members), let known = leader.process?.replica else {
+            return false
+        }
+        return cluster.members.allSatisfy { member in
+            guard member.isServing, let own = member.process?.replica,
+                let listed = known.members.member(member.id)
+            else { return false }
+            return (member === leader || cluster.isConnected(member, to: leader))
+                && listed.isLearner == (member === learner) && own.status.leader == leader.id
+                && own.status.applied == known.status.committed
+                && member.start?.local.isRepairing == false
+                && cluster.members.count { $0.id == member.id } == 1
+        }
+    }
+
+    func leader(of machines: [SimulatedMember]) -> SimulatedMember? {
+        machines.first { $0.isServing && $0.process?.replica.status.raftState == .leader }
+    }
+
+    var states: String {
+        cluster.members.map { member in
+            let state = member.start.map { "\($0.local.state)" } ?? "down"
+            let role = member.process.map {
+                ($0.replica.members.isLocalLearner ? " learner" : " \($0.replica.status.raftState)")
+                    + " in term \($0.replica.status.term) at \($0.replica.status.applied)"
+            }
+            return "m\(member.number) \(member.id) \(state)\(role ?? "")"
+                + (member.isServing ? " serves" : "") + (member.obstacle.map { " \($0)" } ?? "")
+        }.joined(separator: "; ")
+    }
+
+    // MARK: time
+
+    func pass(_ milliseconds: Int) throws {
+        let end = cluster.time.now + UInt64(milliseconds) * 1_000_000
+        while cluster.time.now < end, try cluster.step(until: end, onEvent: { _ in }) {}
+        cluster.time.advance(to: max(end, cluster.time.now))
+    }
+
+    /// Returns false if the condition does not come about in time.
+    func wait(times: UInt64 = 1, for condition: () -> Bool) throws -> Bool {
+        let end = cluster.time.now + times * Self.patience
+        while !condition() {
+            if cluster.time.now >= end { return false }
+            try pass(70)
+        }
+        return true
+    }
+
+    /// Lets a client write a new key to any member that serves, several times a second.
+    private func write(through calls: SimulatedCalls? = nil) {
+        let calls = calls ?? SimulatedCalls(portNumber: 800, cluster: cluster)
+        cluster.after(UInt64(20 + random.below(250)) * 1_000_000) { [unowned self] in
+            write(through: calls)
+            try custody.checkHistories()
+            let serving = cluster.members.filter { $0.isServing && $0 !== learner }
+            guard isWriting, let member = serving.randomElement(using: &random) else { return }
+            writes += 1
+            let request = PutRequest(key: Bytes("write-\(writes)"), value: Bytes("value"))
+            calls.send(to: member, { $0.kv.put(request, context: CallContext(), address: $1) }) {
+                [custody] result in
+                if case .success(.v3(.success)) = result {
+                    custody.acknowledged.insert(request.key)
+                }
+            }
+        }
+    }
+
+    private func strike() {
+        cluster.after(UInt64(200 + random.below(3_000)) * 1_000_000) { [unowned self] in
+            guard !cluster.isHealed else { return }
+            strike()
+            let victim = cluster.members[random.below(cluster.members.count)]
+            switch random.below(4) {
+            case 0 where victim.start != nil:
+                try cluster.crash(
+                    victim, restartAfter: UInt64(100 + random.below(3_000)) * 1_000_000)
+            case 1:
+                cluster.trace.add(cluster.time.now, victim.number, "is cut off")
+                for other in cluster.members where other !== victim {
+                    cluster.network.cutBoth(victim, other)
+                }
+            default: cluster.network.heal()
+            }
+        }
+    }
+}
+
+extension SimulatedMember {
+    /// The row of start.md that this machine names in its log.
+    var obstacle: Obstacle? { start?.local.obstacle ?? refusal?.obstacle }
+}
