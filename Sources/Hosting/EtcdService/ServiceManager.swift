@@ -25,6 +25,13 @@ package struct ServiceManager: Sendable {
     package func starting(status: String, moreSeconds: Int) {
         systemd.notify("EXTEND_TIMEOUT_USEC=\(moreSeconds)000000\nSTATUS=\(status)")
     }
+    /// Keeps the start from timing out while `isBusy` returns true, until the task is cancelled.
+    package func extendStart(while isBusy: () -> Bool) async {
+        while (try? await Task.sleep(for: .seconds(1))) != nil {
+            if isBusy() { systemd.notify("EXTEND_TIMEOUT_USEC=120000000") }
+        }
+    }
+
     package func stopping() { systemd.notify("STOPPING=1\nSTATUS=Stopping") }
 
     /// Keeps the inherited sockets open for the program that replaces this one in the process.

@@ -89,7 +89,9 @@ package struct AdmissionDriver: Sendable {
     package func run(stopping reason: StopReason? = nil) async -> StopReason? {
         var admission = Admission(local, stopping: reason)
         let outcome = try? await admission.drive { query in
-            await unlessCancelled { try? await perform(query) } ?? .wake
+            let response = await unlessCancelled { try? await perform(query) }
+            try Task.checkCancellation()
+            return response
         }
         if case .stop(let reason)? = outcome { return reason }
         return nil

@@ -7,11 +7,12 @@
 //  2. An id that is offered for a new cluster has never voted: the offer is withdrawn, durably,
 //     before the roles start.
 //  3. A log is created only in the state `empty`, in a directory without data. A member whose log
-//     has never had a leader stays `unverified` until a majority has told what it knows of its id.
+//     has never had a leader stays `unverified` until a majority has told what it knows of its id,
+//     or has been calling it for a while without being reachable.
 //  4. Files are replaced only in the state `damaged`, which a process that has opened them never
 //     enters. It records its finding, and restarts.
 //  5. A silent peer proves nothing. So a member whose intact log has had a leader never waits for
-//     one, and no other member proceeds because of one.
+//     one, and no other member proceeds because one is silent.
 //  6. A member that waits, names a row of start.md. So does one that exits, unless its machine has
 //     failed.
 
@@ -61,7 +62,7 @@ package struct Admission: Procedure {
         /// Open or create the files, make the replica, and serve its peer port. Start no role.
         /// Response: `opened`.
         case open(BootstrapMode)
-        /// Tell the service manager why the member waits. No response.
+        /// Tell the service manager why the member waits, or that it no longer does. No response.
         case announce(String)
     }
 
@@ -207,7 +208,11 @@ package struct Admission: Procedure {
         let hashing = exchange(&hashingMilliseconds, with: 0) * Self.pausePerHashing
         wakeAt = now.advanced(
             byMilliseconds: max(milliseconds, min(hashing, Self.reminderMilliseconds)))
-        local.status.withLock { $0.obstacle = notice?.obstacle }
+        let previous = local.status.withLock { exchange(&$0.obstacle, with: notice?.obstacle) }
+        if notice == nil, previous != nil, local.isServing {
+            round.reminders = [:]
+            return .ask(.announce("serving as \(local.settings.name) again"))
+        }
         guard let notice, round.isDue(notice.subject) else { return .wait }
         round.reminders[notice.subject] = now.advanced(byMilliseconds: Self.reminderMilliseconds)
         var metadata = notice.metadata
@@ -250,8 +255,8 @@ struct Notice: Sendable {
                 : "is in another cluster, \(String(peer.clusterID, radix: 16))"
         }
         let urls = missing.flatMap(\.peerURLs)
-        var notice = Notice(
-            .noMajority, "waiting for a majority of the members", reason: survey.problems(at: urls))
+        let reason = urls.isEmpty ? "they have elected no leader" : survey.problems(at: urls)
+        var notice = Notice(.noMajority, "waiting for a majority of the members", reason: reason)
         (notice.level, notice.metadata) = (.info, ["not-connected": .array(urls.map { "\($0)" })])
         return notice
     }

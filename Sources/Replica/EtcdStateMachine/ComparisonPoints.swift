@@ -44,11 +44,7 @@ package struct ComparisonPoint: Sendable {
             return true
         }
         // `/1` has the keys of clients, and `/2` their users. Outdated keys cannot be read.
-        var nodes = ["/1", "/2"].compactMap { root in
-            try? v2State.get(
-                Bytes(root), recursive: true, sorted: true, now: WallTime(unixNanoseconds: 0)
-            ).get().node
-        }
+        var nodes = ["/1", "/2"].compactMap { v2State.tree(at: Bytes($0)) }
         while let node = nodes.popLast() {
             for bytes in [node.key, node.value ?? .empty] { add(bytes, to: "v2 keys") }
             nodes += node.nodes

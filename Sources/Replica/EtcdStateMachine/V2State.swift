@@ -103,6 +103,15 @@ package final class V2State: Sendable {
         }
     }
 
+    /// Returns all nodes from `path` down, hidden ones included; `nil` if the keys are outdated.
+    /// Not included in the statistics.
+    func tree(at path: Bytes) -> V2NodeView? {
+        content.withLock {
+            $0.status.readError == nil
+                ? $0.store.tree(at: path, now: WallTime(unixNanoseconds: 0)) : nil
+        }
+    }
+
     /// Whether auth is enabled for the v2 API. Takes no lock.
     package var isAuthEnabled: Bool { requiresAuth.load(ordering: .relaxed) }
 

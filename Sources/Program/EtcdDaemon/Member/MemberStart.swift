@@ -95,7 +95,8 @@ struct MemberStart: AdmissionHost {
         let (local, systemd) = (admission.local, systemd)
         // The watchdog of systemd stays active when the process restarts itself.
         let keepAlives = Task { await systemd.sendKeepAlives { local.state != .member } }
-        defer { keepAlives.cancel() }
+        let extensions = Task { await systemd.extendStart { local.isRepairing } }
+        defer { for task in [keepAlives, extensions] { task.cancel() } }
         do {
             guard case .stop(let reason) = try await admission.start(on: &self) else { return }
             if case .failed(let error) = reason { throw error }
@@ -235,6 +236,7 @@ struct MemberStart: AdmissionHost {
         let check = InitialCorruptionCheck(
             among: member.summary.cluster.members, handler: parts.handler, logger: logger)
         guard let outcome = await parts.procedures.run(check) else { throw CancellationError() }
-        try outcome.get()
+        guard case .failure(let failure) = outcome else { return }
+        throw BootstrapError(description: failure.description, obstacle: .otherData)
     }
 }

@@ -165,6 +165,10 @@ package struct JoinProcedure: Procedure {
 
     /// Makes durable what a later start needs to continue, before the cluster changes.
     private func recordBeginning() throws {
+        // The operator may have mounted the volume of the member that is about to be removed.
+        if try Bootstrap.hasLog(local.settings.directory, in: local.fileSystem) {
+            throw BootstrapError(description: "the data directory has a log now; start again")
+        }
         try local.update { record in
             record.replacement = plan.replacement ?? record.replacement
             record.rejoin?.hasBegun = true
@@ -228,7 +232,7 @@ package struct JoinProcedure: Procedure {
         if pauses > Self.pausesMax + Int(clamping: newcomer.electionMilliseconds / 1_000) {
             throw BootstrapError(description: reason, obstacle: obstacle)
         }
-        local.status.withLock { $0.obstacle = obstacle }
+        local.status.withLock { $0.obstacle = obstacle ?? $0.obstacle }
         if reason != lastReason {
             var metadata: Logger.Metadata = ["error": "\(reason)"]
             metadata["situation"] = obstacle.map { "\($0.rawValue)" }

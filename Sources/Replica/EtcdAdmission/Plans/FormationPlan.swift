@@ -148,11 +148,10 @@ package struct FormationPlan: Sendable {
             return .failure(BootstrapError(description: text, obstacle: .noMajority))
         }
         guard let offer = peer.offer else {
-            if peer.cluster != nil {
-                return .failure(
-                    .settings("\(peer.url) is in a cluster that has none of these peer URLs"))
-            }
-            let text = "\(peer.url) has had a cluster, or is not set to auto"
+            let text =
+                peer.cluster == nil
+                ? "\(peer.url) has had a cluster, or is not set to auto"
+                : "\(peer.url) is in a cluster that has none of these peer URLs"
             return .failure(BootstrapError(description: text, obstacle: .noMajority))
         }
         if offer.settings == Self.settings(of: member, among: expected) {

@@ -19,6 +19,10 @@ struct FirstStart: AdmissionState {
 
     mutating func step(_ round: Round) throws -> Admission.Transition {
         let (local, settings) = (round.local, round.settings)
+        if round.responses.isEmpty, try Bootstrap.hasLog(settings.directory, in: local.fileSystem) {
+            local.logger.info("the data directory has a log now; starting with it")
+            return .stop(.repaired)
+        }
         if settings.forcesNewCluster {
             throw BootstrapError(
                 description: "--force-new-cluster needs a data directory with a log: there is "

@@ -74,7 +74,10 @@ struct Repair: AdmissionState {
                 local.status.withLock { $0.holdings = plan.origin.holdings }
                 return .wait(milliseconds: 0)
             }
-            peers = try round.addingRevisions(to: peers)
+            // A request for a hash carries the id of one cluster.
+            peers =
+                try round.addingRevisions(to: peers.filter(plan.isOwn))
+                + peers.filter { !plan.isOwn($0) }
         }
         if try compareKeys(with: peers, round), plan.wasAhead {
             // The finding has come from a cluster that is gone.

@@ -15,7 +15,7 @@ struct Verification: AdmissionState {
     private static let identityPauseMilliseconds: UInt64 = 2_000
     private static let majorityPauseMilliseconds: UInt64 = 200
     private static let conflictPauseMilliseconds: UInt64 = 500
-    /// How long a new member waits for peers that call it, but do not respond. Their names may
+    /// How long a new member waits for a majority that calls it, but does not respond. Names may
     /// resolve late, but etcd also works with connections in one direction only.
     private static let oneWaySeconds = 30
 
@@ -131,9 +131,10 @@ struct Verification: AdmissionState {
         }
         // The transport rejects and reports the members of other clusters.
         let silent = others.filter { (survey.reports[$0]?.clusterID ?? 0) == 0 }
-        if !round.callers.isEmpty { calledSince = calledSince ?? round.now }
-        let isOneWay = calledSince.map(round.seconds) ?? 0 >= Self.oneWaySeconds
-        if 2 * silent.count < voters.count || isOneWay { return .admit }
+        if 2 * silent.count < voters.count { return .admit }
+        let isCalled = 2 * silent.count { !$0.hasAny(of: round.callers) } < voters.count
+        calledSince = isCalled ? calledSince ?? round.now : nil
+        if calledSince.map(round.seconds) ?? 0 >= Self.oneWaySeconds { return .admit }
         return .wait(
             milliseconds: Self.majorityPauseMilliseconds,
             .noMajority(silent, survey, of: opened.clusterID))

@@ -114,7 +114,7 @@ final class Custody {
             start.local.record.count
                 != RepairFiles(SimulatedMember.directory, in: before).record.count
         else { return }
-        try check(Self.databaseKeys(on: before), after: "a repair", on: member)
+        try check(keys(on: before, onlyCommitted: true), after: "a repair", on: member)
         if !member.hasLog, cluster.plan.hasUsers, !member.hasLogin {
             throw Violation(description: "m\(member.number) moves its log aside, and cannot return")
         }
@@ -158,11 +158,13 @@ final class Custody {
 
     // MARK: one history
 
-    /// Throws if a member serves other keys than its leader had at the same revision.
+    /// Throws if a member serves other keys than its leader had at the same revision. One
+    /// that has noticed it is about to stop serving.
     func checkHistories() throws {
         founded.formUnion(cluster.members.filter(\.isRunning).map(\.id))
         for member in cluster.members where member.isServing {
             guard let own = member.process?.replica, own.status.raftState == .follower,
+                !own.status.conflictsWithLeader,
                 let leader = cluster.receiver(own.status.leader, of: member), leader.isServing,
                 let theirs = leader.process?.replica, theirs.status.term == own.status.term,
                 let hash = try? own.v3.reader.hashKV(at: 0),

@@ -13,6 +13,14 @@ enum Mistake: CaseIterable, Sendable {
 
     /// Whether it destroys nothing, so that the cluster must recover when it is taken back.
     var isHarmless: Bool { [.bootsWithoutVolume, .keepsOutdatedList, .renames].contains(self) }
+
+    /// Whether it can start a second cluster beside the first.
+    var canMakeCluster: Bool {
+        [
+            .bootsWithoutVolume, .empties, .restoresOneBackup, .restoresDifferentBackups,
+            .leavesForceSet, .putsOlderCopyBack,
+        ].contains(self)
+    }
 }
 
 struct OperatorPlan: Sendable {

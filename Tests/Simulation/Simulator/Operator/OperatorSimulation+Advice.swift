@@ -37,6 +37,8 @@ extension OperatorSimulation {
         case .wrongSettings where member.lastReason.contains("cannot connect to the peer URLs"):
             for moved in cluster.members where try updateAddress(of: moved) { return }
             try restartWithAuto([member])
+        case .wrongSettings where member.lastReason.contains("has another --name"):
+            try restartWithAuto(cluster.members.filter { !$0.hasLog })
         case .wrongSettings, .emptied: try restartWithAuto([member])
         case .moved where formerName(of: member).hasPrefix("m\(member.number)"):
             if try updateAddress(of: member) { return }
@@ -62,7 +64,7 @@ extension OperatorSimulation {
     /// No member waits or has exited. That is right only if an operator has made two clusters.
     private func chooseAmongClusters() throws {
         let leaders = cluster.members.filter { leader(of: [$0]) != nil }
-        guard leaders.count > 1 else {
+        guard leaders.count > 1, plan.mistakes.contains(where: \.canMakeCluster) else {
             throw Violation(description: "no member names a step: \(states)")
         }
         cluster.trace.add(cluster.time.now, nil, "the operator finds two clusters: \(states)")

@@ -145,9 +145,14 @@ extension OperatorSimulation {
             member.settings.forcesNewCluster = false
             let (volume, settings) = (volumes[member.number], rightSettings[member.number])
             guard volume != nil || settings != nil else { continue }
-            stop(member)
             cluster.trace.add(
                 cluster.time.now, member.number, "the operator takes the mistake back")
+            // A process that waits without files must notice the volume by itself.
+            if let volume, settings == nil, member.start?.local.state == .empty, random.oneIn(2) {
+                member.disk.restore(from: volume)
+                continue
+            }
+            stop(member)
             if let volume { member.disk.restore(from: volume) }
             if var settings, settings.newcomer.peerURLs == [member.peerURL] {
                 settings.forcesNewCluster = false

@@ -99,7 +99,7 @@ package final class OperatorSimulation {
         try recover()
         let excused: [Obstacle] = [.noLogin, .removed]
         if plan.mistakes.allSatisfy(\.isHarmless), !plan.isEarly,
-            let step = followed.first, !excused.contains(step)
+            let step = followed.first(where: { !excused.contains($0) })
         {
             throw Violation(
                 description: "the mistakes are taken back, but \(step) needs an operator")
