@@ -7,7 +7,7 @@ package import Raft
 package import RuntimeCore
 
 /// The content of `member/admission`. A member that has never been repaired has no such file once
-/// it has its role.
+/// it is a voter.
 package struct AdmissionRecord: Sendable, Equatable {
     /// The step of a repair that a crash would interrupt.
     package enum Phase: String, Sendable {
@@ -25,6 +25,9 @@ package struct AdmissionRecord: Sendable, Equatable {
     /// The random number behind the id that the member offers for a new cluster. It is removed
     /// before the member can vote, and so proves that this id has never voted.
     package var founder: UInt64?
+    /// Whether the member has added itself, and is still a learner. Only such a one promotes
+    /// itself.
+    package var hasAddedItself = false
     package var rejoin: Rejoin?
     package var replacement: Replacement?
     /// Damage in the present files, with which the member must not start.
@@ -145,6 +148,7 @@ extension AdmissionRecord {
     private var lines: NamedLines {
         var lines = NamedLines()
         lines.add("founder", founder)
+        lines.add("added-itself", hasAddedItself)
         if let rejoin {
             lines.add("former-id", rejoin.formerID.rawValue)
             lines.add("former-cluster", rejoin.clusterID)
@@ -176,6 +180,7 @@ extension AdmissionRecord {
 
     private init(_ lines: NamedLines) {
         founder = lines["founder"]
+        hasAddedItself = lines["added-itself"] ?? false
         if let id: UInt64 = lines["former-id"] {
             rejoin = Rejoin(
                 formerID: MemberID(id), clusterID: lines["former-cluster"] ?? 0,

@@ -32,6 +32,8 @@ package struct Cluster: Sendable, Hashable {
     package func isRemoved(_ id: MemberID) -> Bool { removed.contains(id) }
 
     /// Checks a change by etcd's rules (Protocol/peer-and-disk.md 3.1, last paragraph).
+    ///
+    /// - Parameter maxLearners: applies if the change does not have its own limit.
     package func validate(_ change: ConfChange, context: ConfChangeContext?, maxLearners: Int)
         throws(MembershipError)
     {
@@ -46,7 +48,7 @@ package struct Cluster: Sendable, Hashable {
             if member(change.node) != nil { throw .exists(change.node) }
             try checkPeerURLs(context?.member.peerURLs ?? [], of: change.node)
             if change.kind == .addLearnerNode,
-                members.filter(\.isLearner).count >= maxLearners
+                members.filter(\.isLearner).count >= context?.maxLearners ?? maxLearners
             {
                 throw .tooManyLearners
             }

@@ -84,11 +84,21 @@ extension Member {
 package struct ConfChangeContext: Sendable, Hashable {
     package var member: Member
     package var isPromotion: Bool
+    /// The `--max-learners` of the member that has proposed a learner; `nil` if that was etcd. With
+    /// it, the entry has the same effect on each member, and again after the setting has changed.
+    package var maxLearners: Int?
 
     package init(json: Bytes) throws(MemberFormatError) {
         let value = try parse(json)
         member = Member(value: value, missingID: nil)
         isPromotion = value["isPromote"] == .bool(true)
+        maxLearners = value["maxLearners"]?.unsigned.map { Int(clamping: $0) }
+    }
+
+    /// The context of a change that adds a member. etcd ignores the field for the limit.
+    package static func additionJSON(of member: Member, maxLearners: Int) -> [UInt8] {
+        guard member.isLearner else { return member.json() }
+        return member.json().dropLast() + Array(",\"maxLearners\":\(maxLearners)}".utf8)
     }
 
     /// The context of a change that promotes a learner to a voter.

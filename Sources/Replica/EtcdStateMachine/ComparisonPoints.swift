@@ -46,7 +46,10 @@ package struct ComparisonPoint: Sendable {
         // `/1` has the keys of clients, and `/2` their users. Outdated keys cannot be read.
         var nodes = ["/1", "/2"].compactMap { v2State.tree(at: Bytes($0)) }
         while let node = nodes.popLast() {
-            for bytes in [node.key, node.value ?? .empty] { add(bytes, to: "v2 keys") }
+            // A snapshot replaces bytes that are not UTF-8, which can also change the order of
+            // keys.
+            let ascii = (node.key.array + (node.value?.array ?? [])).filter { $0 < 0x80 }
+            sums["v2 keys", default: 0] &+= CRC32C.extend(0, with: Bytes(ascii))
             nodes += node.nodes
         }
         parts = sums

@@ -75,7 +75,7 @@ struct QuorumRecovery {
             throw error as? ToolError ?? ToolError("\(error)")
         }
         return [
-            "moved the files to \(repair.lastAside ?? directory.member)",
+            repair.lastAside.map { "moved the files to \($0)" } ?? "there were no files to move",
             "start the member with the settings it had; it returns under a new id, with the data "
                 + "of the others",
         ]

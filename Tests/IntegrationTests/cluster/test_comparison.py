@@ -12,6 +12,7 @@ import time
 import pytest
 
 import harness
+import rawhttp
 import releases
 from damage import restore
 from v3_client import Client
@@ -70,6 +71,21 @@ def test_restored_member_waits_until_its_old_cluster_is_restored(closing, tmp_pa
         member.start().wait_ready()
     assert [balance(member.wait_ready()) for member in cluster.members] == [b"1000"] * 3
     expect_log(first, AGREES, agreed + 1)
+
+
+@pytest.mark.long
+def test_v2_value_that_a_snapshot_changes_is_no_difference(closing):
+    """A snapshot replaces bytes that are not UTF-8, so only a restarted member has lost them."""
+    cluster = closing(harness.Cluster(3, flags=["--snapshot-count=5", *OFTEN])).start()
+    member = cluster.members[0]
+    form = [("Content-Type", "application/x-www-form-urlencoded")]
+    assert rawhttp.request(member.address, "PUT", "/v2/keys/k", form, b"value=%ff%fe").status == 201
+    for number in range(12):
+        call(member, "Put", key=f"k{number}")
+    member.terminate()
+    member.start().wait_ready()
+    expect_log(member, AGREES, member.log().count(AGREES) + 2)
+    assert not [each.name for each in cluster.members if "inconsistency" in each.log()]
 
 
 @contextlib.contextmanager

@@ -12,6 +12,7 @@ import rawhttp
 import releases
 from damage import (KEEPS_FILES, SECONDS, WAITS, expect_keys, fill, has_moved_files, put, restore, roll_back, save,
                     wait_for_log)
+from v3_client import Client
 
 pytestmark = pytest.mark.skipif(harness.TESTING_REFERENCE, reason="etcd knows no histories")
 
@@ -147,6 +148,24 @@ def test_empty_cluster_of_etcd_has_overtaken(closing, reference, was_replaced):
     for member in others:
         member.start()
     expect_keys(others, keys)
+
+
+@pytest.mark.long
+def test_first_member_of_a_grown_cluster_is_emptied(closing):
+    """Its list has only itself, so it forms its cluster again. etcd: panics at each start."""
+    cluster = closing(harness.Cluster(1)).start()
+    first = cluster.members[0]
+    last = [cluster.add(name) for name in ("second", "third")][-1]
+    # This leader will know which entries the first member has acknowledged.
+    with Client(cluster.leader().client) as client:
+        assert client.call("MoveLeader", targetID=int(last.id(), 16)).ok
+    keys = fill(first, 5)
+    unmount(first)
+    assert first.start().wait_exit() == 1
+    assert '"situation":"missing-files"' in first.log(), first.log_tail()
+    os.rename(first.data_dir, first.data_dir + ".new")
+    first.state, first.initial_cluster = "auto", last.initial_cluster
+    expect_keys([first.start()], keys)
 
 
 @pytest.mark.long

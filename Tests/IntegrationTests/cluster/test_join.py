@@ -433,6 +433,22 @@ def test_permanent_learner(newcomer):
         assert ids(cluster.members[0]) == before
 
 
+@pytest.mark.long
+def test_learner_of_an_operator_stays_one_with_auto(closing, newcomer):
+    with harness.Cluster(1, flags=["--max-learners=2"]) as cluster:
+        first, reader = cluster.members[0], closing(harness.Member("reader", flags=cluster.flags))
+        with Client(first.client) as client:
+            assert client.call("MemberAdd", peerURLs=[reader.peer], isLearner=True).ok
+        reader.initial_cluster = f"{first.name}={first.peer},reader={reader.peer}"
+        reader.state = "existing"
+        reader.start().wait_ready().terminate()
+        reader.state = "auto"
+        reader.start().wait_ready()
+        # A member that has added itself begins later, and so is promoted later than it would be.
+        wait_voter(newcomer(cluster, "second", *cluster.flags).start())
+        assert not votes(reader)
+
+
 def test_endpoint_is_a_learner(newcomer):
     """That is a reason to try the next endpoint, not to end the start."""
     with harness.Cluster(1) as cluster:

@@ -65,6 +65,22 @@ struct ClusterTests {
         }
     }
 
+    @Test("the limit of learners is that of the proposer, whatever the local one is")
+    func limitOfProposer() throws {
+        var learner = Member(id: 3, peerURLs: ["http://c:1"])
+        learner.isLearner = true
+        let change = ConfChange(id: 0, kind: .addLearnerNode, node: learner.id)
+        func context(_ limit: Int) throws -> ConfChangeContext {
+            try ConfChangeContext(
+                json: Bytes(ConfChangeContext.additionJSON(of: learner, maxLearners: limit)))
+        }
+        #expect(try context(1).member == learner)
+        #expect(throws: MembershipError.tooManyLearners) {
+            try cluster.validate(change, context: try context(1), maxLearners: 5)
+        }
+        try cluster.validate(change, context: try context(2), maxLearners: 1)
+    }
+
     @Test("invalid changes are rejected, and valid ones accepted")
     func table() {
         func change(_ kind: ConfChange.Kind, _ node: MemberID) -> ConfChange {

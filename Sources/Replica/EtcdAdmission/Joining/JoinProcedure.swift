@@ -86,6 +86,10 @@ package struct JoinProcedure: Procedure {
     package mutating func run(_ event: Event, now: Instant) -> Step {
         wakeAt = nil
         do {
+            // The operator may have mounted the volume of the member that is to be replaced.
+            if try Bootstrap.hasLog(local.settings.directory, in: local.fileSystem) {
+                throw BootstrapError(description: "the data directory has a log now; start again")
+            }
             return try handle(event, at: now)
         } catch var failure as BootstrapError {
             failure.obstacle = failure.obstacle ?? .wrongSettings
@@ -165,10 +169,6 @@ package struct JoinProcedure: Procedure {
 
     /// Makes durable what a later start needs to continue, before the cluster changes.
     private func recordBeginning() throws {
-        // The operator may have mounted the volume of the member that is about to be removed.
-        if try Bootstrap.hasLog(local.settings.directory, in: local.fileSystem) {
-            throw BootstrapError(description: "the data directory has a log now; start again")
-        }
         try local.update { record in
             record.replacement = plan.replacement ?? record.replacement
             record.rejoin?.hasBegun = true

@@ -64,11 +64,11 @@ package struct PromotionProcedure: Procedure {
     private var failures = 0
     private var lastFailure = ""
 
-    /// Returns `nil` if the member cannot have added itself. Its files must be open.
+    /// Returns `nil` unless the member has added itself. Its files must be open.
     package init?(_ member: LocalMember) {
         let (settings, rejoin) = (member.settings, member.record.rejoin)
-        guard let opened = member.opened,
-            settings.joins || settings.clusterState == .auto || rejoin != nil
+        let joins = settings.joins || settings.clusterState == .auto
+        guard let opened = member.opened, joins && member.record.hasAddedItself || rejoin != nil
         else { return nil }
         (self.member, replica, peers) = (member, opened.replica, opened.peers)
         newcomer = settings.newcomer
@@ -91,7 +91,10 @@ package struct PromotionProcedure: Procedure {
 
     private func finish() -> Step {
         // What remains does no harm, because a removed id is never used again.
-        try? member.update { ($0.rejoin, $0.replacement) = (nil, nil) }
+        try? member.update {
+            ($0.rejoin, $0.replacement) = (nil, nil)
+            if !replica.members.isLocalLearner { $0.hasAddedItself = false }
+        }
         member.status.withLock { $0.promotionObstacle = nil }
         return .finish(())
     }

@@ -89,9 +89,13 @@ package struct FormationPlan: Sendable {
         }
         if let newest { return join(newest.cluster, via: found.map(\.url)) }
         guard let offer else {
-            return .wait(
-                .noMajority, "no member of its cluster responds at \(peers.joined(separator: ", "))"
-            )
+            var text = "no member of its cluster responds at \(peers.joined(separator: ", "))"
+            if let other = survey.reports.first(where: { $0.cluster != nil }) {
+                text +=
+                    "; \(other.url) is in another one. To join that one, start with an empty "
+                    + "directory and --initial-cluster-state auto"
+            }
+            return .wait(.noMajority, text)
         }
         return form(as: offer.id, survey, previous: previous)
     }
@@ -181,6 +185,7 @@ package struct FormationPlan: Sendable {
             members.first { $0.id == rejoin?.formerID }
             ?? members.first { $0.name == name && !$0.isLearner }
             ?? members.first { $0.isStarted && isHere($0) }
+            ?? members.first { $0.isStarted && $0.name == name }
         // The operator has replaced the member by hand, which needs no login here.
         if former == nil, rejoin?.hasBegun == false,
             let added = members.first(where: { isHere($0) && !$0.isLearner })

@@ -212,6 +212,7 @@ struct FirstStart: AdmissionState {
         var (own, cluster) = (entry.member, entry.cluster)
         if entry.mayBeRunning { try checkNotRunning(own, of: cluster.clusterID, round) }
         own.name = newcomer.name
+        try round.local.update { $0.hasAddedItself = true }
         return try enter(as: own, among: cluster.members, of: cluster.clusterID, round)
     }
 

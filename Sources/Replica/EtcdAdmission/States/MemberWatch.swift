@@ -36,6 +36,7 @@ struct MemberWatch: AdmissionState {
     mutating func step(_ round: Round) throws -> Admission.Transition {
         let (local, status) = (round.local, opened.replica.status)
         if let damage = status.damage {
+            if damage.isFromPeers, opened.others.isEmpty { throw lonely(damage, round.settings) }
             return .stop(.failed(BootstrapError(description: damage.description, damage: damage)))
         }
         if let nextSurvey, nextSurvey <= round.now, try askPeers(round) {
@@ -51,6 +52,16 @@ struct MemberWatch: AdmissionState {
             finish(local) { try $0.setAside(healed, at: local.unixSeconds) }
         }
         return .wait(milliseconds: Self.pollMilliseconds, notice)
+    }
+
+    /// The error of a first member that has lost its data, and has formed its cluster again.
+    private func lonely(_ damage: StorageDamage, _ settings: AdmissionSettings) -> BootstrapError {
+        BootstrapError(
+            description:
+                "\(damage). Its files name no other member. If its data is elsewhere, "
+                + "mount it. Otherwise move \(settings.directory.member) aside, and start with "
+                + "--initial-cluster-state auto and all members in --initial-cluster",
+            obstacle: .missingFiles)
     }
 
     private func finish(_ local: LocalMember, _ cleanUp: (RepairFiles) throws -> Void) {
@@ -74,7 +85,10 @@ struct MemberWatch: AdmissionState {
             _ = try round.identity(of: opened, listed: opened.cluster.members)
         }
         let conflictsWithLeader = opened.replica.status.conflictsWithLeader
-        leaderlessSince = opened.replica.status.leader == .none ? leaderlessSince ?? round.now : nil
+        // A learner never campaigns, and so keeps the id of a leader that is gone.
+        let leader = opened.replica.status.leader
+        let hasLeader = leader == opened.id || opened.peers.activeSince(leader) != nil
+        leaderlessSince = hasLeader ? nil : leaderlessSince ?? round.now
         let isLeaderless = leaderlessSince.map(round.seconds) ?? 0 >= Self.electionSeconds
         (notice, lastSurvey) = (nil, lastSurvey ?? round.now)
         guard

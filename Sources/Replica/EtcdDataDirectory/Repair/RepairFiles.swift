@@ -219,6 +219,10 @@ package struct RepairFiles: Sendable {
     /// Moves intact files aside at the request of an operator, so that the member returns with the
     /// data of its peers.
     package func giveUp(at unixSeconds: Int) throws {
+        // The files are gone already, and the cluster has removed the member that waited to return.
+        if record.rejoin != nil, try !Bootstrap.hasLog(directory, in: files) {
+            return try update { $0.rejoin?.hasBegun = true }
+        }
         let origin = origin()
         let others = origin.members.filter { $0.id != origin.localID }
         guard let clusterID = origin.clusterID, !others.isEmpty else {

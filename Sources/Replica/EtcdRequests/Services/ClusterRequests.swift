@@ -31,9 +31,11 @@ package final class ClusterRequests: Sendable {
         -> Result<RequestID, ServerError>
     {
         if let rejection = reconfigurationError(adding: member) { return .failure(rejection) }
+        let context = ConfChangeContext.additionJSON(
+            of: member, maxLearners: replica.configuration.maxLearners)
         return proposer.proposeConfChange(
             member.isLearner ? .addLearnerNode : .addNode, of: member.id,
-            context: Bytes(member.json()), address: address)
+            context: Bytes(context), address: address)
     }
 
     /// Proposes a member whose id is derived from its URLs and the time.

@@ -115,6 +115,9 @@ extension OperatorSimulation {
             member.release = .newest
             let files = RepairFiles(SimulatedMember.directory, in: member.disk)
             if (try? files.giveUp(at: 0)) == nil {
+                guard member.hasLog else {
+                    throw Violation(description: "recover --from peers rejects m\(member.number)")
+                }
                 member.disk.restore(from: SimulatedDisk())
                 try restartWithAuto([member])
             }
