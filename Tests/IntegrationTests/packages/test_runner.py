@@ -127,7 +127,7 @@ def test_failed_build_hides_only_its_own_tests(tree):
     tree.program("scripts/swift.sh", '[ "$2" != --build-tests ]')
     code, output = tree.run("scripts/test.sh swift simulation")
     assert "Left out: the Swift tests, because their build has failed" in output
-    assert code == 1 and output.endswith("\n8 passed, 1 failed, 0 skipped\n"), output
+    assert code == 1 and output.endswith("\n10 passed, 1 failed, 0 skipped\n"), output
 
 
 def test_all_adds_the_long_tests_and_their_packages(tree):

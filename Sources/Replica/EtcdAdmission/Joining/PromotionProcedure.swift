@@ -93,7 +93,9 @@ package struct PromotionProcedure: Procedure {
         // What remains does no harm, because a removed id is never used again.
         try? member.update {
             ($0.rejoin, $0.replacement) = (nil, nil)
-            if !replica.members.isLocalLearner { $0.hasAddedItself = false }
+            // A later start with `--auto-promote-learners` may still promote it.
+            $0.hasAddedItself =
+                $0.hasAddedItself && !newcomer.promotes && replica.members.isLocalLearner
         }
         member.status.withLock { $0.promotionObstacle = nil }
         return .finish(())

@@ -56,7 +56,7 @@ extension SimulatedCluster {
         else { return false }
         // A member that lagged behind may still send bare v2 requests.
         guard
-            checkers.v2Log.lastBare == 0
+            checkers.v2Log.lastBare == 0 && !checkers.v2Log.hasHadOldVersion
                 || time.now >= lastOldForm + SimulatedCluster.proposalNanoseconds
         else { return false }
         // No log that the member may read contains them.

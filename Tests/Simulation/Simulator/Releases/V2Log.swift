@@ -13,6 +13,8 @@ struct V2Log {
     /// The last entry with v2 keys that etcd 3.5 ignores.
     private(set) var lastCarrier: LogIndex = 0
     private(set) var clusterVersion: SemanticVersion?
+    /// Whether the version has been one at which members send bare v2 requests.
+    private(set) var hasHadOldVersion = false
     /// The entry that set `clusterVersion`.
     private(set) var versionIndex: LogIndex = 0
     /// The keys of members after the v2 entry with this index.
@@ -43,6 +45,7 @@ struct V2Log {
     private mutating func set(_ version: String, _ index: LogIndex) {
         clusterVersion = SemanticVersion(version)
         versionIndex = index
+        if !clusterVersion.hasV2KeysEntries { hasHadOldVersion = true }
     }
 
     /// Members that have applied the same v2 entries have the same v2 keys.
