@@ -35,7 +35,7 @@ private struct Row: Sendable, CustomTestStringConvertible {
         Row(name: "form", state: .auto, logs: "forming a new cluster") { run in
             try run.make(.empties, on: [0, 1, 2], inTurn: false)
         },
-        Row(name: "join", state: .auto, logs: "caught up with the cluster; promoted") { run in
+        Row(name: "join", state: .auto, logs: "joining a running cluster") { run in
             let (first, second) = (run.cluster.members[0], run.cluster.members[1])
             run.stop(first)
             let address = ReplyAddress(port: SimulatedReplyPort(number: 802), token: 0)
@@ -136,7 +136,8 @@ struct StartTableTests {
             try run.recover()
             #expect(run.followed.isEmpty)
             #expect(
-                text.isEmpty ? first.logged.isEmpty : first.logged.contains { $0.hasPrefix(text) })
+                text.isEmpty ? first.logged.isEmpty : first.logged.contains { $0.hasPrefix(text) },
+                "\(first.logged)")
         } else {
             try #require(try run.wait { first.obstacle?.rawValue == row.name }, "\(run.states)")
             try run.recover(atOnce: true)
