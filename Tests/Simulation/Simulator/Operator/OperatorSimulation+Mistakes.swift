@@ -159,6 +159,7 @@ extension OperatorSimulation {
                 member.settings = settings
             }
             try start([member])
+            if plan.isOutage { try pass(random.below(10_000)) }
         }
         (volumes, rightSettings) = ([:], [:])
     }

@@ -66,8 +66,9 @@ package final class OperatorSimulation {
         var random = RandomSource(seed: seed)
         var (simulation, violation): (OperatorSimulation?, String?)
         do {
+            let isOutage = mutation == nil && seed.isMultiple(of: 20)
             simulation = try OperatorSimulation(
-                OperatorPlan(&random, mutation: mutation), seed: random.next(), mutation: mutation,
+                isOutage ? .outage : OperatorPlan(&random, mutation: mutation), seed: random.next(), mutation: mutation,
                 isVerbose: isVerbose)
             try simulation?.run()
         } catch {
@@ -87,6 +88,11 @@ package final class OperatorSimulation {
         for mistake in plan.mistakes {
             try pass(plan.isEarly ? random.below(1_500) : 100 + random.below(4_000))
             let all = cluster.members.shuffled(using: &random)
+            if plan.isOutage {
+                try make(mistake, on: all.map(\.number), inTurn: false)
+                try pass(random.below(20_000))
+                continue
+            }
             let count = random.oneIn(2) ? 1 : 1 + random.below(all.count)
             try make(
                 mistake, on: (plan.hasEtcd ? [cluster.members[0]] : all.prefix(count)).map(\.number)
