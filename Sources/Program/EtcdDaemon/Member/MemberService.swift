@@ -281,7 +281,9 @@ final class MemberService: Sendable {
         await parts.shutdown()
         let part =
             parts.replica.v3.backend.damage == nil ? parts.replica.status.damage?.part : .database
-        if let part, parts.admission.local.record.damage == nil {
+        // The files themselves show nothing of what peers have found.
+        let isFromPeers = parts.replica.status.damage?.isFromPeers == true
+        if let part, !isFromPeers, parts.admission.local.record.damage == nil {
             // Report it now, because the next start may read too few pages to notice the damage.
             let remedy = Remedy(
                 DataDirectory(config),

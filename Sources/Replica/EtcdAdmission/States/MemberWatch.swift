@@ -36,7 +36,6 @@ struct MemberWatch: AdmissionState {
     mutating func step(_ round: Round) throws -> Admission.Transition {
         let (local, status) = (round.local, opened.replica.status)
         if let damage = status.damage {
-            if damage.isFromPeers, opened.others.isEmpty { throw lonely(damage, round.settings) }
             return .stop(.failed(BootstrapError(description: damage.description, damage: damage)))
         }
         if let nextSurvey, nextSurvey <= round.now, try askPeers(round) {
@@ -52,16 +51,6 @@ struct MemberWatch: AdmissionState {
             finish(local) { try $0.setAside(healed, at: local.unixSeconds) }
         }
         return .wait(milliseconds: Self.pollMilliseconds, notice)
-    }
-
-    /// The error of a first member that has lost its data, and has formed its cluster again.
-    private func lonely(_ damage: StorageDamage, _ settings: AdmissionSettings) -> BootstrapError {
-        BootstrapError(
-            description:
-                "\(damage). Its files name no other member. If its data is elsewhere, "
-                + "mount it. Otherwise move \(settings.directory.member) aside, and start with "
-                + "--initial-cluster-state auto and all members in --initial-cluster",
-            obstacle: .missingFiles)
     }
 
     private func finish(_ local: LocalMember, _ cleanUp: (RepairFiles) throws -> Void) {

@@ -108,6 +108,14 @@ extension Round {
         local.status.withLock { $0.hasFinding = true }
         // No read may be served from a database with wrong keys.
         if damage.part == .database { opened.replica.status.publishStopping() }
+        // A first member that has lost its data has formed its cluster again.
+        if damage.isFromPeers, opened.others.isEmpty {
+            throw BootstrapError(
+                description: "\(damage). Its files name no other member. If its data is elsewhere, "
+                    + "mount it. Otherwise move \(settings.directory.member) aside, and start with "
+                    + "--initial-cluster-state auto and all members in --initial-cluster",
+                obstacle: .missingFiles)
+        }
         if opened.cluster.members.map(\.id) == [opened.id],
             local.prohibition != nil || !local.change({ $0.rebuilds(after: damage) })
         {

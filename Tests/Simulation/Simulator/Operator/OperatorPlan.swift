@@ -40,8 +40,8 @@ struct OperatorPlan: Sendable {
     /// Whether each mistake happens on all machines at once, and is taken back slowly.
     var isOutage = false
 
-    /// All machines boot without their volumes, and serve as an empty cluster with the same ids. Few
-    /// drawn plans get that far.
+    /// All machines boot without their volumes, and serve as an empty cluster with the same ids.
+    /// Few drawn plans get that far.
     static var outage: OperatorPlan {
         var plan = OperatorPlan()
         (plan.mistakes, plan.isOutage) = ([.bootsWithoutVolume], true)

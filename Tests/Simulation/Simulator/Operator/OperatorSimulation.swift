@@ -68,8 +68,8 @@ package final class OperatorSimulation {
         do {
             let isOutage = mutation == nil && seed.isMultiple(of: 20)
             simulation = try OperatorSimulation(
-                isOutage ? .outage : OperatorPlan(&random, mutation: mutation), seed: random.next(), mutation: mutation,
-                isVerbose: isVerbose)
+                isOutage ? .outage : OperatorPlan(&random, mutation: mutation),
+                seed: random.next(), mutation: mutation, isVerbose: isVerbose)
             try simulation?.run()
         } catch {
             violation = "\(error)"
