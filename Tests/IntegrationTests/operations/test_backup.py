@@ -9,6 +9,7 @@ import subprocess
 import sys
 import urllib.request
 from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
 
 import pytest
 
@@ -157,9 +158,16 @@ def test_damage(start, tmp_path):
     url = f"file://{tmp_path}/backups"
     member = start(flags=["--backup-url", url, "--backup-interval", "1s",
                           "--backup-retention", "6"])
-    eventually(lambda: len(listed(url)[0]) >= 6, 30, "six backups")
+
+    def saved():
+        # Not the list of the store: a file appears there before the member has read it back, and
+        # one that fails that check is saved again instead of being reported as lost.
+        return [Path(path) for path in re.findall(r'"saved backup".*?"file://([^"]+)"', member.log())]
+    eventually(lambda: len(saved()) >= 6, 30, "six backups")
     assert metric(member, "lost_total") == 0
-    path = tmp_path / "backups" / listed(url)[0][-1][0]
+    # Otherwise the member could see the file half written, or remove it when its time is over.
+    member.pause()
+    path = saved()[-1]
     data = bytearray(path.read_bytes())
     data[len(data) // 2] ^= 1
     path.write_bytes(data)
@@ -169,8 +177,9 @@ def test_damage(start, tmp_path):
     done = harness.run([US, "snapshot", "restore", f"{url}/{path.name}", "--data-dir",
                         str(tmp_path / "new")])
     assert done.returncode == 1 and "is damaged" in done.stderr and not (tmp_path / "new").exists()
+    member.resume()
     eventually(lambda: "an earlier backup cannot be used" in member.log(), 30, "damage noticed")
-    (tmp_path / "backups" / listed(url)[0][-1][0]).unlink()
+    saved()[-1].unlink()
     eventually(lambda: "an earlier backup is missing" in member.log(), 30, "loss noticed")
     assert metric(member, "lost_total") >= 2
 

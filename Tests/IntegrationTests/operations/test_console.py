@@ -104,8 +104,11 @@ def test_findings_and_backups(start, visit, member, tmp_path):
     own = start(flags=["--backup-url", store.as_uri(), "--backup-interval", "1s"])
     page = visit(own)
     page.wait(r"/Newest backup\s+\w+ \d+, 20/.test(document.querySelector('.backups').innerText)")
+    # A backup between the two steps would create the directory again.
+    own.pause()
     store.rename(tmp_path / "gone")
     store.write_text("no directory")
+    own.resume()
     page.wait_text("the backups of infra0 fail")
     page.wait_text("The cluster needs attention")
     page.wait("document.querySelector('.backups .bad')")
