@@ -291,8 +291,8 @@ def test_certificate(closing, tmp_path):
     assert list(found) == ["certificate", "peer-port"]
     for place in (member.secure, member.peer, pair.cert):
         assert place in found["certificate"]["evidence"]
-    # Only the attempt to use the peer port without a certificate.
-    assert member.log().count("rejected") == 1
+    # Only the attempt to use the peer port without a certificate. The client learns of it first.
+    assert harness.eventually(lambda: member.log().count("rejected"), 10, "the rejection") == 1
 
 
 def test_history(start, tmp_path):

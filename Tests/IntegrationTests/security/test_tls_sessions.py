@@ -102,7 +102,7 @@ def test_revoked(world):
     world.ca.revoke(world.middle, leaf)
     assert ever_served(doomed) == []
     assert all(visitor.is_served() for visitor in others)
-    assert "revoked" in world.member.log()
+    harness.eventually(lambda: "revoked" in world.member.log(), 10, "the reason in the log")
 
 
 def test_revocation_closes_open_connections(world):
@@ -133,7 +133,7 @@ def test_revocation_closes_open_connections(world):
         world.ca.revoke(world.middle, leaf)
         harness.eventually(lambda: not any(map(is_served, doomed)), 20, "closed connections")
         assert all(map(is_served, others))
-    assert "revoked" in world.member.log()
+    harness.eventually(lambda: "revoked" in world.member.log(), 10, "the reason in the log")
 
 
 def test_revoked_while_the_certificate_cannot_be_reloaded(world):
