@@ -17,12 +17,14 @@ venv=$(scripts/venv.sh)
 case ${1:-} in
 large | scale | sizes | space | hostile) exec "$venv/bin/python" "Tests/Benchmarks/v3$1.py" ;;
 esac
-loads=() disks=()
+loads=() disks=() services=
 for row; do
     case $row in
     slow-disk | frozen-disk) disks+=("$row") ;;
+    services) services=yes ;;
     *) loads+=("$row") ;;
     esac
 done
 if [ $# = 0 ] || [ ${#loads[@]} != 0 ]; then "$venv/bin/python" Tests/Benchmarks/v3bench.py "${loads[@]}"; fi
 if [ $# = 0 ] || [ ${#disks[@]} != 0 ]; then "$venv/bin/python" Tests/Benchmarks/v3disks.py "${disks[@]}"; fi
+if [ $# = 0 ] || [ -n "$services" ]; then "$venv/bin/python" Tests/Benchmarks/v3services.py; fi

@@ -67,13 +67,7 @@ ROWS = {"slow-disk": [slow_disk], "frozen-disk": [frozen_disk("leader"), frozen_
 def medians(binary, measure):
     """Runs the repetitions, each on a new cluster. Returns the median of each figure."""
     with contextlib.ExitStack() as stack:
-        clusters = [harness.Cluster(binaries=[binary] * 3) for _ in range(REPEATS)]
-        for cluster in clusters:
-            place = stack.enter_context(v3load.workspace())
-            stack.callback(cluster.close)
-            for member in cluster.members:
-                member.data_dir = f"{place}/{member.name}"
-            cluster.start()
+        clusters = [stack.enter_context(v3load.cluster(binary)) for _ in range(REPEATS)]
         with concurrent.futures.ThreadPoolExecutor(REPEATS) as pool:
             runs = list(pool.map(measure, clusters))
     return {figure: statistics.median(run[figure] for run in runs) for figure in runs[0]}

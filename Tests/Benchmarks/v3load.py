@@ -65,6 +65,15 @@ def single(binary, flags=FLAGS):
         yield member.start().wait_ready()
 
 
+@contextlib.contextmanager
+def cluster(binary):
+    """Yields three running members without TLS, whose data is on the disk."""
+    with workspace() as place, contextlib.closing(harness.Cluster(binaries=[binary] * 3)) as three:
+        for member in three.members:
+            member.data_dir = f"{place}/{member.name}"
+        yield three.start()
+
+
 class Generator:
     """A run of Tests/Benchmarks/LoadGenerator, whose usage explains the options. Its setup is complete when the
     constructor returns, and it ends with a `with` block. Then `count` is the number of successful
