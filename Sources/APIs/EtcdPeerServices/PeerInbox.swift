@@ -44,6 +44,8 @@ package struct TransportConnectivity: PeerConnectivity {
 
     package func activeSince(_ id: MemberID) -> Instant? { transport.activeSince(id) }
 
+    package func link(to id: MemberID) -> PeerLink? { transport.link(to: id) }
+
     package func release(of id: MemberID) -> SemanticVersion? { transport.program(of: id)?.release }
 
     package func history(of id: MemberID) -> HistoryID? { transport.program(of: id)?.history }

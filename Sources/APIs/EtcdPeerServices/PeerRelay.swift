@@ -32,13 +32,18 @@ package struct PeerRelay: QueryRelay, PromotionRelay, PeerStatusSource {
 
     package func send(_ query: PeerQuery, on loop: any EventLoop) -> EventLoopFuture<PeerResponse> {
         switch query {
-        case .lease(.renew(let id), let leader):
-            client.keepAlive(id, at: leader, on: loop, timeout: limit)
-                .map { .lease(LeaseTimeToLiveResponse(id: id, ttl: $0)) }
-                .recover { .failed(ServerError(relayed: $0)) }
-        case .lease(.timeToLive(let id, let withKeys), let leader):
-            client.timeToLive(id, withKeys: withKeys, at: leader, on: loop, timeout: limit)
-                .map { .lease($0) }.recover { .failed(ServerError(relayed: $0)) }
+        case .lease(.renew(let id), let leader, let timeout):
+            client.keepAlive(
+                id, at: leader, on: loop, timeout: .milliseconds(Int64(clamping: timeout))
+            )
+            .map { .lease(LeaseTimeToLiveResponse(id: id, ttl: $0)) }
+            .recover { .failed(ServerError(relayed: $0)) }
+        case .lease(.timeToLive(let id, let withKeys), let leader, let timeout):
+            client.timeToLive(
+                id, withKeys: withKeys, at: leader, on: loop,
+                timeout: .milliseconds(Int64(clamping: timeout))
+            )
+            .map { .lease($0) }.recover { .failed(ServerError(relayed: $0)) }
         case .hash(let member, let request, let timeout):
             client.hashKV(
                 request, at: member.peerURLs, on: loop,

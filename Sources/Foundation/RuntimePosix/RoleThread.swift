@@ -53,6 +53,17 @@ package final class RoleThread: Sendable {
     /// mailbox, on any thread.
     package func wake() { waker.wake() }
 
+    /// The processor time that the thread has used, in nanoseconds; 0 unless it runs.
+    package var processorNanoseconds: UInt64 {
+        content.withLock { content in
+            var (id, time) = (clockid_t(), timespec())
+            guard let thread = content.thread, pthread_getcpuclockid(thread, &id) == 0,
+                clock_gettime(id, &time) == 0
+            else { return 0 }
+            return UInt64(time.tv_sec) * 1_000_000_000 + UInt64(time.tv_nsec)
+        }
+    }
+
     /// Lets the role process the messages that it has received so far, and waits until the thread
     /// has ended. Do not call it on the thread itself.
     package func stop() {

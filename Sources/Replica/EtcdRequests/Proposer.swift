@@ -139,6 +139,10 @@ package final class Proposer: Sendable {
         _ = consensus.post(.transferLeadership(to: target))
     }
 
+    /// Tells the others that this member is about to stop, and lets one of them lead. Returns false
+    /// if the consensus role has no room for the request.
+    func announceStop() -> Bool { consensus.post(.stopping) }
+
     // MARK: Timeouts
 
     /// Stops waiting for `id`; a late result is dropped. Returns false if the reply is already in

@@ -64,10 +64,13 @@ package final class RequestHandler: Sendable {
 
     /// Why this member cannot apply writes although its cluster may; `nil` if it can.
     package var writeFault: String? {
-        if let damage = status.damage { return "the \(damage.part.rawValue) is damaged" }
-        if status.isStorageFull { return "the disk is full" }
-        let limit = status.lastProgressAt?.advanced(byMilliseconds: requestTimeoutMilliseconds)
-        guard let limit, clock.monotonic() > limit else { return nil }
+        let health = status.health(
+            at: clock.monotonic(), stallMilliseconds: requestTimeoutMilliseconds)
+        if health.contains(.damaged), let damage = status.damage {
+            return "the \(damage.part.rawValue) is damaged"
+        }
+        if health.contains(.full) { return "the disk is full" }
+        guard health.contains(.stalled) else { return nil }
         return "the member has stalled, probably because its disk does not respond"
     }
 }

@@ -20,6 +20,8 @@ package enum PeerV2Keys: Sendable, Hashable {
 package protocol PeerConnectivity: Sendable {
     /// Since when the peer has been reachable without interruption; `nil` while it is not.
     func activeSince(_ id: MemberID) -> Instant?
+    /// Which of the two members has open connections to the other; `nil` if that is not known.
+    func link(to id: MemberID) -> PeerLink?
     /// What the peer has last reported about its v2 keys, even if it is disconnected.
     func v2Keys(of id: MemberID) -> PeerV2Keys
     /// The release that the peer has last reported, if any.
@@ -29,6 +31,7 @@ package protocol PeerConnectivity: Sendable {
 }
 
 extension PeerConnectivity {
+    package func link(to id: MemberID) -> PeerLink? { nil }
     package func v2Keys(of id: MemberID) -> PeerV2Keys { .unknown }
     package func release(of id: MemberID) -> SemanticVersion? { nil }
     package func history(of id: MemberID) -> HistoryID? { nil }

@@ -1,7 +1,9 @@
 //  One replica: the objects that its roles share, and the creation of the roles. Starts no threads
 //  and opens no sockets; the daemon and the simulator each do that in their own way.
 
+import EtcdLease
 package import EtcdMembership
+import EtcdProto
 package import EtcdStateMachine
 package import EtcdWAL
 package import Logging
@@ -36,6 +38,8 @@ package struct ReplicaConfiguration: Sendable {
     package var wasAhead = false
     /// A member with a higher value is preferred as leader.
     package var leaderPriority: Int8 = 0
+    /// Whether the leader changes also where etcd's would stay.
+    package var changesLeaderProactively = true
 
     package init(
         name: String, clientURLs: [String], heartbeatMilliseconds: UInt64 = 100,
@@ -121,9 +125,15 @@ package final class Replica: Sendable {
         members = MemberDirectory(localID: localID, clusterID: clusterID, cluster: cluster)
     }
 
-    package func makeConsensusRole(_ start: ConsensusStart, random: RandomSource)
-        -> ConsensusRole
-    {
+    /// - Parameter applyNanoseconds: returns the processor time that the apply role has used.
+    package func makeConsensusRole(
+        _ start: ConsensusStart, random: RandomSource, peers: (any PeerConnectivity)? = nil,
+        applyNanoseconds: @escaping @Sendable () -> UInt64 = { 0 }
+    ) -> ConsensusRole {
+        var sensors = ConsensusRole.Sensors()
+        sensors.link = { peers?.link(to: $0) }
+        sensors.applyNanoseconds = applyNanoseconds
+        sensors.openingEntry = { self.openingEntry() }
         let electionTicks = Int(
             configuration.electionMilliseconds / configuration.heartbeatMilliseconds)
         var raft = RaftConfiguration(
@@ -144,9 +154,22 @@ package final class Replica: Sendable {
                 firstReadContext: RequestIDs.first(
                     member: members.localID, now: now.wall),
                 catchUpEntries: configuration.snapshotCatchUpEntries,
-                leaderPriority: configuration.leaderPriority),
+                leaderPriority: configuration.leaderPriority,
+                changesLeaderProactively: configuration.changesLeaderProactively),
+            sensors: sensors,
             node: node, confState: start.snapshot.confState, status: status,
             metrics: metrics, logger: logger, now: now.monotonic)
+    }
+
+    /// Returns the entry that gives all leases a recorded end when this member becomes the leader.
+    private func openingEntry() -> Bytes? {
+        // As after an early election (Ordering.md, *early elections extend leases*).
+        let overlap = 2 * configuration.electionMilliseconds
+        guard let record = v3.lessor.openingRecord(overlapMilliseconds: overlap) else { return nil }
+        var data: [UInt8] = []
+        InternalRaftRequest(header: RequestHeader(id: ids.next()), kind: record.request)
+            .encode(into: &data)
+        return Bytes(data)
     }
 
     /// - Parameter onWritten: see `LogRole`.

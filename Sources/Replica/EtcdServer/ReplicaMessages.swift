@@ -20,12 +20,12 @@ package struct Proposal: Sendable {
     }
 
     /// Whether a follower may forward the proposal.
-    package enum Forwarding: Sendable {
+    package enum Forwarding: Sendable, Hashable {
         /// A client request. A follower may forward it to the leader.
         case allowed
-        /// Based on information that this member has as the leader, and that a newer leader may
-        /// contradict. Never forwarded: fails as `.notLeader` if this member does not lead.
-        case leaderOnly
+        /// Based on information that this member has as the leader of a term, and that a newer
+        /// leader may contradict. Never forwarded: fails as `.notLeader` in any other term.
+        case leaderOnly(Term)
     }
 
     /// Identifies the reply address in the registry; 0 if no reply is expected.
@@ -84,6 +84,8 @@ package enum ConsensusInput: Sendable {
     /// for the snapshot.
     case snapshotSent(MemberID, succeeded: Bool)
     case transferLeadership(to: MemberID)
+    /// The member is about to stop: another one should lead.
+    case stopping
     /// Promote this learner to a voter if it has nearly all of the leader's log; fail with the
     /// given error if there is one.
     indirect case promote(MemberID, Proposal, otherwise: ServerError?)

@@ -24,6 +24,7 @@ package final class ReplicaStatus: Sendable {
     private let lastProgressValue = Atomic<UInt64>(0)
     private let applyStalledValue = Atomic<Bool>(false)
     private let slowDiskValue = Atomic<UInt64>(0)
+    private let healthValue = Atomic<UInt8>(0)
     private let durableLogValue = Mutex<DurableLog?>(nil)
     private let watchBacklogValue = Atomic<Int>(0)
     private let consensusFailureValue = Mutex<String?>(nil)
@@ -67,6 +68,21 @@ package final class ReplicaStatus: Sendable {
         let value = lastProgressValue.load(ordering: .relaxed)
         return value == 0 ? nil : Instant(nanoseconds: value)
     }
+
+    /// Returns the faults of this member.
+    ///
+    /// - Parameter stallMilliseconds: for how long a role may keep work waiting.
+    package func health(at now: Instant, stallMilliseconds: UInt64) -> MemberHealth {
+        var health = MemberHealth(rawValue: healthValue.load(ordering: .relaxed))
+        if isStorageFull { health.insert(.full) }
+        if damage != nil { health.insert(.damaged) }
+        if isStopping { health.insert(.stopping) }
+        if let lastProgressAt, now > lastProgressAt.advanced(byMilliseconds: stallMilliseconds) {
+            health.insert(.stalled)
+        }
+        return health
+    }
+
     /// This member has applied nothing for the time limit of a request, while another one leads and
     /// does better. Its clients should move.
     package var hasApplyStalled: Bool { applyStalledValue.load(ordering: .relaxed) }
@@ -179,6 +195,9 @@ package final class ReplicaStatus: Sendable {
     func publishProgress(at instant: Instant) {
         lastProgressValue.store(instant.nanoseconds, ordering: .relaxed)
     }
+
+    /// For the faults that only the consensus role knows.
+    func publish(health: MemberHealth) { healthValue.store(health.rawValue, ordering: .relaxed) }
 
     func publish(hasApplyStalled: Bool) {
         applyStalledValue.store(hasApplyStalled, ordering: .relaxed)

@@ -4,10 +4,15 @@ import RuntimeCore
 
 /// A lease: its TTL, its keys, and on the primary its deadline.
 struct Lease {
+    /// Later than any reading of the lease clock.
+    static let noEnd = UInt64.max
+
     /// Seconds, as granted.
     let ttl: Int64
     /// Seconds left at the last checkpoint; 0 if the full TTL applies.
     var remainingTTL: Int64
+    /// The reading of the lease clock beyond which no leader has promised this lease.
+    var end = Lease.noEnd
     var keys: Set<Bytes> = []
 
     // The properties below are meaningful on the primary only.
@@ -20,12 +25,41 @@ struct Lease {
     var revocationRetry: Instant?
     /// A checkpoint has been proposed but not applied yet.
     var hasProposedCheckpoint = false
+    /// When to check whether the log needs the deadline, because the lease is overdue.
+    var overdueCheck = Instant.never
+    /// The time of the last record with an end of this lease; 0 after a later one has removed it.
+    var endProposedAt: UInt64 = 0
     /// The times of this lease's valid entries in the two queues; its other entries are stale.
     var expiryEntry = Instant.never
     var checkpointEntry = Instant.never
 
-    /// When the primary has to propose the revocation, for the first time or again.
-    var expiryDue: Instant { revocationRetry ?? deadline }
+    /// When the primary has to record the deadline, or to propose the revocation.
+    var expiryDue: Instant { revocationRetry ?? min(deadline, overdueCheck) }
+
+    /// Whether an end has been applied or proposed.
+    var mayHaveEnd: Bool { end != Lease.noEnd || endProposedAt > 0 }
+
+    // A lease that nobody renews can go unnoticed for 11/20 of its TTL, and then get 4/3 of it from
+    // the next leader. Even if the lease clock loses 1/16 of that, the sum is below twice the TTL.
+
+    /// When the lease has missed a renewal, even if its client renews it only twice in a TTL.
+    var overdueAt: Instant {
+        Instant(nanoseconds: renewedAt.nanoseconds.addingSaturated(ttlNanoseconds / 20 * 11))
+    }
+
+    /// The nanoseconds that the opening of a term leaves to this lease. They exceed the TTL by the
+    /// usual interval of renewals, so that the next renewal need not wait for the log.
+    var openingTime: UInt64 { ttlNanoseconds.addingSaturated(ttlNanoseconds / 3) }
+
+    private var ttlNanoseconds: UInt64 {
+        Instant(nanoseconds: 0).advanced(bySeconds: ttl).nanoseconds
+    }
+
+    /// Records a grant, a renewal or a promotion.
+    mutating func restart(at now: Instant) {
+        renewedAt = now
+        overdueCheck = overdueAt
+    }
 
     /// Whether a checkpoint with less than the full TTL has been applied or proposed.
     var isCheckpointed: Bool { remainingTTL > 0 || hasProposedCheckpoint }

@@ -17,11 +17,10 @@ package struct LeaseView: Sendable, Hashable {
 package enum LeaseRenewal: Sendable, Hashable {
     /// The lease has its full TTL again.
     case renewed(ttl: Int64)
-    /// The same, but the log contains a checkpoint with less than the full TTL. The caller must
-    /// propose the given checkpoint, which resets it, and respond to the client once it is applied.
-    /// Otherwise a new leader could expire the lease before the TTL that the client received has
-    /// passed.
-    case renewedOnceApplied(ttl: Int64, LeaseCheckpoint)
+    /// The same, but the log may contain an earlier end. The caller must propose these requests,
+    /// which remove it, and respond to the client once they are applied. Otherwise a new leader
+    /// could expire the lease before the TTL that the client received has passed.
+    case renewedOnceApplied(ttl: Int64, LeaseTimeRecord?, LeaseCheckpoint?)
     /// The lease does not exist or has expired.
     case notFound
     case notPrimary

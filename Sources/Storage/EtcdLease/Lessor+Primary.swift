@@ -9,24 +9,29 @@ extension Lessor {
     ///
     /// Every lease gets its full TTL, or what its last checkpoint left of it, plus the extension,
     /// because clients could not renew leases during the election. If too many leases would expire
-    /// in the same second, some expire later.
-    package func promote(extendMilliseconds: UInt64, now: Instant) {
+    /// in the same second, some expire later. But none lasts beyond its recorded end and the grace.
+    package func promote(term: UInt64, extendMilliseconds: UInt64, now: Instant) {
+        let grace = max(Self.graceMilliseconds, extendMilliseconds) * 1_000_000
         state.withLock { state in
-            state.isPrimary = true
-            var deadlines: [DeadlineQueue.Entry] = []
-            for (id, lease) in state.leases {
+            state.primary = Primary(term: term, since: now)
+            let full = state.leases.map { id, lease in
                 let deadline = now.advanced(byMilliseconds: extendMilliseconds)
                     .advanced(bySeconds: lease.startingTTL)
-                deadlines.append(DeadlineQueue.Entry(due: deadline, lease: id))
+                return DeadlineQueue.Entry(due: deadline, lease: id)
             }
-            state.begin(Self.spread(deadlines), now: now, checkpoints: settings.checkpoints)
+            let deadlines = Self.spread(full).map { entry in
+                let left = state.timeLeft(of: entry.lease, grace: grace)
+                let end = Instant(nanoseconds: now.nanoseconds.addingSaturated(left))
+                return DeadlineQueue.Entry(due: min(entry.due, end), lease: entry.lease)
+            }
+            state.begin(deadlines, now: now, checkpoints: settings.checkpoints)
         }
     }
 
     /// Ends the primary role after another member became leader. No lease expires here any more.
     package func demote() {
         state.withLock { state in
-            state.isPrimary = false
+            state.primary = nil
             state.expiries.removeAll()
             state.checkpoints.removeAll()
             for index in state.leases.values.indices {
@@ -48,21 +53,28 @@ extension Lessor {
     }
 
     /// Renews a lease for its full TTL.
-    package func renew(_ id: Int64, now: Instant) -> LeaseRenewal {
+    ///
+    /// - Parameter term: the term that this member leads. The lessor may lag behind it.
+    package func renew(_ id: Int64, term: UInt64, now: Instant) -> LeaseRenewal {
         state.withLock { state in
-            guard state.isPrimary else { return .notPrimary }
+            guard state.primary?.term == term else { return .notPrimary }
             guard let index = state.leases.index(forKey: id),
                 state.leases.values[index].renew(now: now)
             else { return .notFound }
             let lease = state.leases.values[index]
-            return lease.isCheckpointed
-                ? .renewedOnceApplied(ttl: lease.ttl, LeaseCheckpoint(id: id, remainingTTL: 0))
-                : .renewed(ttl: lease.ttl)
+            if lease.mayHaveEnd { state.primary?.changed.insert(id) }
+            let isAllowed = state.logAllows(lease, until: now.advanced(bySeconds: lease.ttl))
+            if isAllowed, !lease.isCheckpointed { return .renewed(ttl: lease.ttl) }
+            return .renewedOnceApplied(
+                ttl: lease.ttl,
+                isAllowed ? nil : state.makeRecord([.init(lease: id, time: 0)], now: now),
+                lease.isCheckpointed ? LeaseCheckpoint(id: id, remainingTTL: 0) : nil)
         }
     }
 
     /// Returns at most `max` expired leases, earliest deadline first. A lease that still exists
-    /// `retrySeconds` later is returned again. Empty unless primary.
+    /// `retrySeconds` later is returned again. Empty unless primary. Notes the overdue leases for
+    /// `takeRecord`.
     package func takeExpired(now: Instant, max: Int) -> [Int64] {
         state.withLock { state in
             var expired: [Int64] = []
@@ -76,7 +88,9 @@ extension Lessor {
                 else { continue }
                 // After a renewal the entry is inserted again first, even if the new deadline has
                 // also passed.
-                if lease.expiryDue == entry.due {
+                if lease.expiryDue == entry.due, entry.due < lease.deadline {
+                    state.noteOverdue(entry.lease, now: now)
+                } else if lease.expiryDue == entry.due {
                     precondition(state.isPrimary, "Only the primary may let a lease expire.")
                     precondition(lease.deadline <= now, "A lease must not expire early.")
                     expired.append(entry.lease)
@@ -126,6 +140,8 @@ extension Lease {
         deadline = .never
         renewedAt = .never
         revocationRetry = nil
+        overdueCheck = .never
+        endProposedAt = 0
         hasProposedCheckpoint = false
         expiryEntry = .never
         checkpointEntry = .never
@@ -138,7 +154,7 @@ extension Lease {
         // Callers read the clock before they take the lock: an older reading must not shorten a
         // renewal.
         deadline = max(deadline, now.advanced(bySeconds: ttl))
-        renewedAt = max(renewedAt, now)
+        restart(at: max(renewedAt, now))
         return true
     }
 
@@ -153,7 +169,7 @@ extension Lessor.State {
     /// Starts the TTL of a granted lease.
     mutating func start(_ id: Int64, now: Instant, checkpoints: Bool) {
         leases[id]!.deadline = now.advanced(bySeconds: leases[id]!.ttl)
-        leases[id]!.renewedAt = now
+        leases[id]!.restart(at: now)
         queueExpiry(of: id)
         if checkpoints, leases[id]!.ttl > Lessor.checkpointSeconds {
             queueCheckpoint(of: id, due: now.advanced(bySeconds: Lessor.checkpointSeconds))
@@ -165,12 +181,15 @@ extension Lessor.State {
         _ deadlines: [DeadlineQueue.Entry], now: Instant, checkpoints: Bool
     ) {
         let checkpoint = now.advanced(bySeconds: Lessor.checkpointSeconds)
+        var expiring: [DeadlineQueue.Entry] = []
         var checkpointed: [DeadlineQueue.Entry] = []
         for entry in deadlines {
             leases[entry.lease]!.resetTimes()
             leases[entry.lease]!.deadline = entry.due
-            leases[entry.lease]!.renewedAt = now
-            leases[entry.lease]!.expiryEntry = entry.due
+            leases[entry.lease]!.restart(at: now)
+            let due = leases[entry.lease]!.expiryDue
+            leases[entry.lease]!.expiryEntry = due
+            expiring.append(DeadlineQueue.Entry(due: due, lease: entry.lease))
             // Queued even if little of the TTL is left now: a renewal may come before the
             // checkpoint is due.
             if checkpoints, leases[entry.lease]!.ttl > Lessor.checkpointSeconds {
@@ -178,8 +197,24 @@ extension Lessor.State {
                 checkpointed.append(DeadlineQueue.Entry(due: checkpoint, lease: entry.lease))
             }
         }
-        expiries.replaceAll(by: deadlines)
+        expiries.replaceAll(by: expiring)
         self.checkpoints.replaceAll(by: checkpointed)
+    }
+
+    /// Returns the nanoseconds that a new primary leaves to a lease because of its recorded end.
+    ///
+    /// The grace counts on the lease clock as well, so that a lease cannot get it again and again.
+    fileprivate func timeLeft(of id: Int64, grace: UInt64) -> UInt64 {
+        guard let clock, let end = leases[id]?.end, end != Lease.noEnd else { return .max }
+        if end >= clock.reading { return max(end - clock.reading, grace) }
+        return grace - min(grace, clock.reading - end)
+    }
+
+    /// Has the deadline of an overdue lease recorded, and checks later that this has happened.
+    fileprivate mutating func noteOverdue(_ id: Int64, now: Instant) {
+        let isNeeded = needsEarlierEnd(leases[id]!)
+        if isNeeded { primary?.changed.insert(id) }
+        leases[id]!.overdueCheck = isNeeded ? now.advanced(bySeconds: Lessor.retrySeconds) : .never
     }
 
     fileprivate mutating func queueExpiry(of id: Int64) {

@@ -13,9 +13,9 @@ import Synchronization
 /// and `takeExpired` returns the leases whose revocation the caller should propose. All instants
 /// are of one monotonic clock.
 ///
-/// A lease never expires before its TTL has passed since it was granted or last renewed on the
-/// primary, or since a new primary took over. An expired lease is returned by `takeExpired` until
-/// it is revoked.
+/// A lease never expires before its TTL has passed since it was granted or last renewed on any
+/// primary. A new primary learns from the log which leases have not been renewed for a while
+/// (`Lessor+Clock`). An expired lease is returned by `takeExpired` until it is revoked.
 package final class Lessor: Sendable {
     /// Settings that differ between clusters.
     package struct Settings: Sendable {
@@ -40,8 +40,10 @@ package final class Lessor: Sendable {
     /// Leases that may expire in one second after a change of leader (etcd's value), so that their
     /// revocations leave room for other proposals.
     static let expiriesPerSecondMax = 750
+    /// The time that a new primary leaves to the client of a lease that is about to end.
+    static let graceMilliseconds: UInt64 = 3_000
     /// Queue entries inspected per call, which bounds how long the lock is held.
-    static let entriesPerCallMax = 4_096
+    static let entriesPerCallMax = 8_192
 
     package static let bucket = Bucket(name: Bytes("lease"), number: 2)
     package static let buckets = [bucket]
@@ -49,13 +51,30 @@ package final class Lessor: Sendable {
     let settings: Settings
     let state = Mutex(State())
 
+    /// What the primary knows about its term.
+    struct Primary {
+        let term: UInt64
+        /// The instant from which the times of its records count.
+        let since: Instant
+        /// The time of its last record.
+        var recorded: UInt64 = 0
+        /// The leases whose recorded ends it has yet to set or to remove.
+        var changed: Set<Int64> = []
+    }
+
     struct State {
         var leases: [Int64: Lease] = [:]
-        var isPrimary = false
+        /// `nil` if this member may have missed a record. The ends of leases mean nothing then.
+        var clock: LeaseClock?
+        /// The number of leases with a recorded end.
+        var endCount = 0
+        var primary: Primary?
         /// On the primary: one valid entry for each lease, not later than its `expiryDue`.
         var expiries = DeadlineQueue()
         /// On the primary: one valid entry for each lease that may need a checkpoint.
         var checkpoints = DeadlineQueue()
+
+        var isPrimary: Bool { primary != nil }
     }
 
     package init(settings: Settings) { self.settings = settings }
@@ -120,7 +139,8 @@ package final class Lessor: Sendable {
     /// Removes a lease whose keys have already been deleted. Ignores an unknown one.
     package func remove(_ id: Int64, from backend: Backend) {
         let wasThere = state.withLock { state in
-            guard state.leases.removeValue(forKey: id) != nil else { return false }
+            guard let lease = state.leases.removeValue(forKey: id) else { return false }
+            if lease.end != Lease.noEnd { state.endCount -= 1 }
             state.purge()
             return true
         }
@@ -147,13 +167,16 @@ package final class Lessor: Sendable {
             return state.leases[id]
         }
         guard let lease, persists else { return }
-        store(
-            LeaseRecord(id: id, ttl: lease.ttl, remainingTTL: lease.remainingTTL), in: backend)
+        var record = LeaseRecord(id: id, ttl: lease.ttl, remainingTTL: lease.remainingTTL)
+        if lease.end != Lease.noEnd { record.end = lease.end }
+        store(record, in: backend)
     }
 
     /// Replaces all leases by those of the database. They do not expire before this member is
     /// promoted. The caller attaches their keys afterwards.
-    package func recover(from backend: Backend) throws(LeaseError) {
+    ///
+    /// - Parameter clock: `nil` unless the database has all records up to its applied index.
+    package func recover(from backend: Backend, clock: LeaseClock? = nil) throws(LeaseError) {
         var leases: [Int64: Lease] = [:]
         var problem: LeaseError?
         backend.scan(Self.bucket, from: .empty, to: nil) { key, value in
@@ -164,19 +187,21 @@ package final class Lessor: Sendable {
             }
             leases[record.id] = Lease(
                 ttl: max(record.ttl, settings.minimumTTLSeconds),
-                remainingTTL: max(0, record.remainingTTL))
+                remainingTTL: max(0, record.remainingTTL),
+                end: record.end == 0 ? Lease.noEnd : record.end)
             return true
         }
         if let problem { throw problem }
         state.withLock { state in
             state = State()
-            state.leases = leases
+            (state.leases, state.clock) = (leases, clock)
+            state.endCount = leases.values.count { $0.end != Lease.noEnd }
         }
     }
 
     // MARK: records
 
-    private func store(_ record: LeaseRecord, in backend: Backend) {
+    func store(_ record: LeaseRecord, in backend: Backend) {
         precondition(
             record.id != 0 && record.ttl <= Self.ttlSecondsMax,
             "The record of a lease must be one that the next start accepts.")
@@ -185,7 +210,7 @@ package final class Lessor: Sendable {
         backend.put(Self.bucket, key: Self.key(of: record.id), value: Bytes(value))
     }
 
-    private static func key(of id: Int64) -> Bytes {
+    static func key(of id: Int64) -> Bytes {
         Bytes(withUnsafeBytes(of: id.bigEndian) { Array($0) })
     }
 

@@ -66,16 +66,16 @@ struct LeaseServiceTests {
         #expect(fixture.member.dispatchers.all[0].waiterCount == 0)
     }
 
-    @Test("a renewal waits for the one before it, even if the client can receive more")
+    @Test("renewals run side by side, and their responses keep the order")
     func keepAliveOrder() throws {
         let fixture = try GatewayFixture()
         fixture.post("/v3/lease/grant", "{\"ID\":\"7\",\"TTL\":\"60\"}")
         let (responder, sink) = try #require(fixture.open("/v3/lease/keepalive"))
         _ = sink.receive(ByteBuffer(string: "{\"ID\":\"7\"}{\"ID\":\"8\"}"))
         let dispatcher = fixture.member.dispatchers.all[0]
-        #expect(dispatcher.waiterCount == 1)
+        #expect(dispatcher.waiterCount == 2)
         responder.becomeWritable()
-        #expect(dispatcher.waiterCount == 1)
+        #expect(dispatcher.waiterCount == 2)
         fixture.member.run()
         let responses = responder.body.split(separator: "\n")
         #expect(responses.map { $0.contains("\"ID\":\"7\"") } == [true, false])

@@ -91,8 +91,11 @@ struct LoopbackTests {
                 2, loops: loops, clusterID: 0xC2, logger: logs[1].logger)
             first.transport.add(second.member)
             second.transport.add(first.member)
+            first.transport.send([Message(.preVote, to: 2, from: 1, term: 2)])
+            second.transport.send([Message(.preVote, to: 1, from: 2, term: 2)])
             for (log, other) in zip(logs, ["c2", "c1"]) {
                 for text in [
+                    "request sent was ignored due to cluster ID mismatch",
                     "request cluster ID mismatch",
                     "request sent was ignored by remote peer due to cluster ID mismatch",
                 ] {

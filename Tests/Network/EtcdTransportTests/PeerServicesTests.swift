@@ -5,7 +5,6 @@ import EtcdHTTPClient
 import EtcdMembership
 import EtcdNet
 import EtcdProto
-import EtcdTransport
 import NIOCore
 import NIOPosix
 import Raft
@@ -13,6 +12,8 @@ import RuntimeCore
 import Synchronization
 import TestSupport
 import Testing
+
+@testable import EtcdTransport
 
 struct ServiceResponse: Sendable, CustomTestStringConvertible {
     var method = "POST"
@@ -301,7 +302,7 @@ struct PeerServiceClientTests {
         try await silent.close().get()
     }
 
-    @Test("concurrent renewals share a few connections, and all complete")
+    @Test("concurrent renewals share a limited number of connections, and all complete")
     func burst() async throws {
         let (running, peak) = (Atomic<Int>.Box(), Atomic<Int>.Box())
         let services = FakeServices { response in
@@ -318,7 +319,7 @@ struct PeerServiceClientTests {
                 let time = try await future.get()
                 #expect(time == 60)
             }
-            #expect(peak.value.load(ordering: .relaxed) <= 16)
+            #expect(peak.value.load(ordering: .relaxed) <= RequestLimiter.runningMax)
         }
     }
 
@@ -327,7 +328,9 @@ struct PeerServiceClientTests {
         let gate = HeldResponses()
         let services = FakeServices { gate.hold($0) }
         try await withLeader(services) { leader in
-            let futures = (0..<16 + 4_095).map { _ in leader.keepAlive(1) }
+            var futures = (0..<RequestLimiter.runningMax).map { _ in leader.keepAlive(1) }
+            try await waitUntil { gate.count == RequestLimiter.runningMax }
+            futures += (1..<RequestLimiter.waitingMax).map { _ in leader.keepAlive(1) }
             var hasty = leader
             hasty.time = .nanoseconds(0)
             let late = hasty.keepAlive(1)
@@ -361,6 +364,8 @@ private func peerFailure<Value: Sendable>(_ future: EventLoopFuture<Value>) asyn
 /// Delays responses until they are released.
 private final class HeldResponses: Sendable {
     private let held = Mutex<[@Sendable () -> Void]?>([])
+
+    var count: Int { held.withLock { $0?.count ?? 0 } }
 
     func hold(_ response: @escaping @Sendable () -> Void) {
         let isHeld = held.withLock { $0?.append(response) != nil }

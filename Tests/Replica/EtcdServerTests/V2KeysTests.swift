@@ -246,7 +246,7 @@ struct V2KeysTests {
         guard work.count == 1 else { return nil }
         return leader.send(work[0]()).compactMap { output -> Bytes? in
             guard case .consensus(.propose(let proposal)) = output,
-                case .normal(let data) = proposal.payload, proposal.forwarding == .leaderOnly
+                case .normal(let data) = proposal.payload, proposal.forwarding != .allowed
             else { return nil }
             return data
         }.first

@@ -50,7 +50,7 @@ package final class SimulatedConnectivity: PeerConnectivity {
 
     package init(since: [MemberID: Instant] = [:]) { self.since = Mutex(since) }
 
-    func set(_ id: MemberID, _ instant: Instant?) { since.withLock { $0[id] = instant } }
+    package func set(_ id: MemberID, _ instant: Instant?) { since.withLock { $0[id] = instant } }
     package func activeSince(_ id: MemberID) -> Instant? { since.withLock { $0[id] } }
     package func v2Keys(of id: MemberID) -> PeerV2Keys {
         reported.withLock { $0[id]?.keys ?? .unknown }

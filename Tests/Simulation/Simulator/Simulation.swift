@@ -40,7 +40,7 @@ package struct Simulation {
     private var kv: KVWorkload
     private var watching: WatchWorkload
     var releases: ReleaseChanges
-    private var random: RandomSource
+    var random: RandomSource
     private var membershipToken: UInt64 = 0
     private let admin = SimulatedReplyPort(number: 999)
     private var joining: Member?
@@ -136,6 +136,7 @@ package struct Simulation {
         if plan.releases.kind == .mixed { try unifyReleases() }
         try settle()
         try checkLeadershipSettles()
+        try checkLeaseTimes()
         try workload.checkLinearizable()
         try kv.checkLinearizable()
     }

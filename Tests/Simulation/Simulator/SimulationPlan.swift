@@ -252,6 +252,14 @@ package struct SimulationPlan: Sendable {
         return plan
     }
 
+    /// Whether the run ends with `checkLeaseTimes`, whose allowances assume that entries are
+    /// committed within some tenths of a second.
+    var changesLeadersOfLeases: Bool {
+        kv.leases && !kv.usesAuth && mutation == nil && hasOneHistory && damage == nil
+            && releases.kind != .mixed && leadership == nil && lossOneIn == 0
+            && mailboxCapacity == nil && latencyMicrosecondsMax + diskMicrosecondsMax <= 100_000
+    }
+
     /// Draws the options that are left out of runs with a `Mutation`, so that only the planted bug
     /// can fail those runs.
     private mutating func drawRareOptions(_ random: inout RandomSource) {

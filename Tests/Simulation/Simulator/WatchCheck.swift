@@ -124,6 +124,13 @@ struct WatchCheck {
                 + (previous?.text ?? "nothing"))
     }
 
+    /// Clients may resume after the revision in the header of a response with events.
+    func checkHeader(_ revision: Int64, _ model: KVModel) throws {
+        guard revision + 1 >= next, nextExpected(model) ?? .max > revision else {
+            throw broken("events came with revision \(revision), although \(next) is next")
+        }
+    }
+
     /// All events up to `revision` must have been received.
     mutating func progress(to revision: Int64, _ model: KVModel) throws {
         guard case .created = stage else { return }

@@ -247,12 +247,15 @@ struct WatchWorkload {
         switch delivery {
         case .created(let id, let revision):
             try watch(id, number) { try $0.created(at: revision) }
-        case .events(let id, _, _, let encoded):
+        case .events(let id, let revision, _, let encoded):
             var frames: [UInt8] = []
             encoded.append(0..<encoded.count, to: &frames)
             var events = try WatchResponse(decoding: Bytes(frames)).events
             if plan.mutation == .watchForgetsPrevious { forgetPrevious(&events) }
-            try watch(id, number) { try $0.take(events, model) }
+            try watch(id, number) { watch in
+                try watch.take(events, model)
+                try watch.checkHeader(revision, model)
+            }
             counts.events += events.count
             note(UInt64(bitPattern: events.last?.kv?.modRevision ?? 0))
             // The client has seen this revision.

@@ -92,7 +92,7 @@ struct LeaseGrantTests {
         #expect(fixture.lessor.leases() == [1, 3])
         #expect(try fixture.lessor.keys(of: 3) == [])
         #expect(!fixture.lessor.isPrimary)
-        fixture.lessor.promote(extendMilliseconds: 1_000, now: at(100))
+        fixture.promote(extendMilliseconds: 1_000, now: at(100))
         #expect(fixture.lessor.ttl(1, at: at(100)) == 11)
         #expect(fixture.lessor.ttl(3, at: at(100)) == 13)
     }
@@ -102,7 +102,7 @@ struct LeaseGrantTests {
         let fixture = try LeaseFixture()
         let other = try LeaseFixture()
         try fixture.grant(1, 10)
-        fixture.lessor.promote(extendMilliseconds: 0, now: at(0))
+        fixture.promote(extendMilliseconds: 0, now: at(0))
         try other.grant(2, 10)
         try fixture.lessor.recover(from: other.backend)
         #expect(fixture.lessor.leases() == [2])

@@ -96,7 +96,7 @@ private struct ModelRun {
             return #expect(outcome == .renewed(ttl: lease.ttl))
         }
         let back = LeaseCheckpoint(id: id, remainingTTL: 0)
-        #expect(outcome == .renewedOnceApplied(ttl: lease.ttl, back))
+        #expect(outcome == .renewedOnceApplied(ttl: lease.ttl, nil, back))
         apply(back)
     }
 
@@ -119,7 +119,7 @@ private struct ModelRun {
 
     mutating func promote() {
         let extended = now + 1_500_000_000
-        fixture.lessor.promote(extendMilliseconds: 1_500, now: instant)
+        fixture.promote(extendMilliseconds: 1_500, now: instant)
         isPrimary = true
         for (id, lease) in model {
             let starting = lease.remaining > 0 ? lease.remaining : lease.ttl
@@ -242,7 +242,7 @@ struct LeaseConcurrencyTests {
         let fixture = try LeaseFixture()
         let lessor = fixture.lessor
         let shared = Shared()
-        lessor.promote(extendMilliseconds: 0, now: shared.now)
+        fixture.promote(extendMilliseconds: 0, now: shared.now)
         var ends: [Int64: UInt64] = [:]
         try await withThrowingTaskGroup(of: Void.self) { group in
             for worker in 0..<3 as Range<UInt64> {

@@ -20,6 +20,7 @@ final class LeaseFixture {
     private let directory = TemporaryDirectory()
     let backend: Backend
     private(set) var lessor: Lessor
+    private var term: UInt64 = 0
     private let settings: Lessor.Settings
 
     init(minimum: Int64 = 2, checkpoints: Bool = false) throws {
@@ -42,10 +43,19 @@ final class LeaseFixture {
             id: id, remainingTTL: remaining, backend: backend, persists: persists)
     }
 
+    /// Begins a term without recorded ends, in which this member leads.
+    func promote(extendMilliseconds: UInt64, now: Instant) {
+        var record = LeaseTimeRecord()
+        record.resets = true
+        term += 1
+        lessor.apply(record, term: term, backend: backend)
+        lessor.promote(term: term, extendMilliseconds: extendMilliseconds, now: now)
+    }
+
     /// Recovers the lessor from its database.
-    func restart() throws {
+    func restart(clock: LeaseClock? = nil) throws {
         lessor = Lessor(settings: settings)
-        try lessor.recover(from: backend)
+        try lessor.recover(from: backend, clock: clock)
     }
 
     /// The rows of the bucket as text.
@@ -66,6 +76,11 @@ extension Lessor {
     /// The number of entries in the queues, including obsolete ones.
     var queuedEntries: Int {
         state.withLock { $0.expiries.count + $0.checkpoints.count }
+    }
+
+    /// Renews a lease in the term of the last promotion.
+    func renew(_ id: Int64, now: Instant) -> LeaseRenewal {
+        renew(id, term: state.withLock { $0.primary?.term ?? 0 }, now: now)
     }
 
     func ttl(_ id: Int64, at now: Instant) -> Int64? {

@@ -10,7 +10,7 @@ import Testing
 struct LeaseTimeTests {
     private static func primary(checkpoints: Bool = false) throws -> LeaseFixture {
         let fixture = try LeaseFixture(checkpoints: checkpoints)
-        fixture.lessor.promote(extendMilliseconds: 0, now: at(0))
+        fixture.promote(extendMilliseconds: 0, now: at(0))
         return fixture
     }
 
@@ -98,7 +98,7 @@ struct LeaseTimeTests {
         try fixture.grant(1, 10)
         try fixture.grant(2, 20)
         fixture.checkpoint(2, 5)
-        fixture.lessor.promote(extendMilliseconds: 1_500, now: at(1_000))
+        fixture.promote(extendMilliseconds: 1_500, now: at(1_000))
         #expect(fixture.lessor.leases() == [2, 1])
         #expect(fixture.lessor.expired(at: at(1_006.5)) == [2])
         #expect(fixture.lessor.expired(at: at(1_011.4)) == [2])
@@ -113,7 +113,7 @@ struct LeaseTimeTests {
         fixture.lessor.demote()
         #expect(fixture.lessor.expired(at: at(20)) == [])
         #expect(fixture.lessor.renew(7, now: at(20)) == .notPrimary)
-        fixture.lessor.promote(extendMilliseconds: 0, now: at(30))
+        fixture.promote(extendMilliseconds: 0, now: at(30))
         #expect(fixture.lessor.renew(7, now: at(39)) == .renewed(ttl: 10))
         #expect(fixture.lessor.expired(at: at(48.9)) == [])
         #expect(fixture.lessor.expired(at: at(49)) == [7])
@@ -123,7 +123,7 @@ struct LeaseTimeTests {
     func spreading() throws {
         let fixture = try LeaseFixture()
         for id: Int64 in 1...4_000 { try fixture.grant(id, id % 10 == 0 ? 11 : 10) }
-        fixture.lessor.promote(extendMilliseconds: 1_000, now: at(100))
+        fixture.promote(extendMilliseconds: 1_000, now: at(100))
         #expect(fixture.lessor.expired(at: at(110.999)) == [])
         var ends: [Double] = []
         var tick = 111.0
@@ -146,7 +146,7 @@ struct LeaseTimeTests {
     func noSpreading() throws {
         let fixture = try LeaseFixture()
         for id: Int64 in 1...750 { try fixture.grant(id, 10) }
-        fixture.lessor.promote(extendMilliseconds: 0, now: at(0))
+        fixture.promote(extendMilliseconds: 0, now: at(0))
         #expect(fixture.lessor.expired(at: at(10), max: .max).count == 750)
     }
 
@@ -155,7 +155,7 @@ struct LeaseTimeTests {
         let fixture = try LeaseFixture()
         try fixture.grant(1, Lessor.ttlSecondsMax)
         let late = Instant(nanoseconds: .max / 2)
-        fixture.lessor.promote(extendMilliseconds: 1_000, now: late)
+        fixture.promote(extendMilliseconds: 1_000, now: late)
         #expect(fixture.lessor.expired(at: late) == [])
         #expect(fixture.lessor.ttl(1, at: late) == Lessor.ttlSecondsMax + 1)
         #expect(fixture.lessor.renew(1, now: late) == .renewed(ttl: Lessor.ttlSecondsMax))
@@ -191,7 +191,7 @@ struct LeaseTimeTests {
 struct LeaseCheckpointTests {
     private static func primary() throws -> LeaseFixture {
         let fixture = try LeaseFixture(checkpoints: true)
-        fixture.lessor.promote(extendMilliseconds: 0, now: at(0))
+        fixture.promote(extendMilliseconds: 0, now: at(0))
         return fixture
     }
 
@@ -232,13 +232,13 @@ struct LeaseCheckpointTests {
     @Test("are made only if enabled, and by the leader")
     func off() throws {
         let without = try LeaseFixture()
-        without.lessor.promote(extendMilliseconds: 0, now: at(0))
+        without.promote(extendMilliseconds: 0, now: at(0))
         try without.grant(1, 1_000)
         #expect(without.lessor.takeCheckpoints(now: at(400), max: 10) == [])
         let follower = try LeaseFixture(checkpoints: true)
         try follower.grant(1, 1_000)
         #expect(follower.lessor.takeCheckpoints(now: at(400), max: 10) == [])
-        follower.lessor.promote(extendMilliseconds: 0, now: at(400))
+        follower.promote(extendMilliseconds: 0, now: at(400))
         #expect(Self.text(follower.lessor.takeCheckpoints(now: at(700), max: 10)) == ["1: 700"])
         follower.lessor.demote()
         #expect(follower.lessor.takeCheckpoints(now: at(2_000), max: 10) == [])
@@ -262,7 +262,7 @@ struct LeaseCheckpointTests {
         let fixture = try Self.primary()
         try fixture.grant(1, 1_000)
         let back = LeaseRenewal.renewedOnceApplied(
-            ttl: 1_000, LeaseCheckpoint(id: 1, remainingTTL: 0))
+            ttl: 1_000, nil, LeaseCheckpoint(id: 1, remainingTTL: 0))
         _ = fixture.lessor.takeCheckpoints(now: at(300), max: 10)
         // A checkpoint is proposed, but not applied: the reset follows it in the log.
         #expect(fixture.lessor.renew(1, now: at(301)) == back)
@@ -272,7 +272,7 @@ struct LeaseCheckpointTests {
         fixture.checkpoint(1, 0)
         #expect(fixture.lessor.renew(1, now: at(303)) == .renewed(ttl: 1_000))
         #expect(fixture.rows == ["1: 1 1000 0"])
-        fixture.lessor.promote(extendMilliseconds: 0, now: at(304))
+        fixture.promote(extendMilliseconds: 0, now: at(304))
         #expect(fixture.lessor.ttl(1, at: at(304)) == 1_000)
     }
 
@@ -284,9 +284,9 @@ struct LeaseCheckpointTests {
             try fixture.grant(id, 1_000)
             fixture.checkpoint(id, 100)
         }
-        lessor.promote(extendMilliseconds: 0, now: at(0))
+        fixture.promote(extendMilliseconds: 0, now: at(0))
         let back = LeaseCheckpoint(id: 1, remainingTTL: 0)
-        #expect(lessor.renew(1, now: at(50)) == .renewedOnceApplied(ttl: 1_000, back))
+        #expect(lessor.renew(1, now: at(50)) == .renewedOnceApplied(ttl: 1_000, nil, back))
         fixture.checkpoint(1, 0)
         #expect(lessor.expired(at: at(100)) == [2])
         #expect(lessor.takeCheckpoints(now: at(300), max: 10) == [])
@@ -300,10 +300,10 @@ struct LeaseCheckpointTests {
         fixture.checkpoint(1, 3)
         #expect(fixture.lessor.ttl(1, at: at(10)) == 990)
         fixture.checkpoint(1, 5_000)
-        fixture.lessor.promote(extendMilliseconds: 0, now: at(20))
+        fixture.promote(extendMilliseconds: 0, now: at(20))
         #expect(fixture.lessor.ttl(1, at: at(20)) == 1_000)
         fixture.checkpoint(1, -5)
-        fixture.lessor.promote(extendMilliseconds: 0, now: at(20))
+        fixture.promote(extendMilliseconds: 0, now: at(20))
         #expect(fixture.lessor.ttl(1, at: at(20)) == 1_000)
     }
 }

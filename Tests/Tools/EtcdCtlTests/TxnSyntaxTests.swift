@@ -31,6 +31,12 @@ import Testing
                     targetUnion: .createRevision(3))
             ),
             (
+                "lease(\"k\") = \"694d77aa9e38260f\"",
+                Compare(
+                    result: .equal, target: .lease, key: Bytes("k"),
+                    targetUnion: .lease(0x694d_77aa_9e38_260f))
+            ),
+            (
                 "ver(\"k\") < \"1\"",
                 Compare(
                     result: .less, target: .version, key: Bytes("k"), targetUnion: .version(1))

@@ -24,6 +24,8 @@ package protocol CallTransport: AnyObject {
     ) throws(GRPCStatus)
     func finish()
     func fail(_ status: GRPCStatus)
+    /// Announces that the call fails because its request cannot be decoded. Ignored by default.
+    func noteMalformedRequest()
 
     /// Stops the delivery of requests until `resumeRequests`; meanwhile flow control stops the
     /// client. For calls with a stream of requests.
@@ -35,6 +37,7 @@ package protocol CallTransport: AnyObject {
 }
 
 extension CallTransport {
+    package func noteMalformedRequest() {}
     package func beginWaiting() -> Bool { true }
 }
 

@@ -92,8 +92,13 @@ package struct MethodDescriptor: Sendable {
         MethodDescriptor(
             service, name, kind, gateway,
             .single { payload, incoming throws(GRPCStatus) in
-                let request: Request = try payload.decoded(
-                    errorPrefix: "grpc: error unmarshalling request:")
+                let request: Request
+                do throws(GRPCStatus) {
+                    request = try payload.decoded(errorPrefix: "grpc: error unmarshalling request:")
+                } catch {
+                    incoming.transport.noteMalformedRequest()
+                    throw error
+                }
                 try incoming.audit?.begin(request)
                 let gate = incoming.interceptor.memberStatus.permissionGate
                 let decision = gate?.decide(request, incoming.metadata.context)
@@ -184,6 +189,7 @@ private final class DecodedRequestStream<Request: ProtobufMessage, Response: Pro
             // Unknown, and a later one ends the requests without an error.
             call.audit?.note(error)
             if messages > 0 { return requestsEnded() }
+            call.transport.noteMalformedRequest()
             call.interrupt(GRPCStatus(.unknown, error.message))
         }
     }

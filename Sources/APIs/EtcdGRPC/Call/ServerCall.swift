@@ -25,7 +25,7 @@ package final class ServerCall<Response: ProtobufMessage>: CallTransportDelegate
     /// Called when `isWritable` becomes true again.
     package var onWritable: (() -> Void)?
 
-    private let transport: any CallTransport
+    let transport: any CallTransport
     private let endpoint: RegisteredMethod
     private let leaderLossMonitor: LeaderLossMonitor?
     /// `nil` without an audit log.

@@ -21,6 +21,8 @@ final class GatewayCallTransport: CallTransport {
     private var response: ByteBuffer?
     /// A response is being encoded in the background.
     private var isEncoding = false
+    /// False if etcd's gateway would fail the call by itself, without opening a stream.
+    var reachesService = true
     var client: (any CallTransportDelegate)?
     /// The requests of the call, if they arrive as a stream. Retained until the call has ended.
     var requests: GatewayRequests?
@@ -145,10 +147,14 @@ final class GatewayCallTransport: CallTransport {
         if hasStarted {
             responder.write(responses.finalPart(status))
             responder.finish()
+        } else if isStreaming, reachesService {
+            responses.failStream(status, responder)
         } else {
             responses.fail(status, responder)
         }
     }
+
+    func noteMalformedRequest() { reachesService = false }
 
     func holdRequests() { requests?.hold() }
     func resumeRequests() { requests?.resume() }

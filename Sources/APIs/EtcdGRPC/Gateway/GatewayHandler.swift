@@ -83,6 +83,7 @@ package final class GatewayHandler: HTTPHandler {
         call.requests = requests
         let dispatcher = dispatchers.dispatcher(of: responder.eventLoop)
         if metadata.timeoutMilliseconds == 0 {
+            call.reachesService = false
             call.fail(.deadlineExceeded)
             return requests
         }

@@ -146,6 +146,7 @@ final class GatewayRequests: HTTPBodySink {
     private func reject(_ requestStream: any RequestStream, _ text: String) {
         if messages > 0 { return end(requestStream) }
         release()
+        call.noteMalformedRequest()
         requestStream.interrupt(GRPCStatus(.unknown, text))
     }
 

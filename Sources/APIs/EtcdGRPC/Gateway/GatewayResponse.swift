@@ -40,6 +40,15 @@ struct GatewayResponse: Sendable {
             status: httpStatus(status.code), headers: headers, body: ByteBuffer(bytes: body))
     }
 
+    /// Responds with the error of a stream that has had no message.
+    func failStream(_ status: GRPCStatus, _ responder: any HTTPResponder) {
+        // The first generation waits for the headers of the stream, and fails there.
+        if isFirstGeneration, status == .deadlineExceeded { return fail(status, responder) }
+        responder.start(status: httpStatus(status.code), headers: Self.otherHeaders)
+        responder.write(finalPart(status))
+        responder.finish()
+    }
+
     private static func json(_ status: GRPCStatus) -> [UInt8] {
         var json = Array("{\"code\":\(status.code.rawValue),\"message\":".utf8)
         JSONValue.writeString(Bytes(status.message), into: &json)

@@ -92,15 +92,31 @@ package struct LeaseService: Sendable {
     }
 }
 
-/// Renews leases for one client, in the order of its requests.
+/// Renews leases for one client. The renewals run side by side, because each may wait for the
+/// leader; the responses keep the order of the requests, as in etcd.
 private final class KeepAliveStream: RequestStreamHandler {
+    /// A request without a response.
+    private final class Renewal {
+        let id: Int64
+        /// Read before the renewal, as in etcd.
+        let header: ResponseHeader
+        var query: ProcedureDriver<LeaseQuery>?
+        var span: Span?
+        var outcome: LeaseQuery.Outcome?
+
+        init(id: Int64, header: ResponseHeader) { (self.id, self.header) = (id, header) }
+    }
+
+    /// Beyond this number, further requests of the client wait.
+    private static let renewalsMax = 512
+
     private let call: ServerCall<LeaseKeepAliveResponse>
     private let handler: RequestHandler
     private let relay: any QueryRelay
-    /// The renewal that waits for the leader or for a barrier.
-    private var query: ProcedureDriver<LeaseQuery>?
-    /// The span of the renewal in progress.
-    private var span: Span?
+    private var renewals = CircularBuffer<Renewal>()
+    /// Whether the last request waits for its permission, or was denied.
+    private var isChecking = false
+    private var haveRequestsEnded = false
 
     init(
         call: ServerCall<LeaseKeepAliveResponse>, handler: RequestHandler, relay: any QueryRelay
@@ -108,69 +124,93 @@ private final class KeepAliveStream: RequestStreamHandler {
         self.call = call
         self.handler = handler
         self.relay = relay
-        // Even if the client can read more, requests wait until the pending one has its response.
-        call.onWritable = {
-            if self.query == nil, call.pendingRead == nil { call.resumeRequests() }
-        }
+        call.onWritable = { self.proceed() }
     }
 
     func receive(_ request: LeaseKeepAliveRequest) {
         let id = request.id
         guard handler.leases.renewalError(id, call.context) != nil else { return renew(id) }
         // This member may lag behind the client's login or a grant.
+        isChecking = true
         call.holdRequests()
         call.catchUp(on: handler, isLocal: true) { [self] in
-            if let rejection = handler.leases.renewalError(id, call.context) {
-                return call.fail(rejection)
+            guard let rejection = handler.leases.renewalError(id, call.context) else {
+                isChecking = false
+                return renew(id)
             }
-            renew(id)
+            let denied = Renewal(id: id, header: ResponseHeader())
+            renewals.append(denied)
+            finish(denied, .failure(rejection))
         }
     }
 
     private func renew(_ id: Int64) {
         let header = handler.header(revision: handler.v3.reader.currentRevision)
-        span = call.trace?.begin(TracedOperation(renewing: id))
-        // The next request waits until this one has its response.
-        call.holdRequests()
-        var renewal = LeaseQuery(.renew(id), from: .client(call.context), handler: handler)
-        let step = renewal.run(.wake, now: call.eventLoop.instant)
+        let span = call.trace?.begin(TracedOperation(renewing: id))
+        var query = LeaseQuery(.renew(id), from: .client(call.context), handler: handler)
+        let step = query.run(.wake, now: call.eventLoop.instant)
         // Most renewals end here, without an allocation.
-        if case .finish(let outcome) = step { return respond(outcome, id, header) }
-        let driver = ProcedureDriver(
-            renewal, handler: handler, dispatcher: call.dispatcher, relay: relay
-        ) { self.respond($0, id, header) }
-        query = driver
-        driver.run(.start(step))
+        if renewals.isEmpty, case .finish(let outcome) = step {
+            if let span { call.trace?.end(span) }
+            respond(outcome, id, header)
+            return proceed()
+        }
+        let renewal = Renewal(id: id, header: header)
+        renewal.span = span
+        renewal.query = ProcedureDriver(
+            query, handler: handler, dispatcher: call.dispatcher, relay: relay
+        ) { self.finish(renewal, $0) }
+        renewals.append(renewal)
+        renewal.query?.run(.start(step))
+        proceed()
     }
 
-    /// - Parameter header: read before the renewal, as in etcd.
+    private func finish(_ renewal: Renewal, _ outcome: LeaseQuery.Outcome) {
+        release(renewal)
+        renewal.outcome = outcome
+        while let first = renewals.first, let outcome = first.outcome {
+            renewals.removeFirst()
+            respond(outcome, first.id, first.header)
+        }
+        proceed()
+    }
+
     private func respond(_ outcome: LeaseQuery.Outcome, _ id: Int64, _ header: ResponseHeader) {
-        query = nil
-        endSpan()
+        var response = LeaseKeepAliveResponse(header: header, id: id, ttl: 0)
         switch outcome {
-        case .success(let lease):
-            send(LeaseKeepAliveResponse(header: header, id: id, ttl: lease.ttl))
-        case .failure(.leaseNotFound): send(LeaseKeepAliveResponse(header: header, id: id, ttl: 0))
-        case .failure(let error): call.fail(error)
+        case .success(let lease): response.ttl = lease.ttl
+        case .failure(.leaseNotFound): break
+        case .failure(let error):
+            closed()
+            return call.fail(error)
+        }
+        // The open record is that of the last request.
+        if renewals.isEmpty, !isChecking { call.audit?.note(.ok) }
+        call.send(response)
+    }
+
+    /// Ends the call after the last response, or else takes as many requests as there is room for.
+    private func proceed() {
+        if haveRequestsEnded {
+            if renewals.isEmpty, !isChecking { call.finish() }
+        } else if call.isWritable, !isChecking, renewals.count < Self.renewalsMax {
+            call.resumeRequests()
+        } else {
+            call.holdRequests()
         }
     }
 
-    private func send(_ response: LeaseKeepAliveResponse) {
-        call.audit?.note(.ok)
-        call.send(response)
-        if call.isWritable { call.resumeRequests() }
+    private func release(_ renewal: Renewal) {
+        renewal.query.take()?.cancel()
+        if let span = renewal.span.take() { call.trace?.end(span) }
     }
 
-    private func endSpan() {
-        if let span { call.trace?.end(span) }
-        span = nil
+    func requestsEnded() {
+        haveRequestsEnded = true
+        proceed()
     }
-
-    func requestsEnded() { call.finish() }
 
     func closed() {
-        endSpan()
-        query?.cancel()
-        query = nil
+        while let renewal = renewals.popFirst() { release(renewal) }
     }
 }

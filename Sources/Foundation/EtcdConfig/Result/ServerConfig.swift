@@ -92,6 +92,7 @@ package struct ServerConfig: Sendable, Hashable {
     package let electionMilliseconds: UInt64
     package let advancesInitialElectionTicks: Bool
     package let leaderPriority: Int8
+    package let changesLeaderProactively: Bool
     package let repairsItself: Bool
     /// The most repairs in 24 hours.
     package let repairLimit: Int

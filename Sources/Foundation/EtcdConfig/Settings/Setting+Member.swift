@@ -35,6 +35,9 @@ extension Setting {
             "leader-priority", .int, "0", .member,
             "From -100 to 100; of the healthy voters, one with the highest value leads."),
         Setting(
+            "proactive-leader-changes", .bool, "true", .member,
+            "Replace a leader that is dead, slow or not preferred sooner than etcd would."),
+        Setting(
             "auto-repair", .bool, "true", .member,
             "Replace damaged files, from its own log or from the other members."),
         Setting(

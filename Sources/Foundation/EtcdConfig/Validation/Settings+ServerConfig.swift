@@ -18,6 +18,7 @@ extension Settings {
             electionMilliseconds: unsigned("election-timeout"),
             advancesInitialElectionTicks: flag("initial-election-tick-advance"),
             leaderPriority: Int8(clamping: signed("leader-priority")),
+            changesLeaderProactively: flag("proactive-leader-changes"),
             repairsItself: flag("auto-repair"),
             repairLimit: Int(clamping: unsigned("auto-repair-limit")),
             scrubMilliseconds: milliseconds("scrub-interval"),

@@ -182,6 +182,7 @@ extension ReplicaConfiguration {
             snapshotDirectory: DataDirectory(config).snapshots, serverVersion: release)
         servesV2 = config.enableV2
         leaderPriority = config.leaderPriority
+        changesLeaderProactively = config.changesLeaderProactively
     }
 }
 

@@ -61,6 +61,8 @@ final class HTTPClientCall: HTTPClientExchange {
     private func timedOut() {
         let error = HTTPClientError(
             .timeout, "\(request.method) \(address.description)\(request.target): timeout")
+        // A firewall that has forgotten this connection has probably forgotten the idle ones, too.
+        if isReused { pool.discardIdle(address) }
         connection?.abort(error)
         finish(.failure(error))
     }

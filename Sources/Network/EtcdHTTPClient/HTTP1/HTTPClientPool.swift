@@ -11,7 +11,7 @@ import NIOPosix
 final class HTTPClientPool {
     /// The idle connections that are kept for each address. It covers one loop's concurrent posts
     /// to a peer and its requests to the leader.
-    static let defaultIdleMax = 20
+    static let defaultIdleMax = 260
     /// Maximum idle time, less than the five minutes after which Go's peer server closes a
     /// connection.
     static let idleTimeout = TimeAmount.seconds(60)
@@ -146,13 +146,17 @@ final class HTTPClientPool {
         if idle[address]?.isEmpty == true { idle[address] = nil }
     }
 
-    /// Closes idle connections, and from now on those that become idle.
-    func close() {
-        isClosed = true
-        for entry in idle.values.joined() {
+    /// Closes the idle connections to an address.
+    func discardIdle(_ address: HTTPClientAddress) {
+        for entry in idle.removeValue(forKey: address) ?? [] {
             entry.expiry.cancel()
             entry.connection.discard()
         }
-        idle = [:]
+    }
+
+    /// Closes idle connections, and from now on those that become idle.
+    func close() {
+        isClosed = true
+        for address in Array(idle.keys) { discardIdle(address) }
     }
 }

@@ -1,7 +1,9 @@
 //  Warnings about incompatible members: another cluster, another release, a wrong address.
 //  Connection attempts repeat every 100 ms, but each warning is logged once a minute.
 
+import EtcdHTTPClient
 import Logging
+import NIOCore
 import NIOHTTP1
 import Raft
 import RuntimeCore
@@ -59,6 +61,22 @@ final class PeerDisagreements: Sendable {
             [
                 "remote-peer-id": "\(peer)", "remote-peer-url": "\(url)",
                 "remote-peer-cluster-id": "\(headers.first(name: PeerHeader.clusterID) ?? "")",
+            ])
+    }
+
+    /// Logs that `peer` has rejected a POST of this member, if it is in another cluster. Programs
+    /// look for this message of etcd.
+    func note(_ response: HTTPClientResponse, of peer: MemberID, _ url: String, at now: Instant) {
+        let rejection = PeerRejection.clusterIDMismatch
+        guard response.status == 412, String(buffer: response.body).contains(rejection) else {
+            return
+        }
+        let cluster = response.headers.first(name: PeerHeader.clusterID) ?? ""
+        warn(
+            "request sent was ignored due to \(rejection)", rejection, about: "\(peer)", now,
+            [
+                "remote-peer-id": "\(peer)", "remote-peer-url": "\(url)",
+                "remote-peer-cluster-id": "\(cluster)",
             ])
     }
 

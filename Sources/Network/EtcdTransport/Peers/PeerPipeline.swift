@@ -80,6 +80,10 @@ final class PeerPipeline: Sendable {
         context.client.execute(
             request, on: context.loop, timeout: Self.timeout, maximumBody: 64 << 10
         ).whenComplete { result in
+            if case .success(let response) = result {
+                self.context.disagreements.note(
+                    response, of: self.context.peer, url, at: self.context.clock.monotonic())
+            }
             self.finished(message, PeerPostOutcome(result), url, bytes: count, start: start)
             self.queue.withLock { $0.running -= 1 }
             self.run()

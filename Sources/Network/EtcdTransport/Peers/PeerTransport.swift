@@ -270,6 +270,14 @@ package final class PeerTransport: Sendable {
     /// Returns since when a peer has been reachable, or `nil` if it is not.
     package func activeSince(_ id: MemberID) -> Instant? { peer(id)?.context.activity.since }
 
+    /// Returns which of the two members has a stream open that it has dialled.
+    package func link(to id: MemberID) -> PeerLink {
+        let peer = peer(id)
+        return PeerLink(
+            outbound: peer?.context.activity.hasStream ?? false, inbound: peer?.streamCount ?? 0 > 0
+        )
+    }
+
     /// Returns the program that a peer has reported last, even if it is disconnected.
     package func program(of id: MemberID) -> PeerProgram? { peer(id)?.context.program.last }
 

@@ -23,7 +23,7 @@ package final class PeerServiceClient: Sendable {
 
     /// - Parameters:
     ///   - history: that of this member. Hashes of other histories are rejected.
-    ///   - loops: the loops that requests will use. Each limits its concurrent requests.
+    ///   - loops: the loops that requests will use. Each limits its requests to a member.
     package init(
         client: HTTPClient, clusterID: UInt64,
         history: @escaping @Sendable () -> HistoryID = { .unknown }, loops: [any EventLoop]
@@ -35,7 +35,7 @@ package final class PeerServiceClient: Sendable {
             loops.map { loop in
                 (
                     ObjectIdentifier(loop),
-                    .makeBoxSendingValue(RequestLimiter(), eventLoop: loop)
+                    .makeBoxSendingValue(RequestLimiter(loop: loop), eventLoop: loop)
                 )
             }, uniquingKeysWith: { first, _ in first })
     }
@@ -149,8 +149,8 @@ package final class PeerServiceClient: Sendable {
                 query: query, urls: urls, deadline: deadline, client: self.client,
                 loop: loop, read: read, promise: promise)
             guard let limiter = limiter?.value else { return attempt.run() }
-            let isTaken = limiter.enter {
-                promise.futureResult.assumeIsolated().whenComplete { _ in limiter.leave() }
+            let isTaken = limiter.enter(for: urls) {
+                promise.futureResult.assumeIsolated().whenComplete { _ in limiter.leave(for: urls) }
                 attempt.run()
             }
             if !isTaken {
@@ -254,45 +254,5 @@ private final class ServiceAttempts<Value: Sendable> {
         } catch {
             promise.fail(error)
         }
-    }
-}
-
-/// A limit on the concurrent requests of one event loop, with a bounded queue. Confined to its
-/// loop.
-private final class RequestLimiter {
-    /// The number of connections that the HTTP client keeps per loop.
-    static let runningMax = 16
-    /// For clients that renew leases through a follower. With more than this the leader is
-    /// overloaded, and waiting requests would only time out.
-    static let waitingMax = 4_096
-
-    private var running = 0
-    private var waiting = CircularBuffer<() -> Void>()
-    private var isAdmitting = false
-
-    /// Runs `body` now or when a slot is free. Returns false if the queue is full. Call `leave`
-    /// once for every `body` that ran, possibly from within it.
-    func enter(_ body: @escaping () -> Void) -> Bool {
-        if waiting.count >= Self.waitingMax { return false }
-        waiting.append(body)
-        admit()
-        return true
-    }
-
-    /// Frees a slot for the next request in the queue.
-    func leave() {
-        running -= 1
-        admit()
-    }
-
-    /// A loop instead of recursion: a thousand queued requests may fail one after the other.
-    private func admit() {
-        if isAdmitting { return }
-        isAdmitting = true
-        while running < Self.runningMax, let next = waiting.popFirst() {
-            running += 1
-            next()
-        }
-        isAdmitting = false
     }
 }

@@ -27,13 +27,16 @@ final class RoleWiring: Sendable {
         let files = TransferBox((wal: opened.wal, snapshotter: opened.snapshotter))
         let router = RoleRouter(mailboxes: mailboxes, listeners: listeners)
 
-        consensus = .hosting(mailboxes.consensus, name: "consensus", clock: clock) {
-            replica.makeConsensusRole(start, random: RandomSource(seed: seed))
+        apply = .hosting(mailboxes.apply, name: "apply", clock: clock) {
+            replica.makeApplyRole(v3: v3State.take(), peers: connectivity)
         } route: {
             router.route($0)
         }
-        apply = .hosting(mailboxes.apply, name: "apply", clock: clock) {
-            replica.makeApplyRole(v3: v3State.take(), peers: connectivity)
+        consensus = .hosting(mailboxes.consensus, name: "consensus", clock: clock) { [apply] in
+            replica.makeConsensusRole(start, random: RandomSource(seed: seed), peers: connectivity)
+            {
+                apply.processorNanoseconds
+            }
         } route: {
             router.route($0)
         }

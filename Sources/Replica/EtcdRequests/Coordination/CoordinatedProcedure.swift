@@ -38,8 +38,10 @@ package enum ReplicaQuery: Sendable {
     case barrier
     /// Reply: `.barrier`, when the entry at this index is applied here.
     case applied(LogIndex)
-    /// Proposes a checkpoint, if this member leads. Reply: `.v3`.
-    case checkpoint(LeaseCheckpoint)
+    /// Proposes a checkpoint, if this member leads the term. Reply: `.v3`.
+    case checkpoint(LeaseCheckpoint, Term)
+    /// Proposes a record, if this member leads the term. Reply: `.barrier`, when it is applied.
+    case leaseTime(LeaseTimeRecord, Term)
     /// Proposes the entry at which all members compare their state. Reply: `.barrier`, when it is
     /// applied here.
     case beginComparison
@@ -50,8 +52,8 @@ package enum ReplicaQuery: Sendable {
 /// A request to the peer port of another member (Protocol/peer-and-disk.md 2). It always gets one
 /// response, `.failed` at the latest after its timeout.
 package enum PeerQuery: Sendable {
-    /// `leader` contains the leader's peer URLs. The timeout is the request timeout.
-    case lease(LeaseQuery.Request, leader: [String])
+    /// `leader` contains the leader's peer URLs.
+    case lease(LeaseQuery.Request, leader: [String], timeoutMilliseconds: UInt64)
     case hash(of: Member, HashKVRequest, timeoutMilliseconds: UInt64)
     case version(of: Member, timeoutMilliseconds: UInt64)
     /// The timeout is one second.

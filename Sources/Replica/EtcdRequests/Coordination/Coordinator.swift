@@ -108,10 +108,13 @@ package struct Coordinator<Body: CoordinatedProcedure> {
         switch query {
         case .barrier: result = handler.reads.linearizableBarrier(address: address)
         case .applied(let index): result = handler.reads.awaitApplied(index, address: address)
-        case .checkpoint(let checkpoint):
+        case .checkpoint(let checkpoint, let term):
             result = handler.proposer.propose(
                 .leaseCheckpoint(LeaseCheckpointRequest(checkpoints: [checkpoint])),
-                forwarding: .leaderOnly, CallContext(), address)
+                forwarding: .leaderOnly(term), CallContext(), address)
+        case .leaseTime(let record, let term):
+            result = handler.proposer.propose(
+                record.request, forwarding: .leaderOnly(term), CallContext(), address)
         case .beginComparison:
             result = handler.proposer.propose(
                 HistoryChange.comparison.request, CallContext(), address)

@@ -8,7 +8,7 @@ import Raft
 package import RuntimeCore
 
 /// Finishes when another member leads, or after the request timeout. The outcome is whether this
-/// member has handed its leadership over.
+/// member has handed its leadership over. The consensus role chooses the successor.
 package struct LeadershipTransfer: CoordinatedProcedure {
     private enum Phase {
         case starting
@@ -24,6 +24,7 @@ package struct LeadershipTransfer: CoordinatedProcedure {
     private let heartbeatMilliseconds: UInt64
     private let logger: Logger
     private var phase = Phase.starting
+    private var isAnnounced = false
 
     package init(handler: RequestHandler, heartbeatMilliseconds: UInt64, logger: Logger) {
         self.handler = handler
@@ -35,19 +36,12 @@ package struct LeadershipTransfer: CoordinatedProcedure {
         guard case .wake = event else { return .wait }
         let localID = handler.members.localID
         wakeAt = now.advanced(byMilliseconds: Self.pollMilliseconds)
+        if !isAnnounced { isAnnounced = handler.proposer.announceStop() }
         switch phase {
         case .starting:
             guard handler.status.raftState == .leader else { return .finish(false) }
-            guard let target = handler.cluster.longestConnectedVoter else {
-                logger.info(
-                    "skipped leadership transfer; no other voter can be reached",
-                    metadata: ["local-member-id": "\(localID)"])
-                return .finish(false)
-            }
-            logger.info(
-                "leadership transfer starting",
-                metadata: ["local-member-id": "\(localID)", "transferee-member-id": "\(target)"])
-            handler.proposer.transferLeadership(to: target)
+            guard handler.cluster.reachesVoter else { return skip() }
+            logger.info("leadership transfer starting", metadata: ["local-member-id": "\(localID)"])
             phase = .transferring(
                 deadline: now.advanced(byMilliseconds: handler.requestTimeoutMilliseconds))
         case .transferring(let deadline):
@@ -58,6 +52,8 @@ package struct LeadershipTransfer: CoordinatedProcedure {
                     metadata: ["current-leader-member-id": "\(leader)"])
                 phase = .lingering
                 wakeAt = now.advanced(byMilliseconds: heartbeatMilliseconds)
+            } else if !handler.cluster.reachesVoter {
+                return skip()
             } else if deadline <= now {
                 logger.warning("leadership transfer timed out; stopping without it")
                 return .finish(false)
@@ -65,5 +61,12 @@ package struct LeadershipTransfer: CoordinatedProcedure {
         case .lingering: return .finish(true)
         }
         return .wait
+    }
+
+    private func skip() -> CoordinatorStep<Bool> {
+        logger.info(
+            "skipped leadership transfer; no other voter can be reached",
+            metadata: ["local-member-id": "\(handler.members.localID)"])
+        return .finish(false)
     }
 }

@@ -13,8 +13,8 @@ package import RuntimeCore
 /// finishes it in the first step.
 ///
 /// A client's request is forwarded to the leader if necessary, and repeated until the request
-/// timeout. A request that another member has forwarded gets one attempt, because that member
-/// repeats it.
+/// timeout, or until the client should try a member that can reach the leader. A request that
+/// another member has forwarded gets one attempt, because that member repeats it.
 package struct LeaseQuery: CoordinatedProcedure {
     /// The lease without a header, after a renewal only its id and TTL. The error is
     /// `.leaseNotFound` if the lease does not exist.
@@ -39,17 +39,14 @@ package struct LeaseQuery: CoordinatedProcedure {
         case catchingUp
         /// Waits for the barrier that shows that this member leads and knows all leases.
         case confirming
-        /// The response is valid once the checkpoint that records the renewal is applied.
-        case checkpointing(LeaseTimeToLiveResponse)
+        /// The response is valid once the log has the renewal: the open query, and then the others.
+        case recording(LeaseTimeToLiveResponse, then: [ReplicaQuery])
         case forwarded(leader: [String])
         case pausing
     }
 
-    /// The pause between attempts, as in etcd.
+    /// The pause between attempts, as in etcd. A forwarded request looks for a new leader as often.
     private static let retryMilliseconds: UInt64 = 50
-    /// How soon a forwarded request goes to a new leader if the old one does not respond. A lease
-    /// may be shorter than the request timeout.
-    private static let leaderCheckMilliseconds: UInt64 = 200
     /// How long a peer waits for the applied index, and again for a barrier. A stalled leader may
     /// have been replaced, and the peer can find the new one in the meantime.
     private static let peerWaitMilliseconds: UInt64 = 1_000
@@ -61,6 +58,9 @@ package struct LeaseQuery: CoordinatedProcedure {
     /// For a client the end of the request, for a peer that of the phase.
     private var deadline: Instant?
     private var nextCheck: Instant?
+    /// The leader that has not responded to any attempt, and the time of the first one.
+    private var silent: (leader: [String], since: Instant)?
+    private var hasTimedOut = false
 
     package init(_ request: Request, from origin: Origin, handler: RequestHandler) {
         self.request = request
@@ -78,14 +78,22 @@ package struct LeaseQuery: CoordinatedProcedure {
         switch event {
         case .wake: return wake(now)
         case .termStarted: return .wait
-        case .rejected(let error): return .finish(.failure(isFromPeer ? .notPrimaryLessor : error))
+        case .rejected(let error):
+            // The lease is extended already, and a later record will include the renewal.
+            if case .recording = phase, error != .stopped { return retry(now) }
+            return .finish(.failure(isFromPeer ? .notPrimaryLessor : error))
         case .reply(let reply): return receive(reply, now)
         case .response(.lease(let lease)), .lateResponse(.lease(let lease)):
             return .finish(.success(lease))
         case .response(.failed(.leaseNotFound)), .lateResponse(.failed(.leaseNotFound)):
             return .finish(.failure(.leaseNotFound))
-        case .response:
+        case .response(let response):
             guard case .forwarded = phase else { return .wait }
+            switch response {
+            case .failed(.notPrimaryLessor), .failed(.timeoutWaitingForApply): silent = nil
+            case .failed(.timeout): hasTimedOut = true
+            default: break
+            }
             return retry(now)
         case .lateResponse: return .wait
         }
@@ -96,6 +104,7 @@ package struct LeaseQuery: CoordinatedProcedure {
         if isOverdue, !isFromPeer {
             return .finish(.failure(handler.status.leader == .none ? .noLeader : .timeout))
         }
+        if shouldClientMove(now) { return .finish(.failure(.timeoutDueToConnectionLost)) }
         switch phase {
         case .starting where isFromPeer:
             // Otherwise a lease whose revocation is committed could still be renewed.
@@ -110,11 +119,11 @@ package struct LeaseQuery: CoordinatedProcedure {
             return attempt(now)
         case .catchingUp: return .finish(.failure(.timeoutWaitingForApply))
         case .forwarded(let leader) where leader == handler.cluster.leaderURLs:
-            nextCheck = now.advanced(byMilliseconds: Self.leaderCheckMilliseconds)
+            nextCheck = now.advanced(byMilliseconds: Self.retryMilliseconds)
             return .wait
         case .forwarded, .pausing: return attempt(now)
         // A timeout confirms nothing.
-        case .confirming, .checkpointing: return retry(now)
+        case .confirming, .recording: return retry(now)
         }
     }
 
@@ -122,12 +131,11 @@ package struct LeaseQuery: CoordinatedProcedure {
         switch (phase, reply) {
         case (.catchingUp, .barrier): attempt(now)
         case (.confirming, .barrier): attempt(now, isConfirmed: true)
-        case (.checkpointing(let lease), .v3(.success)): .finish(.success(lease))
-        case (.checkpointing, _) where isFromPeer: .finish(.failure(.timeout))
-        // The member lost its leadership before the checkpoint was applied.
-        case (.checkpointing, .failed(.notLeader)): retry(now)
-        case (.checkpointing, .failed(let error)), (.checkpointing, .v3(.failure(let error))):
-            .finish(.failure(error))
+        case (.recording(let lease, let rest), .barrier),
+            (.recording(let lease, let rest), .v3(.success)):
+            record(rest, thenRespond: lease)
+        case (.recording, .failed(.timeout)): .finish(.failure(.timeout))
+        case (.recording, .v3(.failure(let error))) where !isFromPeer: .finish(.failure(error))
         default: retry(now)
         }
     }
@@ -147,9 +155,7 @@ package struct LeaseQuery: CoordinatedProcedure {
         let status = handler.status
         guard status.raftState == .leader else {
             guard !isFromPeer, let leader = handler.cluster.leaderURLs else { return retry(now) }
-            phase = .forwarded(leader: leader)
-            nextCheck = now.advanced(byMilliseconds: Self.leaderCheckMilliseconds)
-            return .ask(.peer(.lease(request, leader: leader)))
+            return forward(to: leader, now)
         }
         // Ticks and leases are timed by the member's clock, which need not be the driver's.
         let time = handler.clock.monotonic()
@@ -169,18 +175,17 @@ package struct LeaseQuery: CoordinatedProcedure {
                 id: id, ttl: view.ttl, grantedTTL: view.grantedTTL, keys: view.keys)
             return .finish(.success(lease))
         case .renew(let id):
-            switch lessor.renew(id, now: time) {
+            let term = status.term
+            switch lessor.renew(id, term: term.rawValue, now: time) {
             case .renewed(let ttl):
-                handler.v3.metrics.leasesRenewed.add()
-                return .finish(.success(LeaseTimeToLiveResponse(id: id, ttl: ttl)))
-            case .renewedOnceApplied(let ttl, let checkpoint):
-                let lease = LeaseTimeToLiveResponse(id: id, ttl: ttl)
+                return record([], thenRespond: LeaseTimeToLiveResponse(id: id, ttl: ttl))
+            case .renewedOnceApplied(let ttl, let time, let checkpoint):
+                var queries = time.map { [ReplicaQuery.leaseTime($0, term)] } ?? []
                 // A checkpoint in the log makes etcd 3.3 exit.
-                guard handler.versions.oldestRelease >= .etcd34 else {
-                    return .finish(.success(lease))
+                if let checkpoint, handler.versions.oldestRelease >= .etcd34 {
+                    queries.append(.checkpoint(checkpoint, term))
                 }
-                phase = .checkpointing(lease)
-                return .ask(.replica(.checkpoint(checkpoint)))
+                return record(queries, thenRespond: LeaseTimeToLiveResponse(id: id, ttl: ttl))
             case .notPrimary: return retry(now)
             case .notFound:
                 // As in etcd, the request for an expired lease waits until that is revoked.
@@ -190,20 +195,57 @@ package struct LeaseQuery: CoordinatedProcedure {
         return knowsAll ? .finish(.failure(.leaseNotFound)) : confirm(now)
     }
 
+    /// Proposes the first of the entries that a renewal needs, or responds if none is left.
+    private mutating func record(
+        _ queries: [ReplicaQuery], thenRespond lease: LeaseTimeToLiveResponse
+    ) -> CoordinatorStep<Outcome> {
+        guard let first = queries.first else {
+            handler.v3.metrics.leasesRenewed.add()
+            return .finish(.success(lease))
+        }
+        phase = .recording(lease, then: Array(queries.dropFirst()))
+        return .ask(.replica(first))
+    }
+
+    private mutating func forward(to leader: [String], _ now: Instant) -> CoordinatorStep<Outcome> {
+        phase = .forwarded(leader: leader)
+        nextCheck = now.advanced(byMilliseconds: Self.retryMilliseconds)
+        if silent?.leader != leader { silent = (leader, now) }
+        // An idle connection may have died unnoticed, so the first attempt is short. A list of keys
+        // may take long.
+        var isShort = !hasTimedOut
+        if case .timeToLive(_, withKeys: true) = request { isShort = false }
+        let timeout =
+            isShort ? handler.settings.electionMilliseconds / 2 : handler.requestTimeoutMilliseconds
+        return .ask(.peer(.lease(request, leader: leader, timeoutMilliseconds: timeout)))
+    }
+
+    /// Whether this member has a leader that it cannot reach, for so long that the lease is in
+    /// danger. A leader that has stopped is given up within two election timeouts.
+    private func shouldClientMove(_ now: Instant) -> Bool {
+        guard case .renew(let id) = request, let silent else { return false }
+        let milliseconds = now.nanoseconds(since: silent.since) / 1_000_000
+        guard milliseconds > 2 * handler.settings.electionMilliseconds,
+            silent.leader == handler.cluster.leaderURLs,
+            let lease = handler.v3.lessor.timeToLive(id, withKeys: false, now: now)
+        else { return false }
+        return Int64(milliseconds) * 3 / 1_000 >= lease.grantedTTL
+    }
+
     /// Whether committed entries have waited for half an election timeout.
     private func hasStalled(at time: Instant) -> Bool {
         let status = handler.status
-        guard status.applied < status.committed, let progress = status.lastProgressAt else {
-            return false
-        }
-        return time > progress.advanced(byMilliseconds: handler.settings.electionMilliseconds / 2)
+        let patience = handler.settings.electionMilliseconds / 2
+        return status.applied < status.committed
+            && status.health(at: time, stallMilliseconds: patience).contains(.stalled)
     }
 
     /// Extends the lease of a renewal without promising it, so that the lease does not expire
     /// because this member lags.
     private func keepWhileWaiting() {
         guard case .renew(let id) = request else { return }
-        _ = handler.v3.lessor.renew(id, now: handler.clock.monotonic())
+        _ = handler.v3.lessor.renew(
+            id, term: handler.status.term.rawValue, now: handler.clock.monotonic())
     }
 
     private mutating func confirm(_ now: Instant) -> CoordinatorStep<Outcome> {

@@ -94,12 +94,9 @@ package final class ClusterRequests: Sendable {
         return members.member(leader)?.peerURLs
     }
 
-    /// The other voter that has been reachable for the longest time; `nil` if none is reachable.
-    var longestConnectedVoter: MemberID? {
-        let connected = voters.filter { $0.id != members.localID }.compactMap { member in
-            peers.activeSince(member.id).map { (member.id, $0) }
-        }
-        return connected.min { $0.1 < $1.1 }?.0
+    /// Whether another voter is reachable.
+    var reachesVoter: Bool {
+        voters.contains { $0.id != members.localID && peers.activeSince($0.id) != nil }
     }
 
     // MARK: --strict-reconfig-check

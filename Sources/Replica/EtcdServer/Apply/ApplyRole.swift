@@ -364,7 +364,11 @@ package struct ApplyRole: Role {
             snapshots.applied(bytes: entry.data.count)
         }
         v2State.publishChanges { collected.add($0.port, $1) }
-        if appliedTerm > previousTerm { outputs.append(.event(.termStarted(appliedTerm))) }
+        if appliedTerm > previousTerm {
+            outputs.append(.event(.termStarted(appliedTerm)))
+            // A new leader can renew no lease before the next check.
+            nextCheck = now.monotonic
+        }
         if outgrewQuota { raiseNoSpace(now.monotonic, &outputs) }
         if let failure { fail(failure, &outputs) }
         // Watch events are queued by now, and no client has received a reply yet (Ordering.md,

@@ -78,7 +78,7 @@ package struct V2KeysContent {
                     Proposal(
                         id: attempt.id, payload: .normal(Bytes(data)),
                         expires: now.advanced(byMilliseconds: requestMilliseconds),
-                        forwarding: .leaderOnly))))
+                        forwarding: .leaderOnly(saved.term)))))
     }
 
     /// Allows another attempt if the proposal is among the failed ones.

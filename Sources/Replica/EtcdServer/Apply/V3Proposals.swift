@@ -9,7 +9,7 @@ import EtcdStateMachine
 import Raft
 import RuntimeCore
 
-/// Creates the proposals: automatic compactions, the end of leases and their checkpoints, all by
+/// Creates the proposals: automatic compactions, the end of leases and their times, all by
 /// the leader, and alarms.
 struct V3Proposals {
     private static let expiredLeasesMax = 500
@@ -58,6 +58,7 @@ struct V3Proposals {
             let timeouts: UInt64 = status.earlyElection >= term ? 2 : 1
             // This run may have taken long, and no lease could be renewed meanwhile.
             v3State.lessor.promote(
+                term: term.rawValue,
                 extendMilliseconds: timeouts * settings.electionMilliseconds,
                 now: max(now, clock.monotonic()))
         }
@@ -65,7 +66,10 @@ struct V3Proposals {
             v3State.views.metrics.leasesExpired.add()
             var request = LeaseRevokeRequest()
             request.id = lease
-            propose(.leaseRevoke(request), forwarding: .leaderOnly, now, &outputs)
+            propose(.leaseRevoke(request), forwarding: .leaderOnly(term), now, &outputs)
+        }
+        if let record = v3State.lessor.takeRecord(now: now) {
+            propose(record.request, forwarding: .leaderOnly(term), now, &outputs)
         }
         // A checkpoint in the log makes etcd 3.3 exit, and it may be a member at cluster version
         // 3.0 as well. Do not even take checkpoints from the lessor, because the next renewal would
@@ -75,7 +79,7 @@ struct V3Proposals {
         if !checkpoints.isEmpty {
             var request = LeaseCheckpointRequest()
             request.checkpoints = checkpoints
-            propose(.leaseCheckpoint(request), forwarding: .leaderOnly, now, &outputs)
+            propose(.leaseCheckpoint(request), forwarding: .leaderOnly(term), now, &outputs)
         }
     }
 

@@ -1,8 +1,22 @@
-//  The settings of the consensus role.
+//  The settings of the consensus role, and what it can see of the rest of its member.
 
+package import EtcdMembership
 package import Raft
+package import RuntimeCore
 
 extension ConsensusRole {
+    /// Called on the thread of the role; they must not block.
+    package struct Sensors: Sendable {
+        /// The open connections to a peer; `nil` if they are not known.
+        package var link: @Sendable (MemberID) -> PeerLink? = { _ in nil }
+        /// The processor time that the apply role has used, in nanoseconds.
+        package var applyNanoseconds: @Sendable () -> UInt64 = { 0 }
+        /// The entry that this member should add to the first one of its next term, if any.
+        package var openingEntry: @Sendable () -> Bytes? = { nil }
+
+        package init() {}
+    }
+
     package struct Settings: Sendable {
         package var localID: MemberID
         package var tickMilliseconds: UInt64
@@ -20,13 +34,15 @@ extension ConsensusRole {
         package var readRetryMilliseconds: UInt64 = 500
         /// `--leader-priority`.
         package var leaderPriority: Int8
+        /// `--proactive-leader-changes`. Without it, the leader changes only where etcd's would.
+        package var changesLeaderProactively: Bool
 
         var electionMilliseconds: UInt64 { tickMilliseconds * UInt64(electionTicks) }
 
         package init(
             localID: MemberID, tickMilliseconds: UInt64, electionTicks: Int,
             advancesFirstElection: Bool, preVote: Bool, firstReadContext: UInt64,
-            catchUpEntries: UInt64, leaderPriority: Int8 = 0
+            catchUpEntries: UInt64, leaderPriority: Int8 = 0, changesLeaderProactively: Bool = true
         ) {
             self.localID = localID
             self.tickMilliseconds = tickMilliseconds
@@ -36,6 +52,7 @@ extension ConsensusRole {
             self.firstReadContext = firstReadContext
             self.catchUpEntries = catchUpEntries
             self.leaderPriority = leaderPriority
+            self.changesLeaderProactively = changesLeaderProactively
         }
     }
 }

@@ -12,6 +12,7 @@ package import RuntimeCore
 /// The consensus role. Owns the raft state and the queue of linearizable reads.
 package struct ConsensusRole: Role, ~Copyable {
     private let settings: Settings
+    private let sensors: Sensors
     private let status: ReplicaStatus
     private let metrics: ReplicaMetrics
     private let logger: Logger
@@ -19,12 +20,7 @@ package struct ConsensusRole: Role, ~Copyable {
     private var node: RawNode
     private var nextTick: Instant
     private var tickMonitor: LeaderTickMonitor
-    /// Ordered by number; completed from the front.
-    private var outstanding: Deque<OutstandingReady> = []
-    /// The last hard state that was sent to the log role.
-    private var lastHardState = HardState.initial
-    /// The last entry that was sent to the log role since the start.
-    private var lastWrittenIndex = LogIndex(0)
+    private var writes = PendingWrites()
     /// While set, no `Ready` is taken: a committed membership change must be applied before further
     /// writes, votes and acknowledgements (Ordering.md, *membership barrier*).
     private var confChangeAwaited: LogIndex?
@@ -52,10 +48,11 @@ package struct ConsensusRole: Role, ~Copyable {
     private var choice: LeaderChoice
 
     package init(
-        settings: Settings, node: consuming RawNode, confState: ConfState, status: ReplicaStatus,
+        settings: Settings, sensors: Sensors = Sensors(), node: consuming RawNode,
+        confState: ConfState, status: ReplicaStatus,
         metrics: ReplicaMetrics, logger: Logger, now: Instant
     ) {
-        self.settings = settings
+        (self.settings, self.sensors) = (settings, sensors)
         self.status = status
         self.metrics = metrics
         status.trackAcknowledgements(of: confState.allMembers)
@@ -70,7 +67,7 @@ package struct ConsensusRole: Role, ~Copyable {
         tickMonitor = LeaderTickMonitor(
             tickMilliseconds: settings.tickMilliseconds, electionTicks: settings.electionTicks)
         lateness = LatenessLog(settings: settings, metrics: metrics, logger: named)
-        choice = LeaderChoice(settings: settings, now: now)
+        choice = LeaderChoice(settings: settings, sensors: sensors, status: status, now: now)
         changes = MembershipProposals(electionMilliseconds: settings.electionMilliseconds)
         reads = ReadIndexRounds(
             retryMilliseconds: settings.readRetryMilliseconds,
@@ -108,7 +105,7 @@ package struct ConsensusRole: Role, ~Copyable {
 
     /// Whether so much waits for the log role or the apply role that no entries may be added.
     private var isBacklogFull: Bool {
-        outstanding.count >= Limits.backlogWritesMax
+        writes.outstanding.count >= Limits.backlogWritesMax
             || node.commit - node.appliedIndex >= Limits.backlogEntriesMax
             || node.unappliedBytes >= Limits.backlogBytesMax
     }
@@ -118,7 +115,9 @@ package struct ConsensusRole: Role, ~Copyable {
     private mutating func take(
         _ proposal: Proposal, _ data: Bytes, _ outputs: inout [ConsensusOutput]
     ) {
-        guard held.isEmpty, takesProposals, node.isLeader || proposal.forwarding == .allowed
+        guard held.isEmpty, takesProposals,
+            proposal.forwarding == .allowed
+                || (node.isLeader && proposal.forwarding == .leaderOnly(node.term))
         else { return hold(proposal, &outputs) }
         batch.data.append(data)
         batch.ids.append(proposal.id)
@@ -145,7 +144,7 @@ package struct ConsensusRole: Role, ~Copyable {
             }
         case .persisted(let number):
             choice.finishWrite(number, at: now)
-            persisted(number, &outputs)
+            writes.persisted(number, of: &node, &outputs)
         case .storageFull(let isFull):
             isStorageFull = isFull
             node.reportStorage(isFull: isFull)
@@ -163,13 +162,16 @@ package struct ConsensusRole: Role, ~Copyable {
         case .peerUnreachable(let id):
             node.reportUnreachable(id)
         case .peerRefused(let id):
-            if id == node.leader { forwarded.leaderRefused(term: node.term) }
+            guard id == node.leader, choice.hasLeaderEnded(node.status) else { return }
+            forwarded.leaderRefused(term: node.term)
             node.reportRefused(id)
         case .snapshotSent(let id, let succeeded):
             transfers.end(to: id, succeeded: succeeded, now: now)
             node.reportSnapshot(id, succeeded: succeeded)
         case .transferLeadership(let target):
             node.transferLeadership(to: target)
+        case .stopping:
+            begin(choice.stop(node.status))
         case .promote(let learner, let proposal, let rejection):
             promote(learner, proposal, otherwise: rejection, &outputs)
         }
@@ -178,7 +180,7 @@ package struct ConsensusRole: Role, ~Copyable {
     /// Records what the sender has stored, if the message fits the state of the core after it.
     private func noteAcknowledgement(_ message: Message) {
         guard message.term == node.term, let known = Acknowledgement(message),
-            node.isLeader ? known.index <= lastWrittenIndex : message.from == node.leader
+            node.isLeader ? known.index <= writes.lastIndex : message.from == node.leader
         else { return }
         status.publish(known, of: message.from)
     }
@@ -227,7 +229,10 @@ package struct ConsensusRole: Role, ~Copyable {
     private mutating func tick(_ now: Instant, _ outputs: inout [ConsensusOutput]) {
         lateness.tick(now, leading: isSingleVoter ? [] : node.status.progress)
         node.tick()
-        checkProgress(now)
+        let transfer = choice.tick(
+            now, raft: node.status, candidates: node.transferCandidates,
+            writes: writes.outstanding, isLogFull: isStorageFull)
+        begin(transfer)
         let leads = node.leadsQuorum(within: tickMonitor.quorumTicks)
         if let instant = tickMonitor.tick(now, leads: leads) {
             status.publish(leadsUntil: instant)
@@ -245,15 +250,8 @@ package struct ConsensusRole: Role, ~Copyable {
         compactLog(now)
     }
 
-    /// Publishes how this member keeps up, and starts a transfer if another one should lead.
-    private mutating func checkProgress(_ now: Instant) {
-        let transfer = choice.tick(
-            now, raft: node.status, candidates: node.transferCandidates, applied: status.applied,
-            outstanding: outstanding, isStorageFull: isStorageFull)
-        // A full disk is reported by itself, and a restart would not help.
-        status.publishProgress(at: isStorageFull ? now : choice.progressAt)
-        status.publish(hasApplyStalled: choice.hasApplyStalled)
-        status.publish(slowDiskMilliseconds: choice.slowDiskMilliseconds)
+    /// Starts a transfer that `choice` has decided on.
+    private mutating func begin(_ transfer: LeaderChoice.Transfer?) {
         guard let transfer else { return }
         logger.log(
             level: transfer.reason.isFault ? .warning : .info,
@@ -290,7 +288,7 @@ package struct ConsensusRole: Role, ~Copyable {
     /// Queues a proposal until the core can take it, or rejects it. Without a leader, a request
     /// waits until there is one or until its timeout, as clients of etcd expect.
     private mutating func hold(_ proposal: Proposal, _ outputs: inout [ConsensusOutput]) {
-        if proposal.forwarding == .leaderOnly {
+        if proposal.forwarding != .allowed {
             outputs.append(.failed([proposal.id], .notLeader))
         } else if proposal.changesMembership {
             if !changes.add(proposal) { outputs.append(.failed([proposal.id], .tooManyRequests)) }
@@ -343,7 +341,7 @@ package struct ConsensusRole: Role, ~Copyable {
         guard !changes.isEmpty, takesProposals, !node.admitsConfChangeSoon else { return false }
         let step = changes.next(
             now, raft: node.status, hasAppliedInTerm: node.hasAppliedInTerm,
-            successor: choice.successor(node.status))
+            successor: choice.successorBeforeRemoval(node.status))
         switch step {
         case .propose(let proposal)?: pass(proposal, &outputs)
         case .transferLeadership(let successor)?: node.transferLeadership(to: successor)
@@ -418,7 +416,7 @@ package struct ConsensusRole: Role, ~Copyable {
             outputs.append(.send(choice.addingCandidacy(to: ready.messages)))
         }
         choice.beginWrite(ready, at: now)
-        persist(ready, now, &outputs)
+        writes.persist(ready, of: &node, now, &outputs)
         for read in ready.readStates {
             guard let ids = reads.confirmed(context: read.context) else { continue }
             // The leader's history is another one, with the same terms. Only a learner can know
@@ -438,10 +436,11 @@ package struct ConsensusRole: Role, ~Copyable {
         }
     }
 
-    private func note(_ event: RaftEvent) {
+    private mutating func note(_ event: RaftEvent) {
         eventLog.write(event)
         switch event {
         case .startedElection, .leaderLost: status.publishLeaderLost(at: nextTick)
+        case .becameCandidate: node.setOpeningEntry(sensors.openingEntry())
         case .startedEarlyElection(let term): status.publish(earlyElection: term)
         case .conflictingLeader(_, let term): status.publish(conflictingTerm: term)
         case .lostEntries(let committed, let last):
@@ -450,59 +449,6 @@ package struct ConsensusRole: Role, ~Copyable {
             status.publish(consensusFailure: damage.description)
         default: break
         }
-    }
-
-    /// Sends everything that must be written to the log role. A `Ready` that need not be durable is
-    /// complete when its predecessors are. A commit index alone is written at once, because a
-    /// recovery that keeps only committed entries relies on it, but it is not synced.
-    private mutating func persist(
-        _ ready: Ready, _ now: Instant, _ outputs: inout [ConsensusOutput]
-    ) {
-        if let next = ready.hardState { lastHardState.advance(to: next) }
-        if let last = ready.entries.last { lastWrittenIndex = last.index }
-        let mustWait = !ready.entries.isEmpty || ready.snapshot != nil || ready.mustSync
-        if mustWait || ready.hardState != nil {
-            outputs.append(
-                .append(
-                    LogRequest(
-                        number: mustWait ? ready.number : 0, snapshot: ready.snapshot,
-                        entries: ready.entries, hardState: ready.hardState,
-                        mustSync: ready.mustSync)))
-        }
-        if mustWait || outstanding.last?.isWritten == false {
-            outstanding.append(OutstandingReady(ready, isWritten: !mustWait, now: now))
-        } else if outstanding.isEmpty {
-            node.persisted(ready.number)
-            if !ready.messagesAfterPersist.isEmpty {
-                outputs.append(.send(ready.messagesAfterPersist))
-            }
-        } else {
-            outstanding[outstanding.count - 1].join(ready)
-        }
-    }
-
-    /// Completes the `Ready`s up to `number`, and those behind them that need no write: informs the
-    /// core, and sends the messages that have waited for the disk.
-    private mutating func persisted(_ number: UInt64, _ outputs: inout [ConsensusOutput]) {
-        if number == 0 { return }
-        precondition(
-            outstanding.contains { $0.number == number && !$0.isWritten },
-            "The log must report only writes that were requested, and each of them once.")
-        var last = number
-        var messages: [Message] = []
-        while let first = outstanding.first, first.number <= number || first.isWritten {
-            outstanding.removeFirst()
-            last = first.number
-            if let snapshot = first.snapshot { outputs.append(.restore(snapshot)) }
-            if messages.isEmpty {
-                messages = first.messages
-            } else {
-                messages += first.messages
-            }
-        }
-        // One call for all, since the backlog may be long after the disk was full.
-        node.persisted(last)
-        if !messages.isEmpty { outputs.append(.send(messages)) }
     }
 }
 

@@ -5,25 +5,38 @@ import Raft
 /// A member's statement in its heartbeats and their responses.
 ///
 /// It travels in `Message.vote`. etcd uses that field only in messages to its own storage, and
-/// ignores it in those of peers; releases before 3.6 skip it as unknown. Bit 0 is always set, bit 1
-/// means "not healthy", and bits 8 to 15 are the priority. Readers ignore the other bits.
+/// ignores it in those of peers; releases before 3.6 skip it as unknown. Bit 0 is always set, and
+/// bit 1 means "not healthy". Bytes 1 to 3 are the priority, the health and the callers, and bytes
+/// 4 and 5 the back-off. Readers ignore the other bits.
 struct LeaderCandidacy: Equatable {
     /// What is assumed of a member that runs etcd.
-    static let standard = LeaderCandidacy(priority: 0, isHealthy: true)
+    static let standard = LeaderCandidacy(priority: 0)
 
-    let priority: Int8
-    /// False while the member's disk is full or has stalled, or is still as slow as when the member
-    /// gave up its leadership for that reason.
-    let isHealthy: Bool
+    var priority: Int8
+    var health: MemberHealth = []
+    /// The number of members that have connected to its peer port; 0 if it is not known.
+    var callers: UInt8 = 0
+    /// For how much longer leaders should be more patient with slow disks.
+    var backOffSeconds: UInt16 = 0
 
-    var field: UInt64 { UInt64(UInt8(bitPattern: priority)) << 8 | (isHealthy ? 1 : 3) }
+    var isHealthy: Bool { health.isEmpty }
+
+    var field: UInt64 {
+        UInt64(backOffSeconds) << 32 | UInt64(callers) << 24 | UInt64(health.rawValue) << 16
+            | UInt64(UInt8(bitPattern: priority)) << 8 | (isHealthy ? 1 : 3)
+    }
 }
 
 extension LeaderCandidacy {
     /// Returns `nil` if the sender has made no statement.
     init?(_ message: Message) {
-        guard message.vote & 1 == 1 else { return nil }
+        let field = message.vote
+        guard field & 1 == 1 else { return nil }
         self.init(
-            priority: Int8(truncatingIfNeeded: message.vote >> 8), isHealthy: message.vote & 2 == 0)
+            priority: Int8(truncatingIfNeeded: field >> 8),
+            health: MemberHealth(rawValue: UInt8(truncatingIfNeeded: field >> 16)),
+            callers: UInt8(truncatingIfNeeded: field >> 24),
+            backOffSeconds: UInt16(truncatingIfNeeded: field >> 32))
+        if field & 2 != 0, isHealthy { health = .stalled }
     }
 }

@@ -6,7 +6,15 @@ import Raft
 import RuntimeCore
 
 /// Follows the progress of the log role and the apply role, at the ticks of the consensus role.
+///
+/// An apply role that uses the processor without finishing an entry does not hang. It executes an
+/// expensive entry, as every member must, and then writes much to the disk.
 struct StallMonitor {
+    /// A thread that runs for less than one part in so many is waiting.
+    private static let workingShare: UInt64 = 10
+    /// The longest time after an expensive entry for which its writes excuse a slow disk.
+    private static let excuseMillisecondsMax: UInt64 = 30_000
+
     private let electionMilliseconds: UInt64
     /// The applied index at the last tick, and since when committed entries have waited behind it.
     private var applied: (index: LogIndex, since: Instant)?
@@ -15,74 +23,78 @@ struct StallMonitor {
     private var slowerThanQuorum: (number: UInt64, since: Instant)?
     /// The last tick at which this member did not lead.
     private var followedAt = Instant(nanoseconds: 0)
-    /// The members to which a transfer has been attempted. Cleared when all candidates are in it.
-    private var attempted: Set<MemberID> = []
+    /// The last tick, and the processor time of the apply role until then.
+    private var lastTick: (at: Instant, nanoseconds: UInt64)?
+    /// Until when an expensive entry explains delays.
+    private var excusedUntil = Instant(nanoseconds: 0)
 
     init(electionMilliseconds: UInt64) { self.electionMilliseconds = electionMilliseconds }
 
     /// Records a tick, and returns since when either role has kept work waiting; `now` if neither
     /// has.
+    ///
+    /// - Parameter applyNanoseconds: the processor time that the apply role has used.
     mutating func tick(
-        _ now: Instant, leads: Bool, committed: LogIndex, applied index: LogIndex,
+        _ now: Instant, raft: RaftStatus, applied index: LogIndex, applyNanoseconds: UInt64,
         writes: Deque<OutstandingReady>
     ) -> Instant {
+        let leads = raft.raftState == .leader
         if !leads { followedAt = now }
-        if committed <= index {
+        if raft.commit <= index {
             applied = nil
         } else if applied?.index != index {
             applied = (index, now)
         }
+        noteWork(applyNanoseconds, now)
         if !leads || slowerThanQuorum?.number ?? 0 < writes.first?.number ?? .max {
             slowerThanQuorum = nil
         }
         if slowerThanQuorum == nil {
             slowerThanQuorum = writes.first { write in
                 now <= write.since.advanced(byMilliseconds: electionMilliseconds / 2)
-                    && write.lastIndex.map { $0 <= committed } ?? false
+                    && write.lastIndex.map { $0 <= raft.commit } ?? false
             }.map { ($0.number, now) }
         }
         return min(applied?.since ?? now, writes.first?.since ?? now)
     }
 
-    /// Returns whether another member would be a better leader.
-    ///
-    /// That is so if the others have committed an entry within half an election timeout, and this
-    /// member's disk has not stored it a whole one later. If their disks are slower, an election
-    /// would hardly succeed. The apply role gets as long as a request may take, because all members
-    /// are equally busy with an expensive entry.
-    func shouldTransferLeadership(now: Instant) -> Bool {
-        if let slowerThanQuorum,
-            now >= slowerThanQuorum.since.advanced(byMilliseconds: electionMilliseconds)
-        {
-            return true
-        }
-        return hasLedWithoutApplying(for: requestMilliseconds, now: now)
+    private mutating func noteWork(_ nanoseconds: UInt64, _ now: Instant) {
+        guard let last = exchange(&lastTick, with: (now, nanoseconds)), let applied,
+            nanoseconds > last.nanoseconds + now.nanoseconds(since: last.at) / Self.workingShare
+        else { return }
+        let spent = now.nanoseconds(since: applied.since) / 1_000_000
+        guard spent >= electionMilliseconds / 2 else { return }
+        let excuse = min(2 * spent, Self.excuseMillisecondsMax)
+        excusedUntil = max(excusedUntil, now.advanced(byMilliseconds: excuse))
+    }
+
+    /// Whether this member executes an expensive entry, or may still be writing its effects.
+    func isBusy(at now: Instant) -> Bool { now < excusedUntil }
+
+    /// Returns whether the others have committed an entry within half an election timeout, and the
+    /// disk of this leader has not stored it a whole one later. If their disks are slower, an
+    /// election would hardly succeed.
+    func doesLogHang(now: Instant) -> Bool {
+        guard let since = slowerThanQuorum?.since else { return false }
+        return now >= max(since, excusedUntil).advanced(byMilliseconds: electionMilliseconds)
     }
 
     /// Returns whether this member has led for so long while committed entries waited, and has
-    /// applied none of them.
+    /// neither applied nor worked on any of them.
     func hasLedWithoutApplying(for milliseconds: UInt64, now: Instant) -> Bool {
         guard let applied else { return false }
-        return now >= max(applied.since, followedAt).advanced(byMilliseconds: milliseconds)
+        let since = max(applied.since, followedAt, excusedUntil)
+        return now >= since.advanced(byMilliseconds: milliseconds)
     }
 
-    /// Returns whether committed entries have waited for the time limit of a request, and none of
-    /// them was applied.
+    /// Returns whether committed entries have waited for the time limit of a request, and this
+    /// member has neither applied nor worked on any of them.
     func isApplyOverdue(now: Instant) -> Bool {
         guard let applied else { return false }
-        return now > applied.since.advanced(byMilliseconds: requestMilliseconds)
+        return now > max(applied.since, excusedUntil).advanced(byMilliseconds: requestMilliseconds)
     }
 
-    private var requestMilliseconds: UInt64 {
+    var requestMilliseconds: UInt64 {
         Limits.requestTimeoutMilliseconds + 2 * electionMilliseconds
-    }
-
-    /// Returns the best of the candidates that has not been tried yet, or the best one after all
-    /// have been.
-    mutating func nextTransferee(among candidates: [MemberID]) -> MemberID? {
-        if attempted.isSuperset(of: candidates), !candidates.isEmpty { attempted = [] }
-        guard let next = candidates.first(where: { !attempted.contains($0) }) else { return nil }
-        attempted.insert(next)
-        return next
     }
 }

@@ -39,12 +39,11 @@ struct WriteTimer {
 /// interrupt it, so a light load suffices.
 struct Streak {
     private static let periodsMin = 3
-    private static let millisecondsMin: UInt64 = 5_000
 
     private var since: Instant?
     private var periods = 0
-    /// Whether the condition has held in all periods of five seconds, and in three at least.
-    private(set) var isLasting = false
+    /// For how long the condition has held in all periods; 0 until these are three.
+    private(set) var milliseconds: UInt64 = 0
 
     mutating func record(_ holds: Bool, at now: Instant) {
         guard holds else {
@@ -54,8 +53,6 @@ struct Streak {
         let start = since ?? now
         since = start
         periods += 1
-        isLasting =
-            periods >= Self.periodsMin
-            && now >= start.advanced(byMilliseconds: Self.millisecondsMin)
+        if periods >= Self.periodsMin { milliseconds = now.nanoseconds(since: start) / 1_000_000 }
     }
 }

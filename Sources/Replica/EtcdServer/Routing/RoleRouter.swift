@@ -62,10 +62,16 @@ package final class RoleRouter: Sendable {
             case .confState(let state): apply.postReserved(.confState(state))
             case .snapshotWanted(let peer): apply.postReserved(.snapshotWanted(peer))
             case .readConfirmed(let index, let ids):
-                apply.postReserved(.readConfirmed(index: index, ids: ids))
-            case .failed(let ids, let error): apply.postReserved(.failed(ids, error))
+                reply(.readConfirmed(index: index, ids: ids))
+            case .failed(let ids, let error): reply(.failed(ids, error))
             }
         }
+    }
+
+    /// Posts the results of requests, which no work in flight bounds. Behind an apply role that
+    /// hangs they are dropped, and their requests time out.
+    private func reply(_ input: ApplyInput) {
+        if apply.count < Limits.roleQueueMax { apply.postReserved(input) }
     }
 
     package func route(_ outputs: [ApplyOutput]) {

@@ -70,7 +70,9 @@ extension WatchHub {
             cursor = last + 1
             budget.spend(revisions: Int(cursor - start), bytes: bytes)
         }
-        for collector in window.collectors.indices { flush(&window.collectors[collector]) }
+        for collector in window.collectors.indices {
+            flush(&window.collectors[collector], through: cursor - 1)
+        }
         settle(&batch, window, cursor: cursor)
     }
 
@@ -78,7 +80,7 @@ extension WatchHub {
         var encoder = EventEncoder(event)
         for index in window.takers(of: event) {
             if window.collectors[index].isComplete(before: event.modRevision, settings) {
-                flush(&window.collectors[index])
+                flush(&window.collectors[index], through: event.modRevision - 1)
             }
             let needsPrevious = window.collectors[index].options.contains(.previous)
             let encoded = encoder.encoded(previousFrom: needsPrevious ? history : nil)
@@ -87,10 +89,13 @@ extension WatchHub {
     }
 
     /// Delivers the collected events. A watcher without room for them leaves the window.
-    private func flush(_ collector: inout CatchUpCollector) {
+    ///
+    /// - Parameter last: the revision up to which no event is missing. It is that of the header,
+    ///   because some clients resume there.
+    private func flush(_ collector: inout CatchUpCollector, through last: Int64) {
         guard let batch = collector.take() else { return }
         collector.members.removeAll { number in
-            if offer(batch.events, to: number, revision: revision) {
+            if offer(batch.events, to: number, revision: last) {
                 watchers[number].next = batch.lastRevision + 1
                 return false
             }

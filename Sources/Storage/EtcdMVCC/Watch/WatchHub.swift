@@ -17,7 +17,8 @@ package import RuntimeCore
 /// for another.
 ///
 /// Guarantees for each watcher: it receives every event exactly once, in the order of revisions,
-/// and all events of one revision in one delivery. `created` comes first, `cancelled` last. A
+/// and all events of one revision in one delivery, whose revision is below those of the events that
+/// follow. `created` comes first, `cancelled` last. A
 /// progress notification of revision R comes after all its events up to R, and only if the watcher
 /// needs the events from R + 1 on, because that is where clients resume.
 package final class WatchHub {

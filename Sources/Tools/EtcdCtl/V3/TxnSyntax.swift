@@ -35,8 +35,8 @@ enum TxnSyntax {
         rest = rest.dropFirst(word.count).drop { $0 == UInt8(ascii: " ") }
         guard let found = GoString.unquote(&rest) else { throw incomplete() }
         value = found
-        func number() throws(ToolError) -> Int64 {
-            guard let number = Int64(value.text) else {
+        func number(radix: Int = 10) throws(ToolError) -> Int64 {
+            guard let number = Int64(value.text, radix: radix) else {
                 throw ToolError(
                     "invalid txn compare request: \(shown)", exitCode: ToolExit.badInput)
             }
@@ -58,7 +58,7 @@ enum TxnSyntax {
             compare.targetUnion = .value(value)
         case "lease":
             compare.target = .lease
-            compare.targetUnion = .lease(try number())
+            compare.targetUnion = .lease(try number(radix: 16))
         default: throw malformed(" (unknown target \(target))")
         }
         switch operation {

@@ -188,6 +188,26 @@ struct HTTPClientTests {
         try await server.stop()
     }
 
+    @Test("after a timeout on a reused connection, the other idle ones are not used")
+    func forgotten() async throws {
+        let server = try await RawServer { connection, request, _ in
+            request == 0 ? .send(ok("\(connection)")) : .silence
+        }
+        let request = HTTPClientRequest(origin: server.origin, target: "/")
+        // Both begin before either has a connection.
+        _ = try await loop.flatSubmit { [client, loop] in
+            let calls = (0..<2).map { _ in
+                client.execute(request, on: loop, timeout: .seconds(20), maximumBody: 9)
+            }
+            return EventLoopFuture.whenAllSucceed(calls, on: loop)
+        }.get()
+        await #expect(throws: HTTPClientError.self) {
+            _ = try await get(server, timeout: .milliseconds(50))
+        }
+        #expect(String(buffer: try await get(server).body) == "2")
+        try await server.stop()
+    }
+
     @Test("a closed port is a connection error")
     func rejected() async throws {
         let server = try await RawServer { _, _, _ in .silence }

@@ -16,7 +16,7 @@ struct LeadershipTransferTests {
     ///
     /// - Parameter connected: since when each member is reachable.
     private func start(leader: MemberID = 1, connected: [MemberID: UInt64])
-        -> (ProcedureBench<LeadershipTransfer>, ReplicaFixture, targets: [MemberID])
+        -> (ProcedureBench<LeadershipTransfer>, ReplicaFixture, isAnnounced: Bool)
     {
         var members = Member.voters(4)
         members[3].isLearner = true
@@ -27,16 +27,14 @@ struct LeadershipTransferTests {
         let transfer = LeadershipTransfer(
             handler: fixture.handler, heartbeatMilliseconds: 100, logger: RecordedLog().logger)
         let bench = ProcedureBench(transfer, on: fixture)
-        let targets = fixture.consensus.takeAll().compactMap { input in
-            if case .transferLeadership(let target) = input { target } else { nil }
-        }
-        return (bench, fixture, targets)
+        let inputs = fixture.consensus.takeAll()
+        return (bench, fixture, inputs.contains { if case .stopping = $0 { true } else { false } })
     }
 
-    @Test("the voter with the oldest connection takes over, and followers get time to learn it")
+    @Test("another voter takes over, and followers get time to learn it")
     func transfers() {
-        let (bench, fixture, targets) = start(connected: [2: 30, 3: 20, 4: 10])
-        #expect(targets == [3])
+        let (bench, fixture, isAnnounced) = start(connected: [2: 30, 3: 20, 4: 10])
+        #expect(isAnnounced)
         fixture.follow(.none)
         bench.advance(milliseconds: 1_000)
         fixture.follow(3)
@@ -48,9 +46,25 @@ struct LeadershipTransferTests {
 
     @Test("a follower, and a leader that reaches no voter, stop at once")
     func skipped() {
-        for (bench, _, targets) in [start(leader: 2, connected: [2: 1]), start(connected: [4: 1])] {
-            #expect(bench.outcome == false && targets.isEmpty)
+        for (bench, _, isAnnounced) in [
+            start(leader: 2, connected: [2: 1]), start(connected: [4: 1]),
+        ] {
+            #expect(bench.outcome == false && isAnnounced)
         }
+    }
+
+    @Test("a leader stops when the other voters have stopped, too")
+    func lastOne() {
+        let connectivity = SimulatedConnectivity(since: [2: Instant(nanoseconds: 1)])
+        let fixture = ReplicaFixture(members: Member.voters(3), connectivity: connectivity)
+        fixture.follow(1)
+        let transfer = LeadershipTransfer(
+            handler: fixture.handler, heartbeatMilliseconds: 100, logger: RecordedLog().logger)
+        let bench = ProcedureBench(transfer, on: fixture)
+        #expect(bench.outcome == nil)
+        connectivity.set(2, nil)
+        bench.advance(milliseconds: 10)
+        #expect(bench.outcome == false)
     }
 
     @Test("the stop waits no longer than the request timeout")

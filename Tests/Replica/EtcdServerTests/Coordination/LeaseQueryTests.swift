@@ -28,7 +28,11 @@ struct LeaseQueryTests {
 
     init() throws {
         fixture.follow(1)
-        fixture.v3.lessor.promote(extendMilliseconds: 0, now: now)
+        var record = LeaseTimeRecord()
+        record.resets = true
+        status.publish(term: 1, committed: 0)
+        fixture.v3.lessor.apply(record, term: 1, backend: fixture.v3.backend)
+        fixture.v3.lessor.promote(term: 1, extendMilliseconds: 0, now: now)
         _ = try fixture.v3.lessor.grant(id: 5, ttl: 10, to: fixture.v3.backend, now: now)
     }
 
@@ -181,7 +185,7 @@ struct LeaseQueryTests {
             Issue.record("no checkpoint was proposed")
             return
         }
-        #expect(proposal.forwarding == .leaderOnly)
+        #expect(proposal.forwarding == .leaderOnly(1))
         #expect(request.checkpoints == [LeaseCheckpoint(id: 5, remainingTTL: 0)])
         bench.reply(.v3(.success(.leaseCheckpoint)))
         #expect(bench.ttl == .success(10))
@@ -194,6 +198,19 @@ struct LeaseQueryTests {
         bench.advance(milliseconds: fixture.handler.requestTimeoutMilliseconds)
         #expect(bench.ttl == .failure(.timeout))
         #expect(fixture.replica.registry.count == 0)
+    }
+
+    @Test("the renewal of an overdue lease waits until the log has it", arguments: origins)
+    func overdue(origin: LeaseQuery.Origin) throws {
+        tickOnTime()
+        let later = now.advanced(byMilliseconds: 6_000)
+        _ = fixture.v3.lessor.takeExpired(now: later, max: 1)
+        try #require(fixture.v3.lessor.takeRecord(now: later)?.ends.count == 1)
+        let bench = start(.renew(5), from: origin)
+        #expect(bench.ttl == nil)
+        #expect(fixture.consensus.proposals.map(\.forwarding) == [.leaderOnly(1)])
+        bench.reply(.barrier)
+        #expect(bench.ttl == .success(10))
     }
 
     // MARK: forwarding
@@ -225,13 +242,42 @@ struct LeaseQueryTests {
         let bench = start(.renew(5))
         bench.advance(milliseconds: 1_000)
         fixture.follow(3)
-        bench.advance(milliseconds: 200)
+        bench.advance(milliseconds: 50)
         // The failure of the first attempt does not start a third.
         bench.run(.response(.failed(.timeout), number: bench.sent[0].number))
         bench.advance(milliseconds: 1_000)
         #expect(bench.leaders == ["http://2:1", "http://3:1"])
         bench.run(.response(Self.renewed, number: bench.sent[0].number))
         #expect(bench.ttl == .success(9))
+    }
+
+    @Test("an attempt on a dead connection is soon repeated, and then gets more time")
+    func deadConnection() {
+        fixture.follow(2)
+        let bench = start(.renew(5))
+        bench.respond(.failed(.timeout))
+        bench.advance(milliseconds: 50)
+        let timeouts = bench.sent.map {
+            if case .lease(_, _, let time) = $0.query { time } else { 0 as UInt64 }
+        }
+        #expect(timeouts == [500, fixture.handler.requestTimeoutMilliseconds])
+    }
+
+    @Test(
+        "a client moves after a third of its TTL if the leader is unreachable, not if it is busy",
+        arguments: [.other("connection refused"), .timeoutWaitingForApply] as [ServerError])
+    func unreachable(error: ServerError) {
+        fixture.follow(2)
+        let bench = start(.renew(5))
+        var milliseconds = 0
+        while bench.ttl == nil {
+            bench.respond(.failed(error))
+            bench.advance(milliseconds: 50)
+            milliseconds += 50
+        }
+        let isBusy = error == .timeoutWaitingForApply
+        #expect(bench.ttl == .failure(isBusy ? .timeout : .timeoutDueToConnectionLost))
+        #expect(milliseconds == (isBusy ? 7_000 : 3_350))
     }
 
     @Test("without a leader the request ends with that reason")
@@ -248,6 +294,6 @@ extension ProcedureBench<LeaseQuery> {
 
     /// The URLs to which the request was forwarded.
     fileprivate var leaders: [String] {
-        sent.flatMap { if case .lease(_, let leader) = $0.query { leader } else { [String]() } }
+        sent.flatMap { if case .lease(_, let leader, _) = $0.query { leader } else { [String]() } }
     }
 }

@@ -1,15 +1,27 @@
 //  The consensus role of member 1. Tests provide the messages of its peers; the log and the state
 //  machine complete all requests at once.
 
+import EtcdMembership
 import EtcdProto
 import Raft
 import RuntimeCore
+import Synchronization
 import TestSupport
 
 @testable import EtcdServer
 
 final class ConsensusBench {
+    /// What the role can see of its member.
+    final class Surroundings: Sendable {
+        /// Unknown for absent members.
+        let links = Mutex<[MemberID: PeerLink]>([:])
+        let applyNanoseconds = Atomic<UInt64>(0)
+    }
+
     let status = ReplicaStatus()
+    let surroundings = Surroundings()
+    /// Whether the apply role uses the processor.
+    var isWorking = false
     /// If false, committed entries are not applied.
     var isApplying = true
     /// If false, writes of the log do not complete.
@@ -21,7 +33,16 @@ final class ConsensusBench {
 
     /// A follower with a log that starts after a snapshot at index 1. Each tick compacts applied
     /// entries.
-    init(voters: [MemberID] = [1, 2, 3], learners: [MemberID] = [], priority: Int8 = 0) {
+    init(
+        voters: [MemberID] = [1, 2, 3], learners: [MemberID] = [], priority: Int8 = 0,
+        isProactive: Bool = true, opening: Bytes? = nil
+    ) {
+        var sensors = ConsensusRole.Sensors()
+        sensors.link = { [surroundings] id in surroundings.links.withLock { $0[id] } }
+        sensors.applyNanoseconds = { [surroundings] in
+            surroundings.applyNanoseconds.load(ordering: .relaxed)
+        }
+        sensors.openingEntry = { opening }
         let confState = ConfState(voters: voters, learners: learners)
         let node = RawNode(
             configuration: RaftConfiguration(id: 1, preVote: false),
@@ -32,9 +53,15 @@ final class ConsensusBench {
         role = ConsensusRole(
             settings: ConsensusRole.Settings(
                 localID: 1, tickMilliseconds: 100, electionTicks: 10, advancesFirstElection: false,
-                preVote: false, firstReadContext: 0, catchUpEntries: 0, leaderPriority: priority),
+                preVote: false, firstReadContext: 0, catchUpEntries: 0, leaderPriority: priority,
+                changesLeaderProactively: isProactive), sensors: sensors,
             node: node, confState: confState, status: status, metrics: ReplicaMetrics(),
             logger: .silent, now: now.monotonic)
+    }
+
+    /// Sets which of member 1 and a peer has dialled the other.
+    func link(_ id: MemberID, outbound: Bool = true, inbound: Bool = true) {
+        surroundings.links.withLock { $0[id] = PeerLink(outbound: outbound, inbound: inbound) }
     }
 
     // MARK: running
@@ -84,6 +111,7 @@ final class ConsensusBench {
     @discardableResult
     func tick() -> [ConsensusOutput] {
         now = now.advanced(byMilliseconds: 100)
+        if isWorking { surroundings.applyNanoseconds.add(50_000_000, ordering: .relaxed) }
         return settle([])
     }
 

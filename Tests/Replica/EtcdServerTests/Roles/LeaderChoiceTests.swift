@@ -21,8 +21,8 @@ private final class Trio {
     private var ticks = 0
     private var completions: [(tick: Int, input: ConsensusInput)] = []
 
-    init(priority: Int8 = 0) {
-        bench = ConsensusBench(priority: priority)
+    init(priority: Int8 = 0, isProactive: Bool = true) {
+        bench = ConsensusBench(priority: priority, isProactive: isProactive)
         lead()
     }
 
@@ -72,7 +72,7 @@ private final class Trio {
 }
 
 private func fit(_ priority: Int8) -> LeaderCandidacy {
-    LeaderCandidacy(priority: priority, isHealthy: true)
+    LeaderCandidacy(priority: priority)
 }
 
 @Suite("Choice of the leader", .oneAtATime)
@@ -82,8 +82,9 @@ struct LeaderChoiceTests {
 
     @Test("a statement survives its encoding", arguments: [-100, -1, 0, 100] as [Int8])
     func encoding(priority: Int8) {
-        for isHealthy in [true, false] {
-            let standing = LeaderCandidacy(priority: priority, isHealthy: isHealthy)
+        for health in [[], .slow, [.damaged, .stopping]] as [MemberHealth] {
+            let standing = LeaderCandidacy(
+                priority: priority, health: health, callers: 4, backOffSeconds: 599)
             #expect(LeaderCandidacy(Message(.heartbeat, vote: standing.field)) == standing)
         }
         #expect(LeaderCandidacy(Message(.heartbeat)) == nil)
@@ -136,6 +137,21 @@ struct LeaderChoiceTests {
         }
     }
 
+    @Test("a disk that recovers soon after a transfer makes all leaders more patient")
+    func backOff() throws {
+        trio.syncTicks = [1: 2]
+        try #require(trio.transfer(within: 10) != nil)
+        trio.syncTicks = [:]
+        #expect(trio.transfer(within: 10) == nil)
+        let heartbeat = try #require(bench.tick().sent.first { $0.kind == .heartbeat })
+        let other = Trio()
+        other.standings[2] = LeaderCandidacy(heartbeat)
+        other.step()
+        other.standings = [:]
+        other.syncTicks = [1: 2]
+        #expect(try #require(other.transfer(within: 35)).seconds >= 30)
+    }
+
     @Test("a leader stays through hiccups")
     func hiccups() {
         for _ in 0..<5 {
@@ -161,6 +177,94 @@ struct LeaderChoiceTests {
         #expect(trio.transfer(within: 3)?.to == 3)
     }
 
+    @Test("an expensive entry is no stall, nor are the slow writes after it")
+    func expensiveEntry() {
+        trio.standings = [2: fit(0), 3: fit(0)]
+        (bench.isApplying, bench.isWorking) = (false, true)
+        #expect(trio.transfer(within: 10) == nil)
+        (bench.isApplying, bench.isWorking) = (true, false)
+        trio.syncTicks = [1: 20]
+        #expect(trio.transfer(within: 15) == nil)
+        #expect(trio.transfer(within: 10) != nil)
+    }
+
+    @Test("a leader whose apply role hangs stays if those of the others do, too")
+    func allHang() {
+        let stalled = LeaderCandidacy(priority: 0, health: .stalled)
+        trio.standings = [2: stalled, 3: stalled]
+        bench.isApplying = false
+        #expect(trio.transfer(within: 20) == nil)
+    }
+
+    @Test("a damaged member states that it should not lead")
+    func damage() throws {
+        bench.status.report(StorageDamage(.log, "a flipped bit"))
+        bench.tick()
+        let heartbeat = try #require(bench.tick().sent.first { $0.kind == .heartbeat })
+        #expect(LeaderCandidacy(heartbeat)?.health == .damaged)
+    }
+
+    @Test("without proactive changes, a leader gives way only where etcd would lose its place")
+    func likeEtcd() {
+        let trio = Trio(isProactive: false)
+        trio.standings = [2: fit(9), 3: fit(0)]
+        trio.syncTicks = [1: 2]
+        #expect(trio.transfer(within: 15) == nil)
+        trio.bench.isApplying = false
+        #expect(trio.transfer(within: 15) == nil)
+        trio.syncTicks = [1: 1_000]
+        #expect(trio.transfer(within: 3) != nil)
+    }
+
+    // MARK: reachability
+
+    @Test(
+        "a preferred or quicker member leads only when it is linked in both directions",
+        arguments: [true, false], [true, false])
+    func oneWay(isOutbound: Bool, isSlow: Bool) {
+        trio.standings = [3: fit(isSlow ? 0 : 9)]
+        if isSlow { trio.syncTicks = [1: 2, 2: 2] }
+        bench.link(3, outbound: isOutbound, inbound: !isOutbound)
+        #expect(trio.transfer(within: 20) == nil)
+        bench.link(3)
+        #expect(trio.transfer(within: 12)?.to == 3)
+    }
+
+    @Test("a preferred member does not lead while fewer members reach it")
+    func fewerCallers() {
+        bench.link(2)
+        bench.link(3)
+        trio.standings = [3: LeaderCandidacy(priority: 9, callers: 1)]
+        #expect(trio.transfer(within: 20) == nil)
+        trio.standings[3]?.callers = 2
+        #expect(trio.transfer(within: 12)?.to == 3)
+    }
+
+    // MARK: a stop
+
+    @Test(
+        "a leader that stops tries the healthy member, and then the other unless that stops",
+        arguments: [.damaged, .stalled, .stopping] as [MemberHealth])
+    func stop(fault: MemberHealth) {
+        trio.standings = [2: LeaderCandidacy(priority: 9, health: fault), 3: fit(0)]
+        trio.writeInterval = nil
+        trio.step()
+        let orders = bench.settle([.stopping]).sent.filter { $0.kind == .timeoutNow }
+        #expect(orders.map(\.to) == [3])
+        #expect(trio.transfer(within: 2)?.to == (fault == .stopping ? 3 : 2))
+    }
+
+    @Test("a new leader writes and sends its opening entry together with the empty one")
+    func opening() {
+        let bench = ConsensusBench(opening: Bytes("open"))
+        bench.campaign()
+        let outputs = bench.receive(Message(.voteResponse, from: 2))
+        #expect(outputs.requests.map { $0.entries.map(\.data) } == [[.empty, Bytes("open")]])
+        #expect(outputs.sent.map(\.entries.count) == [2, 2])
+    }
+
+    // MARK: followers that hang
+
     @Test("a follower that hangs is left behind only by a fit leader", arguments: [true, false])
     func leftBehind(isHealthy: Bool) {
         let bench = ConsensusBench()
@@ -168,7 +272,7 @@ struct LeaderChoiceTests {
         let entries = [Entry(term: 2, index: 2)]
         bench.receive(
             Message(.append, from: 2, term: 2, logTerm: 1, index: 1, entries: entries, commit: 2))
-        let field = LeaderCandidacy(priority: 0, isHealthy: isHealthy).field
+        let field = LeaderCandidacy(priority: 0, health: isHealthy ? [] : .stalled).field
         for tick in 1...80 {
             bench.receive(Message(.heartbeat, from: 2, vote: field))
             bench.tick()
@@ -204,7 +308,7 @@ struct LeaderChoiceTests {
         trio.syncTicks = [3: 2]
         #expect(trio.transfer(within: 15) == nil)
         trio.syncTicks = [:]
-        trio.standings = [3: LeaderCandidacy(priority: 9, isHealthy: false)]
+        trio.standings = [3: LeaderCandidacy(priority: 9, health: .damaged)]
         #expect(trio.transfer(within: 15) == nil)
         trio.standings = [3: fit(9)]
         for _ in 0..<3 {

@@ -196,18 +196,20 @@ struct LeadershipTests {
         return fates
     }
 
-    @Test("a proposal that depends on leadership is made by the leader only")
+    @Test("a proposal that depends on leadership is made by the leader of its term only")
     func leadersOwn() {
         var voter = Voter()
-        let proposal = Self.proposal(.leaderOnly)
-        let first = Self.fates(voter.run([proposal]))
+        let first = Self.fates(voter.run([Self.proposal(.leaderOnly(1))]))
         voter.lead()
+        let proposal = Self.proposal(.leaderOnly(voter.status.term))
         let asLeader = Self.fates(voter.run([proposal]))
         let beat = Message(.heartbeat, to: 1, from: 2, term: voter.status.term.next)
         let whileDeposed = Self.fates(voter.run([.messages([beat]), proposal]))
         let asFollower = Self.fates(voter.run([proposal]))
-        #expect(asLeader == ["appended"])
-        for fates in [first, whileDeposed, asFollower] {
+        voter.lead()
+        let inLaterTerm = Self.fates(voter.run([proposal]))
+        #expect(asLeader == ["appended"] && voter.status.raftState == .leader)
+        for fates in [first, whileDeposed, asFollower, inLaterTerm] {
             #expect(fates == ["[7] failed: notLeader"])
         }
     }
@@ -263,8 +265,8 @@ struct LeaseLeadershipTests {
     func expiry() throws {
         var role = makeApplyRole()
         // After the TTL and an election timeout since the promotion.
-        let proposals = run(&role, [], after: 11_000).filter { $0.forwarding == .leaderOnly }
-        try #require(proposals.count == 1)
+        let proposals = run(&role, [], after: 11_000).filter(\.isRevocation)
+        try #require(proposals.map(\.forwarding) == [.leaderOnly(1)])
         guard case .normal(let data) = proposals[0].payload,
             case .internalRequest(let request) = try EntryPayload.decode(data),
             case .leaseRevoke(let revocation) = request.kind
@@ -279,8 +281,8 @@ struct LeaseLeadershipTests {
     func earlyElection() {
         fixture.replica.status.publish(earlyElection: 1)
         var role = makeApplyRole()
-        let before = run(&role, [], after: 11_900).filter { $0.forwarding == .leaderOnly }
-        let after = run(&role, [], after: 12_000).filter { $0.forwarding == .leaderOnly }
+        let before = run(&role, [], after: 11_900).filter(\.isRevocation)
+        let after = run(&role, [], after: 12_000).filter(\.isRevocation)
         #expect(before.isEmpty)
         #expect(after.count == 1)
     }
@@ -293,6 +295,16 @@ struct LeaseLeadershipTests {
             id: 5, remainingTTL: 3, backend: fixture.v3.backend, persists: false)
         let renewal = LeaseQuery(.renew(5), from: .client(CallContext()), handler: fixture.handler)
         #expect(ProcedureBench(renewal, on: fixture).outcome == nil)
-        #expect(fixture.consensus.proposals.map(\.forwarding) == [.leaderOnly])
+        #expect(fixture.consensus.proposals.map(\.forwarding) == [.leaderOnly(1)])
+    }
+}
+
+extension Proposal {
+    fileprivate var isRevocation: Bool {
+        guard case .normal(let data) = payload,
+            case .internalRequest(let request)? = try? EntryPayload.decode(data),
+            case .leaseRevoke = request.kind
+        else { return false }
+        return true
     }
 }

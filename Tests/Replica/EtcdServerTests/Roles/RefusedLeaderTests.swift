@@ -83,6 +83,24 @@ struct RefusedLeaderTests {
         #expect(outputs.sent.filter { $0.kind == .propose }.map(\.to) == [3])
     }
 
+    @Test(
+        "a leader is suspected only if its own connections have closed, but not all others",
+        arguments: [true, false], [true, false])
+    func evidence(isLeaderLinked: Bool, isOtherLinked: Bool) {
+        forward()
+        bench.link(3, outbound: false, inbound: isLeaderLinked)
+        bench.link(2, outbound: isOtherLinked, inbound: isOtherLinked)
+        let asks = bench.settle([.peerRefused(3)]).sent.contains { $0.kind == .preVote }
+        #expect(asks == (!isLeaderLinked && isOtherLinked))
+    }
+
+    @Test("without proactive changes, a leader is not suspected")
+    func likeEtcd() {
+        let bench = ConsensusBench(isProactive: false)
+        bench.receive(Message(.heartbeat, from: 3, term: 1))
+        #expect(bench.settle([.peerRefused(3)]).sent.isEmpty)
+    }
+
     @Test("nothing fails after a transfer, because the old leader passes proposals on")
     func transfer() {
         forward()

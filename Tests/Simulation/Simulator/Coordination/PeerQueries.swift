@@ -16,7 +16,7 @@ extension SimulatedCluster {
         let process = sender.process!
         let (urls, timeout) =
             switch query {
-            case .lease(_, let leader): (leader, process.handler.requestTimeoutMilliseconds)
+            case .lease(_, let leader, let timeout): (leader, timeout)
             case .hash(let peer, _, let timeout), .version(let peer, let timeout):
                 (peer.peerURLs, timeout)
             case .status(let peer): (peer.peerURLs, UInt64(1_000))
@@ -69,7 +69,7 @@ extension SimulatedCluster {
     {
         let process = member.process!
         switch query {
-        case .lease(let request, _):
+        case .lease(let request, _, _):
             occurrences[.forwardedLeaseRequest] += 1
             try queryLease(request, from: .peer, at: member) { outcome in
                 switch outcome {

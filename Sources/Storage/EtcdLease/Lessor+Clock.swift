@@ -1,0 +1,164 @@
+//  The recorded ends of leases, which outlast leaders (MVCCAndWatch.md, "Leases across leaders").
+
+package import EtcdBackend
+package import EtcdProto
+package import RuntimeCore
+import Synchronization
+
+extension Lessor {
+    /// A leader records its time again when it has led for this fraction longer. So a term loses
+    /// that part of its time at most, and a long one needs few entries.
+    private static let recordIntervalDivisor: UInt64 = 16
+    private static let endsPerRecordMax = 5_000
+
+    /// The clock as of the last entry; `nil` if this member may have missed a record.
+    package var clock: LeaseClock? { state.withLock { $0.clock } }
+
+    // MARK: changes by log entries, on the apply thread
+
+    /// Takes the first entry of a term. Ignores further calls for the same term.
+    package func beginTerm(_ term: UInt64, backend: Backend) {
+        changeEnds(in: backend) { state, changed in state.beginTerm(term, &changed) }
+    }
+
+    /// Applies the record of an entry of `term`.
+    package func apply(_ record: LeaseTimeRecord, term: UInt64, backend: Backend) {
+        changeEnds(in: backend) { state, changed in
+            state.beginTerm(term, &changed)
+            state.apply(record, term: term, &changed)
+        }
+    }
+
+    /// Runs `body`, and stores the new ends that it has listed by lease.
+    private func changeEnds(
+        in backend: Backend, _ body: (inout State, inout [Int64: UInt64]) -> Void
+    ) {
+        var changed: [Int64: UInt64] = [:]
+        state.withLock { body(&$0, &changed) }
+        for (id, end) in changed.sorted(by: { $0.key < $1.key }) {
+            // The other fields stay as they are, because not every checkpoint is stored.
+            guard let value = backend.get(Self.bucket, key: Self.key(of: id)),
+                var record = try? LeaseRecord(decoding: value)
+            else { continue }
+            record.end = end == Lease.noEnd ? 0 : end
+            store(record, in: backend)
+        }
+    }
+
+    // MARK: records to propose
+
+    /// Returns the record that a new leader appends with its first entry; `nil` without leases.
+    ///
+    /// - Parameter overlapMilliseconds: how long the former leader may still renew leases.
+    package func openingRecord(overlapMilliseconds: UInt64) -> LeaseTimeRecord? {
+        state.withLock { state in
+            if state.leases.isEmpty { return nil }
+            var record = LeaseTimeRecord()
+            record.resets = state.clock == nil
+            record.overlap = max(1, overlapMilliseconds * 1_000_000)
+            return record
+        }
+    }
+
+    /// Returns the record that is due, if this member is primary. Call it after `takeExpired`,
+    /// which finds the overdue leases.
+    package func takeRecord(now: Instant) -> LeaseTimeRecord? {
+        state.withLock { state in
+            guard let primary = state.primary else { return nil }
+            let changed = primary.changed.sorted().prefix(Self.endsPerRecordMax)
+            state.primary?.changed.subtract(changed)
+            let ends = changed.compactMap { state.endToRecord(of: $0, now: now) }
+            let time = now.nanoseconds(since: primary.since)
+            let isTimeDue = time >= primary.recorded + primary.recorded / Self.recordIntervalDivisor
+            let needsTime = state.isClockKept ? state.endCount > 0 : !state.leases.isEmpty
+            guard !ends.isEmpty || (needsTime && isTimeDue) else { return nil }
+            return state.makeRecord(ends, now: now)
+        }
+    }
+}
+
+extension Lessor.State {
+    /// Whether the log shows that the leader of the current term maintains the recorded ends.
+    var isClockKept: Bool { clock?.isKept == true && clock?.term == primary?.term }
+
+    /// Whether the primary may promise that the lease lasts until `instant`, because no successor
+    /// would end it earlier.
+    func logAllows(_ lease: Lease, until instant: Instant) -> Bool {
+        guard let clock, let primary, isClockKept, lease.endProposedAt == 0 else { return false }
+        return clock.reading(at: instant.nanoseconds(since: primary.since)) <= lease.end
+    }
+
+    /// Whether the log lets the lease last longer than the primary would.
+    func needsEarlierEnd(_ lease: Lease) -> Bool {
+        guard let clock, let primary else { return true }
+        return lease.end > clock.reading(at: lease.deadline.nanoseconds(since: primary.since))
+    }
+
+    /// Returns the next record of the primary.
+    mutating func makeRecord(_ ends: [LeaseTimeRecord.End], now: Instant) -> LeaseTimeRecord {
+        guard let primary else { preconditionFailure("Only the primary may make a record.") }
+        var record = LeaseTimeRecord()
+        record.time = max(now.nanoseconds(since: primary.since), primary.recorded + 1)
+        record.resets = clock == nil
+        record.ends = ends
+        self.primary?.recorded = record.time
+        for end in ends where end.time > 0 { leases[end.lease]?.endProposedAt = record.time }
+        return record
+    }
+
+    /// Returns the deadline of an overdue lease, or the removal of the end of a renewed one.
+    fileprivate func endToRecord(of id: Int64, now: Instant) -> LeaseTimeRecord.End? {
+        guard let primary, let lease = leases[id], lease.deadline > now else { return nil }
+        if now >= lease.overdueAt {
+            return .init(lease: id, time: lease.deadline.nanoseconds(since: primary.since))
+        }
+        return lease.mayHaveEnd ? .init(lease: id, time: 0) : nil
+    }
+
+    fileprivate mutating func beginTerm(_ term: UInt64, _ changed: inout [Int64: UInt64]) {
+        guard let previous = clock, previous.term != term else { return }
+        if !previous.isKept { removeEnds(&changed) }
+        clock = LeaseClock(term: term, termStart: previous.reading, reading: previous.reading)
+    }
+
+    fileprivate mutating func apply(
+        _ record: LeaseTimeRecord, term: UInt64, _ changed: inout [Int64: UInt64]
+    ) {
+        if record.resets {
+            removeEnds(&changed)
+            // The records of a term stay in order, however many of them reset the ends.
+            if clock?.isKept != true { clock = LeaseClock(term: term) }
+        }
+        guard var next = clock else { return }
+        // Records come from several threads. One that was overtaken may lack a renewal.
+        let isLatest = next.reading(at: record.time) > next.reading
+        (next.isKept, next.reading) = (true, max(next.reading, next.reading(at: record.time)))
+        clock = next
+        if record.overlap > 0 {
+            let start = next.reading(at: record.overlap)
+            let endless = leases.compactMap { $1.end == Lease.noEnd ? ($0, $1.openingTime) : nil }
+            for (id, time) in endless { setEnd(start.addingSaturated(time), of: id, &changed) }
+        }
+        for end in record.ends {
+            guard let lease = leases[end.lease] else { continue }
+            if end.time == 0 {
+                setEnd(Lease.noEnd, of: end.lease, &changed)
+                if record.time > lease.endProposedAt { leases[end.lease]!.endProposedAt = 0 }
+            } else if isLatest {
+                setEnd(next.reading(at: end.time), of: end.lease, &changed)
+            }
+        }
+    }
+
+    private mutating func removeEnds(_ changed: inout [Int64: UInt64]) {
+        if endCount == 0 { return }
+        for id in Array(leases.keys) { setEnd(Lease.noEnd, of: id, &changed) }
+    }
+
+    private mutating func setEnd(_ end: UInt64, of id: Int64, _ changed: inout [Int64: UInt64]) {
+        let previous = exchange(&leases[id]!.end, with: end)
+        if previous == end { return }
+        endCount += (end == Lease.noEnd ? 0 : 1) - (previous == Lease.noEnd ? 0 : 1)
+        changed[id] = end
+    }
+}

@@ -1,0 +1,35 @@
+//  The turns of service requests, with a manual clock.
+
+import NIOCore
+import NIOEmbedded
+import TestSupport
+import Testing
+
+@testable import EtcdTransport
+
+@Suite("Limits of service requests", .oneAtATime)
+struct RequestLimiterTests {
+    @Test("a burst shares a few connections, but does not wait long for slow requests")
+    func burst() {
+        let loop = EmbeddedEventLoop()
+        let limiter = RequestLimiter(loop: loop)
+        var started = 0
+        for _ in 0..<300 { #expect(limiter.enter(for: ["a"]) { started += 1 }) }
+        #expect(started == 16)
+        limiter.leave(for: ["a"])
+        #expect(started == 17)
+        loop.advanceTime(by: .milliseconds(20))
+        #expect(started == 257)
+    }
+
+    @Test("requests to a member that does not respond delay none to another")
+    func deadMember() {
+        let loop = EmbeddedEventLoop()
+        let limiter = RequestLimiter(loop: loop)
+        while limiter.enter(for: ["dead"], {}) {}
+        loop.advanceTime(by: .seconds(1))
+        var isStarted = false
+        #expect(limiter.enter(for: ["alive"]) { isStarted = true })
+        #expect(isStarted)
+    }
+}

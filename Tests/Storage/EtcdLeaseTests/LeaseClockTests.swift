@@ -1,0 +1,185 @@
+//  The time of leases across changes of the leader.
+
+import EtcdLease
+import EtcdProto
+import RuntimeCore
+import TestSupport
+import Testing
+
+/// Two members with the same log, which lead in turn. Lease 7 of 60 s is granted at time 0.
+private final class Pair {
+    let members: [LeaseFixture]
+    private(set) var term: UInt64 = 1
+    private(set) var records: [LeaseTimeRecord] = []
+    private var tenths = 0
+
+    init() throws {
+        members = [try LeaseFixture(), try LeaseFixture()]
+        leader.promote(term: term, extendMilliseconds: 0, now: now)
+        for member in members { try member.grant(7, 60) }
+        _ = run(seconds: 0.1)
+    }
+
+    var now: Instant { at(seconds) }
+    var seconds: Double { Double(tenths) / 10 }
+    var leader: Lessor { members[Int(term % 2)].lessor }
+
+    func apply(_ record: LeaseTimeRecord) {
+        records.append(record)
+        for member in members { member.lessor.apply(record, term: term, backend: member.backend) }
+    }
+
+    /// - Parameter runsEtcd: whether the new leader makes no records.
+    func changeLeader(after pause: Int = 0, runsEtcd: Bool = false) {
+        leader.demote()
+        tenths += 10 * pause
+        term += 1
+        let opening = leader.openingRecord(overlapMilliseconds: 2_000)
+        for member in members { member.lessor.beginTerm(term, backend: member.backend) }
+        if runsEtcd { return }
+        if let opening { apply(opening) }
+        leader.promote(term: term, extendMilliseconds: 1_000, now: now)
+    }
+
+    /// Returns true as soon as the lease has expired.
+    func run(seconds: Double) -> Bool {
+        for _ in 0..<Int((10 * seconds).rounded()) {
+            tenths += 1
+            if !leader.expired(at: now).isEmpty { return true }
+            if let record = leader.takeRecord(now: now) { apply(record) }
+        }
+        return false
+    }
+
+    /// Renews the lease, and returns the record that the response must wait for.
+    func renew() -> LeaseTimeRecord? {
+        let renewal = leader.renew(7, term: term, now: now)
+        if case .renewedOnceApplied(60, let record?, nil) = renewal { return record }
+        #expect(renewal == .renewed(ttl: 60))
+        return nil
+    }
+}
+
+@Suite("Leases across leaders", .oneAtATime)
+struct LeaseClockTests {
+    private let pair: Pair
+
+    init() throws { pair = try Pair() }
+
+    @Test(
+        "a lease without renewals ends within twice its TTL, however often the leader changes",
+        arguments: [0.1, 32.8, 33.2, 59], [0.3, 1, 7, 20, 32.9, 50])
+    func endsOnTime(first: Double, interval: Double) {
+        var hasEnded = pair.run(seconds: first)
+        while !hasEnded, pair.seconds < 200 {
+            pair.changeLeader()
+            hasEnded = pair.run(seconds: interval)
+        }
+        #expect((60...125).contains(pair.seconds))
+    }
+
+    @Test("an overdue lease keeps its deadline", arguments: [34, 50] as [Double])
+    func overdue(seconds: Double) {
+        #expect(!pair.run(seconds: seconds))
+        pair.changeLeader()
+        #expect(pair.run(seconds: 30))
+        #expect((60...64).contains(pair.seconds))
+    }
+
+    @Test("a lease that is renewed in time needs no record", arguments: [20, 30] as [Double])
+    func healthy(interval: Double) {
+        for _ in 0..<20 { #expect(!pair.run(seconds: interval) && pair.renew() == nil) }
+        #expect(pair.records.count == 1)
+    }
+
+    @Test("after a change of the leader, a usual renewal does not wait for the log")
+    func firstRenewal() {
+        pair.changeLeader()
+        #expect(!pair.run(seconds: 20) && pair.renew() == nil)
+        // The next leader has not heard of it.
+        pair.changeLeader()
+        #expect(!pair.run(seconds: 60))
+    }
+
+    @Test("the renewal of an overdue lease is in the log before its response")
+    func lateRenewal() throws {
+        #expect(!pair.run(seconds: 50))
+        pair.apply(try #require(pair.renew()))
+        #expect(pair.renew() == nil)
+        pair.changeLeader()
+        #expect(!pair.run(seconds: 60))
+    }
+
+    @Test("a deadline that a renewal has overtaken is ignored")
+    func overtaken() throws {
+        #expect(!pair.run(seconds: 32.8))
+        #expect(pair.leader.expired(at: at(33)).isEmpty)
+        let deadline = try #require(pair.leader.takeRecord(now: at(33)))
+        pair.apply(try #require(pair.renew()))
+        pair.apply(deadline)
+        pair.changeLeader()
+        #expect(!pair.run(seconds: 60))
+    }
+
+    @Test("a deadline is proposed again if its entry was lost")
+    func lost() throws {
+        #expect(!pair.run(seconds: 32.8))
+        #expect(pair.leader.expired(at: at(33)).isEmpty)
+        try #require(pair.leader.takeRecord(now: at(33)) != nil)
+        #expect(!pair.run(seconds: 4))
+        pair.changeLeader()
+        #expect(pair.run(seconds: 26))
+    }
+
+    @Test("the time without a leader does not count, and the client gets a grace after it")
+    func grace() {
+        #expect(!pair.run(seconds: 59.5))
+        pair.changeLeader(after: 600)
+        #expect(!pair.run(seconds: 2.9))
+        #expect(pair.renew() != nil)
+        #expect(!pair.run(seconds: 59))
+    }
+
+    @Test("a leader that runs etcd may have renewed every lease")
+    func afterEtcd() {
+        #expect(!pair.run(seconds: 50))
+        pair.changeLeader(runsEtcd: true)
+        pair.changeLeader()
+        #expect(!pair.run(seconds: 60))
+    }
+
+    @Test("recorded ends survive a restart, and leave the fields of etcd alone")
+    func restart() throws {
+        #expect(!pair.run(seconds: 50))
+        for member in pair.members { try member.restart(clock: member.lessor.clock) }
+        #expect(pair.members[0].rows == ["7: 7 60 0"])
+        pair.changeLeader()
+        #expect(pair.run(seconds: 14))
+    }
+
+    @Test("a leader whose database etcd has used makes all members discard the recorded ends")
+    func missedRecords() throws {
+        #expect(!pair.run(seconds: 50))
+        try pair.members[0].restart()
+        pair.changeLeader()
+        #expect(pair.renew() == nil)
+        pair.changeLeader()
+        #expect(!pair.run(seconds: 60))
+    }
+
+    @Test("a primary of an earlier term renews nothing")
+    func earlierTerm() {
+        #expect(pair.leader.renew(7, term: pair.term + 2, now: pair.now) == .notPrimary)
+    }
+
+    @Test("a record is a read without a key, and other reads are no records")
+    func encoding() {
+        var record = LeaseTimeRecord()
+        (record.time, record.ends) = (5, [.init(lease: -3, time: .max)])
+        var range = RangeRequest()
+        if case .range(let read) = record.request { range = read }
+        #expect(range.key.isEmpty && LeaseTimeRecord(range) == record)
+        #expect(LeaseTimeRecord(RangeRequest(key: Bytes("k"), rangeEnd: range.rangeEnd)) == nil)
+        #expect(LeaseTimeRecord(RangeRequest(key: .empty, rangeEnd: Bytes("history"))) == nil)
+    }
+}
