@@ -23,6 +23,8 @@ election-timeout: 1000
 initial-election-tick-advance: true
 # From -100 to 100; of the healthy voters, one with the highest value leads.
 leader-priority: 0
+# Replace a leader that is dead, slow or not preferred sooner than etcd would.
+proactive-leader-changes: true
 # Replace damaged files, from its own log or from the other members.
 auto-repair: true
 # Most repairs in 24 hours; at further damage the member stops.

@@ -1,5 +1,5 @@
-"""A leader whose connections are refused is replaced before the election timeout, but only if a
-quorum is refused."""
+"""A leader whose connections are refused is replaced before the election timeout, but only if its
+process has ended."""
 
 import concurrent.futures
 import re
@@ -54,15 +54,17 @@ def test_killed_leader(closing):
 
 
 @needs_firewall
-def test_one_follower_is_refused(closing):
+def test_live_leader_is_refused(closing):
     cluster = patient_cluster(closing)
-    leader, follower = cluster.leader(), cluster.followers()[0]
-    client = closing(Client(follower.client))
-    term = client.put("before").header.raft_term
-    earlier = len(follower.log())
-    closing(fault_tools.reject(follower.group, [leader.peer]))
-    # The leader still reaches the follower, so each of its messages ends the suspicion.
-    harness.eventually(lambda: follower.log()[earlier:].count("was refused a connection by leader") > 1,
-                       30, "two refusals")
-    assert client.put("after").header.raft_term == term
-    assert leader.is_leader()
+    leader, followers = cluster.leader(), cluster.followers()
+    clients = [closing(Client(member.client)) for member in followers]
+    term = clients[0].put("before").header.raft_term
+    earlier = [len(member.log()) for member in followers]
+    for member in followers:
+        closing(fault_tools.reject(member.group, [leader.peer]))
+    # The connections that the leader has opened stay, as behind a proxy that restarts.
+    for member, start in zip(followers, earlier):
+        harness.eventually(lambda: "peer became inactive" in member.log()[start:], 30, "closed streams")
+    assert [client.put("after").header.raft_term for client in clients] == [term, term]
+    assert not any("was refused a connection by leader" in member.log()[start:]
+                   for member, start in zip(followers, earlier))

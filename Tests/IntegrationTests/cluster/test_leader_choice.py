@@ -1,13 +1,15 @@
 """Which member leads: by --leader-priority, and when the leader is removed."""
 
 import contextlib
+import itertools
 import os
 
 import pytest
 
 import harness
+import v3_reference
 from harness import eventually
-from v3_client import Client
+from v3_client import Client, done
 
 pytestmark = pytest.mark.skipif(harness.TESTING_REFERENCE, reason="etcd has no priorities, and no such transfer")
 
@@ -56,3 +58,39 @@ def test_leader_hands_over_before_its_removal(through, closing):
         log = leader.log()
         assert log.rindex("became follower") > log.rindex("became leader")
         assert log.rindex("became follower") < log.index("permanently removed")
+
+
+def remaining(member, lease):
+    with Client(member.client) as client:
+        return done(client.call("LeaseTimeToLive", ID=lease)).TTL
+
+
+def test_lease_ends_although_leaders_keep_changing(closing):
+    with harness.Cluster(flags=QUICK) as cluster:
+        lease = closing(Client(cluster.members[0].client)).grant(4).ID
+        turns = itertools.cycle(cluster.members)
+
+        def has_ended():
+            move_leader(cluster, member := next(turns))
+            return remaining(member, lease) < 0
+        eventually(has_ended, 2 * PATIENCE, "the end of the lease", pause=0.5)
+
+
+@pytest.mark.long
+@pytest.mark.release("3.5")
+@pytest.mark.skipif(not v3_reference.HAVE35, reason=v3_reference.WHY35)
+def test_renewal_at_etcd_outweighs_a_recorded_end(closing):
+    programs = [v3_reference.ETCD35, harness.OURS, harness.OURS]
+    with contextlib.closing(harness.Cluster(binaries=programs, flags=QUICK)) as cluster:
+        etcd, first, second = cluster.start().members
+        client = closing(Client(etcd.client))
+        move_leader(cluster, first)
+        lease = client.grant(20).ID
+        eventually(lambda: remaining(first, lease) < 8, PATIENCE, "an overdue lease")
+        move_leader(cluster, second)
+        eventually(lambda: 0 <= remaining(second, lease) < 12, 5, "a lease that keeps its deadline")
+        move_leader(cluster, etcd)
+        with client.stream("LeaseKeepAlive", [{"ID": lease}]) as stream:
+            assert stream.next().TTL == 20
+        move_leader(cluster, first)
+        assert remaining(first, lease) > 12
