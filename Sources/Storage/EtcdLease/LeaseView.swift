@@ -21,6 +21,9 @@ package enum LeaseRenewal: Sendable, Hashable {
     /// which remove it, and respond to the client once they are applied. Otherwise a new leader
     /// could expire the lease before the TTL that the client received has passed.
     case renewedOnceApplied(ttl: Int64, LeaseTimeRecord?, LeaseCheckpoint?)
+    /// The same, but many renewals wait for the log already. This one is in the next batch, and
+    /// the caller must try again.
+    case deferred
     /// The lease does not exist or has expired.
     case notFound
     case notPrimary

@@ -10,6 +10,9 @@ extension Lessor {
     /// that part of its time at most, and a long one needs few entries.
     private static let recordIntervalDivisor: UInt64 = 16
     private static let endsPerRecordMax = 5_000
+    /// So many renewals between two batches need not wait for the next one. More entries would
+    /// crowd out the writes of clients.
+    static let singleRecordsMax = 100
 
     /// The clock as of the last entry; `nil` if this member may have missed a record.
     package var clock: LeaseClock? { state.withLock { $0.clock } }
@@ -67,6 +70,7 @@ extension Lessor {
             guard let primary = state.primary else { return nil }
             let changed = primary.changed.sorted().prefix(Self.endsPerRecordMax)
             state.primary?.changed.subtract(changed)
+            state.primary?.singleRecords = 0
             let ends = changed.compactMap { state.endToRecord(of: $0, now: now) }
             let time = now.nanoseconds(since: primary.since)
             let isTimeDue = time >= primary.recorded + primary.recorded / Self.recordIntervalDivisor
@@ -146,6 +150,10 @@ extension Lessor.State {
                 if record.time > lease.endProposedAt { leases[end.lease]!.endProposedAt = 0 }
             } else if isLatest {
                 setEnd(next.reading(at: end.time), of: end.lease, &changed)
+                // The id may have been revoked and granted again while the record was on its way.
+                if let primary, end.time < lease.deadline.nanoseconds(since: primary.since) {
+                    self.primary?.changed.insert(end.lease)
+                }
             }
         }
     }

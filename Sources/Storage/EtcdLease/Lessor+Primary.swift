@@ -65,6 +65,9 @@ extension Lessor {
             if lease.mayHaveEnd { state.primary?.changed.insert(id) }
             let isAllowed = state.logAllows(lease, until: now.advanced(bySeconds: lease.ttl))
             if isAllowed, !lease.isCheckpointed { return .renewed(ttl: lease.ttl) }
+            state.primary?.singleRecords += 1
+            let isCrowded = state.primary?.singleRecords ?? 0 > Self.singleRecordsMax
+            if isCrowded, lease.mayHaveEnd, !isAllowed { return .deferred }
             return .renewedOnceApplied(
                 ttl: lease.ttl,
                 isAllowed ? nil : state.makeRecord([.init(lease: id, time: 0)], now: now),

@@ -60,6 +60,8 @@ package final class Lessor: Sendable {
         var recorded: UInt64 = 0
         /// The leases whose recorded ends it has yet to set or to remove.
         var changed: Set<Int64> = []
+        /// The renewals since the last batch that have got a record of their own.
+        var singleRecords = 0
     }
 
     struct State {

@@ -1,5 +1,6 @@
 //  The Lease service over gRPC.
 
+@testable import EtcdRequests
 import EtcdFrontEnd
 import EtcdHTTPServer
 import EtcdProto
@@ -64,6 +65,19 @@ struct LeaseServiceTests {
         #expect(responses.map(\.id) == [7, 8, 7])
         #expect(responses.map(\.ttl) == [60, 0, 60])
         #expect(fixture.member.dispatchers.all[0].waiterCount == 0)
+    }
+
+    @Test("a JSON stream wraps an error before its first message, unless the request is invalid")
+    func firstError() throws {
+        let fixture = try GatewayFixture()
+        fixture.member.handler.status.publishStopping()
+        let (failed, sink) = try #require(fixture.open("/v3/lease/keepalive"))
+        _ = sink.receive(ByteBuffer(string: "{\"ID\":\"7\"}"))
+        #expect(failed.status == 503 && failed.isFinished)
+        #expect(
+            failed.body == "{\"error\":{\"code\":14,\"message\":\"etcdserver: server stopped\"}}\n")
+        let invalid = fixture.post("/v3/election/observe", "{\"name\":1}")
+        #expect(invalid.status == 400 && invalid.body.hasPrefix("{\"code\":3,"))
     }
 
     @Test("renewals run side by side, and their responses keep the order")

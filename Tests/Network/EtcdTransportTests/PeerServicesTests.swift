@@ -319,7 +319,7 @@ struct PeerServiceClientTests {
                 let time = try await future.get()
                 #expect(time == 60)
             }
-            #expect(peak.value.load(ordering: .relaxed) <= RequestLimiter.runningMax)
+            #expect(peak.value.load(ordering: .relaxed) <= RequestLimiter.runningMax / 2)
         }
     }
 
@@ -328,8 +328,10 @@ struct PeerServiceClientTests {
         let gate = HeldResponses()
         let services = FakeServices { gate.hold($0) }
         try await withLeader(services) { leader in
-            var futures = (0..<RequestLimiter.runningMax).map { _ in leader.keepAlive(1) }
-            try await waitUntil { gate.count == RequestLimiter.runningMax }
+            // The share of one of the two loops.
+            let running = RequestLimiter.runningMax / 2
+            var futures = (0..<running).map { _ in leader.keepAlive(1) }
+            try await waitUntil { gate.count == running }
             futures += (1..<RequestLimiter.waitingMax).map { _ in leader.keepAlive(1) }
             var hasty = leader
             hasty.time = .nanoseconds(0)

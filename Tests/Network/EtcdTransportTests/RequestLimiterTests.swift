@@ -12,20 +12,20 @@ struct RequestLimiterTests {
     @Test("a burst shares a few connections, but does not wait long for slow requests")
     func burst() {
         let loop = EmbeddedEventLoop()
-        let limiter = RequestLimiter(loop: loop)
+        let limiter = RequestLimiter(loop: loop, loopCount: 2)
         var started = 0
         for _ in 0..<300 { #expect(limiter.enter(for: ["a"]) { started += 1 }) }
         #expect(started == 16)
         limiter.leave(for: ["a"])
         #expect(started == 17)
         loop.advanceTime(by: .milliseconds(20))
-        #expect(started == 257)
+        #expect(started == 97)
     }
 
     @Test("requests to a member that does not respond delay none to another")
     func deadMember() {
         let loop = EmbeddedEventLoop()
-        let limiter = RequestLimiter(loop: loop)
+        let limiter = RequestLimiter(loop: loop, loopCount: 2)
         while limiter.enter(for: ["dead"], {}) {}
         loop.advanceTime(by: .seconds(1))
         var isStarted = false

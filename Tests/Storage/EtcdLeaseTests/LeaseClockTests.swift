@@ -121,6 +121,35 @@ struct LeaseClockTests {
         #expect(!pair.run(seconds: 60))
     }
 
+    @Test("a flood of late renewals is recorded in batches")
+    func flood() {
+        for id: Int64 in 100..<400 {
+            for member in pair.members { _ = try? member.grant(id, 60) }
+        }
+        #expect(!pair.run(seconds: 50))
+        func renewAll() -> [LeaseRenewal] {
+            (100..<400).map { pair.leader.renew($0, term: pair.term, now: pair.now) }
+        }
+        #expect(renewAll().count { $0 == .deferred } == 200)
+        #expect(!pair.run(seconds: 0.1))
+        #expect(renewAll().allSatisfy { $0 == .renewed(ttl: 60) })
+    }
+
+    @Test("the deadline of a revoked lease does not stay with one that has taken its id")
+    func reusedID() throws {
+        #expect(!pair.run(seconds: 32.8))
+        #expect(pair.leader.expired(at: at(33)).isEmpty)
+        let deadline = try #require(pair.leader.takeRecord(now: at(33)))
+        for member in pair.members {
+            member.remove(7)
+            try member.grant(7, 60, at: pair.now)
+        }
+        pair.apply(deadline)
+        #expect(!pair.run(seconds: 0.1))
+        pair.changeLeader()
+        #expect(!pair.run(seconds: 60))
+    }
+
     @Test("a deadline is proposed again if its entry was lost")
     func lost() throws {
         #expect(!pair.run(seconds: 32.8))

@@ -11,7 +11,7 @@ import NIOPosix
 final class HTTPClientPool {
     /// The idle connections that are kept for each address. It covers one loop's concurrent posts
     /// to a peer and its requests to the leader.
-    static let defaultIdleMax = 260
+    static let defaultIdleMax = 200
     /// Maximum idle time, less than the five minutes after which Go's peer server closes a
     /// connection.
     static let idleTimeout = TimeAmount.seconds(60)

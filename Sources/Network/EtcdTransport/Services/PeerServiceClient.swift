@@ -35,7 +35,8 @@ package final class PeerServiceClient: Sendable {
             loops.map { loop in
                 (
                     ObjectIdentifier(loop),
-                    .makeBoxSendingValue(RequestLimiter(loop: loop), eventLoop: loop)
+                    .makeBoxSendingValue(
+                        RequestLimiter(loop: loop, loopCount: loops.count), eventLoop: loop)
                 )
             }, uniquingKeysWith: { first, _ in first })
     }

@@ -13,8 +13,8 @@ final class RequestLimiter {
     static let promptMax = 16
     /// A request that has waited for this time gets another connection.
     static let patience = TimeAmount.milliseconds(20)
-    /// The number of connections that the HTTP client keeps for one member and loop.
-    static let runningMax = 256
+    /// The requests of all loops to one member, whose peer port has a limit of connections, too.
+    static let runningMax = 192
     /// For clients that renew leases through a follower. With more than this the leader is
     /// overloaded, and waiting requests would only time out.
     static let waitingMax = 4_096
@@ -27,10 +27,16 @@ final class RequestLimiter {
     }
 
     private let loop: any EventLoop
+    /// The share of this loop in `Self.runningMax`.
+    private let runningMax: Int
     /// By the URLs of the member; without idle ones.
     private var queues: [[String]: Queue] = [:]
 
-    init(loop: any EventLoop) { self.loop = loop }
+    /// - Parameter loopCount: the number of loops that send requests.
+    init(loop: any EventLoop, loopCount: Int) {
+        self.loop = loop
+        runningMax = max(2 * Self.promptMax, Self.runningMax / loopCount)
+    }
 
     /// Runs `body` now or when its turn has come. Returns false if the queue is full. Call `leave`
     /// once for every `body` that ran, possibly from within it.
@@ -56,7 +62,7 @@ final class RequestLimiter {
         if queue.isAdmitting { return }
         queue.isAdmitting = true
         defer { queue.isAdmitting = false }
-        while queue.running < Self.runningMax, let next = queue.waiting.first {
+        while queue.running < runningMax, let next = queue.waiting.first {
             guard queue.running < Self.promptMax || next.due <= loop.now else {
                 return admit(from: queue, at: next.due)
             }

@@ -186,7 +186,7 @@ package struct LeaseQuery: CoordinatedProcedure {
                     queries.append(.checkpoint(checkpoint, term))
                 }
                 return record(queries, thenRespond: LeaseTimeToLiveResponse(id: id, ttl: ttl))
-            case .notPrimary: return retry(now)
+            case .notPrimary, .deferred: return retry(now)
             case .notFound:
                 // As in etcd, the request for an expired lease waits until that is revoked.
                 if lessor.contains(id) { return retry(now) }

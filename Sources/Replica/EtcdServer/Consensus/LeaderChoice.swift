@@ -252,14 +252,14 @@ struct LeaderChoice {
     /// Returns the best voter that is not stopping and fulfils `isSuitable`. Every transfer that a
     /// leader begins by itself goes to such a member.
     ///
-    /// The best one is ready, or else at least healthy and reachable. Then the priority decides,
+    /// The best one is ready, or else at least reachable or healthy. Then the priority decides,
     /// and last the length of its log.
     private func successor(_ raft: RaftStatus, where isSuitable: (FollowerRecord) -> Bool)
         -> FollowerRecord?
     {
         func rank(_ follower: FollowerRecord) -> (Int, Int8, LogIndex) {
             let merits = [
-                follower.candidacy.isHealthy, isReachable(follower), isReady(follower, raft),
+                isReachable(follower), follower.candidacy.isHealthy, isReady(follower, raft),
                 follower.keepsUp,
             ]
             let match = raft.progress.first { $0.id == follower.id }?.match ?? 0
@@ -320,11 +320,12 @@ struct LeaderChoice {
         else { return nil }
         // A member of etcd does not state whether it does better, so the leader waits longer.
         let isOverdue = stalls.hasLedWithoutApplying(for: stalls.requestMilliseconds, now: now)
-        return attempt(.stall, raft) { follower in
+        let better = followers.filter { follower in
             let isStable = now >= follower.stableSince.advanced(byMilliseconds: patience)
             return candidates.contains(follower.id) && follower.candidacy.isHealthy
-                && (isOverdue || (follower.stated != nil && isStable))
-        }
+                && isReachable(follower) && (isOverdue || (follower.stated != nil && isStable))
+        }.map(\.id)
+        return attempt(.stall, raft) { better.contains($0.id) }
     }
 
     private mutating func transferForSlowDisk(_ now: Instant, _ raft: RaftStatus) -> Transfer? {

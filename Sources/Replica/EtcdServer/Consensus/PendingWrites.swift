@@ -76,13 +76,14 @@ struct OutstandingReady {
     let snapshot: Snapshot?
     /// Needs no write of its own, only the completion of its predecessors.
     let isWritten: Bool
-    /// The last of its own entries; `nil` if it has none.
+    /// The first and the last of its own entries; `nil` if it has none.
+    let firstIndex: LogIndex?
     let lastIndex: LogIndex?
     /// When it was passed to the log role.
     let since: Instant
 
     init(_ ready: Ready, isWritten: Bool, now: Instant) {
-        lastIndex = ready.entries.last?.index
+        (firstIndex, lastIndex) = (ready.entries.first?.index, ready.entries.last?.index)
         since = now
         number = ready.number
         messages = ready.messagesAfterPersist

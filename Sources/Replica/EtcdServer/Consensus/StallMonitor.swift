@@ -14,6 +14,8 @@ struct StallMonitor {
     private static let workingShare: UInt64 = 10
     /// The longest time after an expensive entry for which its writes excuse a slow disk.
     private static let excuseMillisecondsMax: UInt64 = 30_000
+    /// An apply role that works on one entry for longer is taken to be in an endless loop.
+    private static let entryMillisecondsMax: UInt64 = 300_000
 
     private let electionMilliseconds: UInt64
     /// The applied index at the last tick, and since when committed entries have waited behind it.
@@ -25,6 +27,9 @@ struct StallMonitor {
     private var followedAt = Instant(nanoseconds: 0)
     /// The last tick, and the processor time of the apply role until then.
     private var lastTick: (at: Instant, nanoseconds: UInt64)?
+    /// The last tick at which the next entry was not durable, so that other work kept the apply
+    /// role busy, if any did.
+    private var waitedForLogAt = Instant(nanoseconds: 0)
     /// Until when an expensive entry explains delays.
     private var excusedUntil = Instant(nanoseconds: 0)
 
@@ -45,6 +50,9 @@ struct StallMonitor {
         } else if applied?.index != index {
             applied = (index, now)
         }
+        if writes.lazy.compactMap(\.firstIndex).first ?? LogIndex(.max) <= index.next {
+            waitedForLogAt = now
+        }
         noteWork(applyNanoseconds, now)
         if !leads || slowerThanQuorum?.number ?? 0 < writes.first?.number ?? .max {
             slowerThanQuorum = nil
@@ -62,8 +70,8 @@ struct StallMonitor {
         guard let last = exchange(&lastTick, with: (now, nanoseconds)), let applied,
             nanoseconds > last.nanoseconds + now.nanoseconds(since: last.at) / Self.workingShare
         else { return }
-        let spent = now.nanoseconds(since: applied.since) / 1_000_000
-        guard spent >= electionMilliseconds / 2 else { return }
+        let spent = now.nanoseconds(since: max(applied.since, waitedForLogAt)) / 1_000_000
+        guard spent >= electionMilliseconds / 2, spent <= Self.entryMillisecondsMax else { return }
         let excuse = min(2 * spent, Self.excuseMillisecondsMax)
         excusedUntil = max(excusedUntil, now.advanced(byMilliseconds: excuse))
     }

@@ -188,6 +188,13 @@ struct LeaderChoiceTests {
         #expect(trio.transfer(within: 10) != nil)
     }
 
+    @Test("other work of the apply role does not excuse a log that hangs")
+    func workBesideHangingLog() {
+        bench.isWorking = true
+        trio.syncTicks = [1: 1_000]
+        #expect(trio.transfer(within: 3) != nil)
+    }
+
     @Test("a leader whose apply role hangs stays if those of the others do, too")
     func allHang() {
         let stalled = LeaderCandidacy(priority: 0, health: .stalled)
@@ -252,6 +259,15 @@ struct LeaderChoiceTests {
         let orders = bench.settle([.stopping]).sent.filter { $0.kind == .timeoutNow }
         #expect(orders.map(\.to) == [3])
         #expect(trio.transfer(within: 2)?.to == (fault == .stopping ? 3 : 2))
+    }
+
+    @Test("a leader that stops prefers a slow member to one that nobody can dial")
+    func stopBesideClosedPort() {
+        trio.standings = [2: fit(9), 3: LeaderCandidacy(priority: 0, health: .slow)]
+        trio.writeInterval = nil
+        bench.link(2, outbound: false)
+        trio.step()
+        #expect(bench.settle([.stopping]).sent.first { $0.kind == .timeoutNow }?.to == 3)
     }
 
     @Test("a new leader writes and sends its opening entry together with the empty one")
