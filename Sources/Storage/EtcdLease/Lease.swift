@@ -25,33 +25,40 @@ struct Lease {
     var revocationRetry: Instant?
     /// A checkpoint has been proposed but not applied yet.
     var hasProposedCheckpoint = false
-    /// When to check whether the log needs the deadline, because the lease is overdue.
+    /// When to check whether the log needs an end, because the lease is overdue.
     var overdueCheck = Instant.never
-    /// The time of the last record with an end of this lease; 0 after a later one has removed it.
-    var endProposedAt: UInt64 = 0
+    /// The earliest end among the records that are not applied yet, and the time of the last one.
+    var proposed: (end: UInt64, at: UInt64)?
+    /// Whether the lease was overdue at its last renewal, and so will probably be again.
+    var isRenewedLate = false
     /// The times of this lease's valid entries in the two queues; its other entries are stale.
     var expiryEntry = Instant.never
     var checkpointEntry = Instant.never
 
-    /// When the primary has to record the deadline, or to propose the revocation.
+    /// When the primary has to record an end, or to propose the revocation.
     var expiryDue: Instant { revocationRetry ?? min(deadline, overdueCheck) }
 
     /// Whether an end has been applied or proposed.
-    var mayHaveEnd: Bool { end != Lease.noEnd || endProposedAt > 0 }
+    var mayHaveEnd: Bool { end != Lease.noEnd || proposed != nil }
 
-    // A lease that nobody renews can go unnoticed for 11/20 of its TTL, and then get 4/3 of it from
-    // the next leader. Even if the lease clock loses 1/16 of that, the sum is below twice the TTL.
+    // A lease without renewals ends 39/20 of its TTL after the last one. Or it goes unnoticed for
+    // 11/20, and gets 4/3 from the next leader. The rest is for what the lease clock loses.
 
     /// When the lease has missed a renewal, even if its client renews it only twice in a TTL.
-    var overdueAt: Instant {
-        Instant(nanoseconds: renewedAt.nanoseconds.addingSaturated(ttlNanoseconds / 20 * 11))
+    var overdueAt: Instant { renewedAt.advanced(bySaturated: ttlNanoseconds / 20 * 11) }
+
+    /// The end to record. It leaves room for a renewal until shortly before the deadline, because a
+    /// client that renews its leases one after the other cannot wait for the log with each.
+    var latestEnd: Instant {
+        let lastRenewal = renewedAt.advanced(bySaturated: ttlNanoseconds / 20 * 19)
+        return max(deadline, lastRenewal.advanced(bySeconds: ttl))
     }
 
     /// The nanoseconds that the opening of a term leaves to this lease. They exceed the TTL by the
     /// usual interval of renewals, so that the next renewal need not wait for the log.
     var openingTime: UInt64 { ttlNanoseconds.addingSaturated(ttlNanoseconds / 3) }
 
-    private var ttlNanoseconds: UInt64 {
+    var ttlNanoseconds: UInt64 {
         Instant(nanoseconds: 0).advanced(bySeconds: ttl).nanoseconds
     }
 
@@ -71,6 +78,10 @@ struct Lease {
 extension Instant {
     /// Later than any deadline.
     static let never = Instant(nanoseconds: .max)
+
+    func advanced(bySaturated interval: UInt64) -> Instant {
+        Instant(nanoseconds: nanoseconds.addingSaturated(interval))
+    }
 
     /// Returns `never` instead of overflowing, since TTLs in a database may have any value.
     func advanced(bySeconds seconds: Int64) -> Instant {

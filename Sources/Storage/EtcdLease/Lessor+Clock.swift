@@ -6,9 +6,6 @@ package import RuntimeCore
 import Synchronization
 
 extension Lessor {
-    /// A leader records its time again when it has led for this fraction longer. So a term loses
-    /// that part of its time at most, and a long one needs few entries.
-    private static let recordIntervalDivisor: UInt64 = 16
     private static let endsPerRecordMax = 5_000
     /// So many renewals between two batches need not wait for the next one. More entries would
     /// crowd out the writes of clients.
@@ -73,11 +70,20 @@ extension Lessor {
             state.primary?.singleRecords = 0
             let ends = changed.compactMap { state.endToRecord(of: $0, now: now) }
             let time = now.nanoseconds(since: primary.since)
-            let isTimeDue = time >= primary.recorded + primary.recorded / Self.recordIntervalDivisor
+            if state.endCount == 0 { state.primary?.shortestTTL = .max }
+            let isTimeDue = time >= primary.recorded + primary.recordInterval
             let needsTime = state.isClockKept ? state.endCount > 0 : !state.leases.isEmpty
             guard !ends.isEmpty || (needsTime && isTimeDue) else { return nil }
             return state.makeRecord(ends, now: now)
         }
+    }
+}
+
+extension Lessor.Primary {
+    /// The nanoseconds between two records of the time, which the clock loses if this leader fails:
+    /// a second at most, or else a small part of both the term and the TTLs.
+    fileprivate var recordInterval: UInt64 {
+        max(min(recorded / 16, 1_000_000_000), min(recorded, shortestTTL) / 64)
     }
 }
 
@@ -88,14 +94,15 @@ extension Lessor.State {
     /// Whether the primary may promise that the lease lasts until `instant`, because no successor
     /// would end it earlier.
     func logAllows(_ lease: Lease, until instant: Instant) -> Bool {
-        guard let clock, let primary, isClockKept, lease.endProposedAt == 0 else { return false }
-        return clock.reading(at: instant.nanoseconds(since: primary.since)) <= lease.end
+        guard let clock, let primary, isClockKept else { return false }
+        let time = instant.nanoseconds(since: primary.since)
+        return clock.reading(at: time) <= lease.end && time <= lease.proposed?.end ?? .max
     }
 
-    /// Whether the log lets the lease last longer than the primary would.
+    /// Whether the log lets the lease last beyond its `latestEnd`.
     func needsEarlierEnd(_ lease: Lease) -> Bool {
         guard let clock, let primary else { return true }
-        return lease.end > clock.reading(at: lease.deadline.nanoseconds(since: primary.since))
+        return lease.end > clock.reading(at: lease.latestEnd.nanoseconds(since: primary.since))
     }
 
     /// Returns the next record of the primary.
@@ -106,15 +113,18 @@ extension Lessor.State {
         record.resets = clock == nil
         record.ends = ends
         self.primary?.recorded = record.time
-        for end in ends where end.time > 0 { leases[end.lease]?.endProposedAt = record.time }
+        for end in ends where end.time > 0 {
+            let earliest = min(end.time, leases[end.lease]?.proposed?.end ?? .max)
+            leases[end.lease]?.proposed = (earliest, record.time)
+        }
         return record
     }
 
-    /// Returns the deadline of an overdue lease, or the removal of the end of a renewed one.
+    /// Returns the end of a lease that is or was overdue, or else the removal of its end.
     fileprivate func endToRecord(of id: Int64, now: Instant) -> LeaseTimeRecord.End? {
         guard let primary, let lease = leases[id], lease.deadline > now else { return nil }
-        if now >= lease.overdueAt {
-            return .init(lease: id, time: lease.deadline.nanoseconds(since: primary.since))
+        if now >= lease.overdueAt || lease.isRenewedLate {
+            return .init(lease: id, time: lease.latestEnd.nanoseconds(since: primary.since))
         }
         return lease.mayHaveEnd ? .init(lease: id, time: 0) : nil
     }
@@ -143,19 +153,25 @@ extension Lessor.State {
             let endless = leases.compactMap { $1.end == Lease.noEnd ? ($0, $1.openingTime) : nil }
             for (id, time) in endless { setEnd(start.addingSaturated(time), of: id, &changed) }
         }
-        for end in record.ends {
+        for end in record.ends where end.time == 0 || isLatest {
             guard let lease = leases[end.lease] else { continue }
-            if end.time == 0 {
-                setEnd(Lease.noEnd, of: end.lease, &changed)
-                if record.time > lease.endProposedAt { leases[end.lease]!.endProposedAt = 0 }
-            } else if isLatest {
-                setEnd(next.reading(at: end.time), of: end.lease, &changed)
-                // The id may have been revoked and granted again while the record was on its way.
-                if let primary, end.time < lease.deadline.nanoseconds(since: primary.since) {
-                    self.primary?.changed.insert(end.lease)
-                }
+            setEnd(
+                end.time == 0 ? Lease.noEnd : next.reading(at: end.time), of: end.lease, &changed)
+            if record.time >= lease.proposed?.at ?? 0 { leases[end.lease]!.proposed = nil }
+            // The id may have been revoked and granted again while the record was on its way.
+            if let primary, end.time > 0,
+                end.time < lease.deadline.nanoseconds(since: primary.since)
+            {
+                self.primary?.changed.insert(end.lease)
             }
         }
+    }
+
+    /// Makes the records of the time frequent enough for a lease that has an end.
+    mutating func noteEnd(of id: Int64) {
+        guard let shortest = primary?.shortestTTL, let lease = leases[id], lease.end != Lease.noEnd
+        else { return }
+        primary?.shortestTTL = min(shortest, lease.ttlNanoseconds)
     }
 
     private mutating func removeEnds(_ changed: inout [Int64: UInt64]) {
@@ -168,5 +184,6 @@ extension Lessor.State {
         if previous == end { return }
         endCount += (end == Lease.noEnd ? 0 : 1) - (previous == Lease.noEnd ? 0 : 1)
         changed[id] = end
+        noteEnd(of: id)
     }
 }

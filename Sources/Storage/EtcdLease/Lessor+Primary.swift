@@ -21,7 +21,7 @@ extension Lessor {
             }
             let deadlines = Self.spread(full).map { entry in
                 let left = state.timeLeft(of: entry.lease, grace: grace)
-                let end = Instant(nanoseconds: now.nanoseconds.addingSaturated(left))
+                let end = now.advanced(bySaturated: left)
                 return DeadlineQueue.Entry(due: min(entry.due, end), lease: entry.lease)
             }
             state.begin(deadlines, now: now, checkpoints: settings.checkpoints)
@@ -58,21 +58,22 @@ extension Lessor {
     package func renew(_ id: Int64, term: UInt64, now: Instant) -> LeaseRenewal {
         state.withLock { state in
             guard state.primary?.term == term else { return .notPrimary }
-            guard let index = state.leases.index(forKey: id),
-                state.leases.values[index].renew(now: now)
-            else { return .notFound }
-            let lease = state.leases.values[index]
-            if lease.mayHaveEnd { state.primary?.changed.insert(id) }
-            let isAllowed = state.logAllows(lease, until: now.advanced(bySeconds: lease.ttl))
-            if isAllowed, !lease.isCheckpointed { return .renewed(ttl: lease.ttl) }
-            state.primary?.singleRecords += 1
-            let isCrowded = state.primary?.singleRecords ?? 0 > Self.singleRecordsMax
-            if isCrowded, lease.mayHaveEnd, !isAllowed { return .deferred }
-            return .renewedOnceApplied(
-                ttl: lease.ttl,
-                isAllowed ? nil : state.makeRecord([.init(lease: id, time: 0)], now: now),
-                lease.isCheckpointed ? LeaseCheckpoint(id: id, remainingTTL: 0) : nil)
+            guard let lease = state.extend(id, now: now) else { return .notFound }
+            guard state.logAllows(lease, until: now.advanced(bySeconds: lease.ttl)) else {
+                state.primary?.singleRecords += 1
+                let isCrowded = state.primary?.singleRecords ?? 0 > Self.singleRecordsMax
+                if isCrowded, lease.mayHaveEnd { return .deferred }
+                return .needsRecord(state.makeRecord([.init(lease: id, time: 0)], now: now))
+            }
+            return lease.isCheckpointed
+                ? .needsCheckpoint(ttl: lease.ttl, LeaseCheckpoint(id: id, remainingTTL: 0))
+                : .renewed(ttl: lease.ttl)
         }
+    }
+
+    /// Gives a lease its full TTL without a promise, while its renewal waits for something else.
+    package func extend(_ id: Int64, now: Instant) {
+        state.withLock { if $0.isPrimary { _ = $0.extend(id, now: now) } }
     }
 
     /// Returns at most `max` expired leases, earliest deadline first. A lease that still exists
@@ -144,7 +145,8 @@ extension Lease {
         renewedAt = .never
         revocationRetry = nil
         overdueCheck = .never
-        endProposedAt = 0
+        proposed = nil
+        isRenewedLate = false
         hasProposedCheckpoint = false
         expiryEntry = .never
         checkpointEntry = .never
@@ -157,6 +159,7 @@ extension Lease {
         // Callers read the clock before they take the lock: an older reading must not shorten a
         // renewal.
         deadline = max(deadline, now.advanced(bySeconds: ttl))
+        isRenewedLate = now >= overdueAt
         restart(at: max(renewedAt, now))
         return true
     }
@@ -190,6 +193,7 @@ extension Lessor.State {
             leases[entry.lease]!.resetTimes()
             leases[entry.lease]!.deadline = entry.due
             leases[entry.lease]!.restart(at: now)
+            noteEnd(of: entry.lease)
             let due = leases[entry.lease]!.expiryDue
             leases[entry.lease]!.expiryEntry = due
             expiring.append(DeadlineQueue.Entry(due: due, lease: entry.lease))
@@ -204,6 +208,16 @@ extension Lessor.State {
         self.checkpoints.replaceAll(by: checkpointed)
     }
 
+    /// Moves the deadline of a lease, and has its end follow. Returns `nil` if it has expired.
+    fileprivate mutating func extend(_ id: Int64, now: Instant) -> Lease? {
+        guard let index = leases.index(forKey: id), leases.values[index].renew(now: now) else {
+            return nil
+        }
+        let lease = leases.values[index]
+        if lease.mayHaveEnd || lease.isRenewedLate { primary?.changed.insert(id) }
+        return lease
+    }
+
     /// Returns the nanoseconds that a new primary leaves to a lease because of its recorded end.
     ///
     /// The grace counts on the lease clock as well, so that a lease cannot get it again and again.
@@ -213,7 +227,7 @@ extension Lessor.State {
         return grace - min(grace, clock.reading - end)
     }
 
-    /// Has the deadline of an overdue lease recorded, and checks later that this has happened.
+    /// Has the end of an overdue lease recorded, and checks later that this has happened.
     fileprivate mutating func noteOverdue(_ id: Int64, now: Instant) {
         let isNeeded = needsEarlierEnd(leases[id]!)
         if isNeeded { primary?.changed.insert(id) }

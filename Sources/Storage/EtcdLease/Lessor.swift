@@ -62,6 +62,8 @@ package final class Lessor: Sendable {
         var changed: Set<Int64> = []
         /// The renewals since the last batch that have got a record of their own.
         var singleRecords = 0
+        /// The shortest TTL of the leases that have had an end since none had one, in nanoseconds.
+        var shortestTTL = UInt64.max
     }
 
     struct State {

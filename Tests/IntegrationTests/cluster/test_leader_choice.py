@@ -85,12 +85,13 @@ def test_renewal_at_etcd_outweighs_a_recorded_end(closing):
         etcd, first, second = cluster.start().members
         client = closing(Client(etcd.client))
         move_leader(cluster, first)
-        lease = client.grant(20).ID
-        eventually(lambda: remaining(first, lease) < 8, PATIENCE, "an overdue lease")
-        move_leader(cluster, second)
-        eventually(lambda: 0 <= remaining(second, lease) < 12, 5, "a lease that keeps its deadline")
+        lease = client.grant(12).ID
+        # Without a renewal, the lease would now end within six seconds.
+        for member in (second, first):
+            eventually(lambda: remaining(etcd, lease) < 4, PATIENCE, "an overdue lease")
+            move_leader(cluster, member)
         move_leader(cluster, etcd)
         with client.stream("LeaseKeepAlive", [{"ID": lease}]) as stream:
-            assert stream.next().TTL == 20
+            assert stream.next().TTL == 12
         move_leader(cluster, first)
-        assert remaining(first, lease) > 12
+        assert remaining(first, lease) > 8

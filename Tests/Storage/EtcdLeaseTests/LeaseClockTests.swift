@@ -42,19 +42,42 @@ private final class Pair {
     }
 
     /// Returns true as soon as the lease has expired.
-    func run(seconds: Double) -> Bool {
+    ///
+    /// - Parameter commits: false if the records are lost.
+    func run(seconds: Double, commits: Bool = true) -> Bool {
         for _ in 0..<Int((10 * seconds).rounded()) {
             tenths += 1
             if !leader.expired(at: now).isEmpty { return true }
-            if let record = leader.takeRecord(now: now) { apply(record) }
+            if let record = leader.takeRecord(now: now), commits { apply(record) }
         }
         return false
+    }
+
+    /// Returns the record for the lease when it becomes overdue, without applying it.
+    func takeEnd() throws -> LeaseTimeRecord {
+        _ = run(seconds: 32.8)
+        tenths += 1
+        _ = leader.expired(at: now)
+        return try #require(leader.takeRecord(now: now))
+    }
+
+    /// Changes the leader every ten seconds, and returns whether the lease ends in time.
+    func endsInShortTerms() -> Bool {
+        repeat { changeLeader() } while !run(seconds: 10) && seconds < 200
+        return seconds <= 125
+    }
+
+    /// Lets the lease become so old that its recorded end is less than its TTL away.
+    func age() {
+        #expect(!run(seconds: 55))
+        changeLeader()
+        #expect(!run(seconds: 30))
     }
 
     /// Renews the lease, and returns the record that the response must wait for.
     func renew() -> LeaseTimeRecord? {
         let renewal = leader.renew(7, term: term, now: now)
-        if case .renewedOnceApplied(60, let record?, nil) = renewal { return record }
+        if case .needsRecord(let record) = renewal { return record }
         #expect(renewal == .renewed(ttl: 60))
         return nil
     }
@@ -78,12 +101,16 @@ struct LeaseClockTests {
         #expect((60...125).contains(pair.seconds))
     }
 
-    @Test("an overdue lease keeps its deadline", arguments: [34, 50] as [Double])
-    func overdue(seconds: Double) {
-        #expect(!pair.run(seconds: seconds))
+    @Test(
+        "late renewals do not wait for the log, whenever the leader changes",
+        arguments: [36, 45, 56] as [Double], [0.2, 10, 30] as [Double])
+    func slowClient(interval: Double, change: Double) {
+        for _ in 0..<3 { #expect(!pair.run(seconds: interval) && pair.renew() == nil) }
+        #expect(!pair.run(seconds: change))
         pair.changeLeader()
-        #expect(pair.run(seconds: 30))
-        #expect((60...64).contains(pair.seconds))
+        #expect(!pair.run(seconds: interval - change) && pair.renew() == nil)
+        pair.changeLeader()
+        #expect(!pair.run(seconds: 60))
     }
 
     @Test("a lease that is renewed in time needs no record", arguments: [20, 30] as [Double])
@@ -101,32 +128,32 @@ struct LeaseClockTests {
         #expect(!pair.run(seconds: 60))
     }
 
-    @Test("the renewal of an overdue lease is in the log before its response")
+    @Test("a renewal that goes beyond the recorded end is in the log before its response")
     func lateRenewal() throws {
-        #expect(!pair.run(seconds: 50))
+        #expect(!pair.run(seconds: 59))
         pair.apply(try #require(pair.renew()))
         #expect(pair.renew() == nil)
         pair.changeLeader()
         #expect(!pair.run(seconds: 60))
     }
 
-    @Test("a deadline that a renewal has overtaken is ignored")
+    @Test("an end that a renewal has overtaken is ignored")
     func overtaken() throws {
-        #expect(!pair.run(seconds: 32.8))
-        #expect(pair.leader.expired(at: at(33)).isEmpty)
-        let deadline = try #require(pair.leader.takeRecord(now: at(33)))
+        let end = try pair.takeEnd()
+        #expect(!pair.run(seconds: 26, commits: false))
         pair.apply(try #require(pair.renew()))
-        pair.apply(deadline)
+        pair.apply(end)
+        #expect(pair.renew() == nil)
         pair.changeLeader()
         #expect(!pair.run(seconds: 60))
     }
 
-    @Test("a flood of late renewals is recorded in batches")
+    @Test("a flood of renewals that must wait is recorded in batches")
     func flood() {
         for id: Int64 in 100..<400 {
             for member in pair.members { _ = try? member.grant(id, 60) }
         }
-        #expect(!pair.run(seconds: 50))
+        #expect(!pair.run(seconds: 59))
         func renewAll() -> [LeaseRenewal] {
             (100..<400).map { pair.leader.renew($0, term: pair.term, now: pair.now) }
         }
@@ -135,34 +162,31 @@ struct LeaseClockTests {
         #expect(renewAll().allSatisfy { $0 == .renewed(ttl: 60) })
     }
 
-    @Test("the deadline of a revoked lease does not stay with one that has taken its id")
+    @Test("the end of a revoked lease does not stay with one that has taken its id")
     func reusedID() throws {
-        #expect(!pair.run(seconds: 32.8))
-        #expect(pair.leader.expired(at: at(33)).isEmpty)
-        let deadline = try #require(pair.leader.takeRecord(now: at(33)))
+        let end = try pair.takeEnd()
         for member in pair.members {
             member.remove(7)
-            try member.grant(7, 60, at: pair.now)
+            try member.grant(7, 600, at: pair.now)
         }
-        pair.apply(deadline)
+        pair.apply(end)
         #expect(!pair.run(seconds: 0.1))
         pair.changeLeader()
-        #expect(!pair.run(seconds: 60))
+        #expect(!pair.run(seconds: 600))
     }
 
-    @Test("a deadline is proposed again if its entry was lost")
+    @Test("an end is proposed again if its entry was lost")
     func lost() throws {
-        #expect(!pair.run(seconds: 32.8))
-        #expect(pair.leader.expired(at: at(33)).isEmpty)
-        try #require(pair.leader.takeRecord(now: at(33)) != nil)
-        #expect(!pair.run(seconds: 4))
-        pair.changeLeader()
-        #expect(pair.run(seconds: 26))
+        _ = try pair.takeEnd()
+        #expect(!pair.run(seconds: 26))
+        #expect(pair.endsInShortTerms())
     }
 
     @Test("the time without a leader does not count, and the client gets a grace after it")
     func grace() {
-        #expect(!pair.run(seconds: 59.5))
+        #expect(!pair.run(seconds: 59))
+        pair.changeLeader()
+        #expect(!pair.run(seconds: 57.5))
         pair.changeLeader(after: 600)
         #expect(!pair.run(seconds: 2.9))
         #expect(pair.renew() != nil)
@@ -171,7 +195,7 @@ struct LeaseClockTests {
 
     @Test("a leader that runs etcd may have renewed every lease")
     func afterEtcd() {
-        #expect(!pair.run(seconds: 50))
+        pair.age()
         pair.changeLeader(runsEtcd: true)
         pair.changeLeader()
         #expect(!pair.run(seconds: 60))
@@ -179,17 +203,16 @@ struct LeaseClockTests {
 
     @Test("recorded ends survive a restart, and leave the fields of etcd alone")
     func restart() throws {
-        #expect(!pair.run(seconds: 50))
+        pair.age()
         for member in pair.members { try member.restart(clock: member.lessor.clock) }
         #expect(pair.members[0].rows == ["7: 7 60 0"])
-        pair.changeLeader()
-        #expect(pair.run(seconds: 14))
+        #expect(pair.endsInShortTerms())
     }
 
     @Test("a leader whose database etcd has used makes all members discard the recorded ends")
     func missedRecords() throws {
-        #expect(!pair.run(seconds: 50))
-        try pair.members[0].restart()
+        pair.age()
+        try pair.members[1].restart()
         pair.changeLeader()
         #expect(pair.renew() == nil)
         pair.changeLeader()

@@ -96,7 +96,7 @@ private struct ModelRun {
             return #expect(outcome == .renewed(ttl: lease.ttl))
         }
         let back = LeaseCheckpoint(id: id, remainingTTL: 0)
-        #expect(outcome == .renewedOnceApplied(ttl: lease.ttl, nil, back))
+        #expect(outcome == .needsCheckpoint(ttl: lease.ttl, back))
         apply(back)
     }
 

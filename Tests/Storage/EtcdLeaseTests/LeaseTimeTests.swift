@@ -261,8 +261,8 @@ struct LeaseCheckpointTests {
     func takenBack() throws {
         let fixture = try Self.primary()
         try fixture.grant(1, 1_000)
-        let back = LeaseRenewal.renewedOnceApplied(
-            ttl: 1_000, nil, LeaseCheckpoint(id: 1, remainingTTL: 0))
+        let back = LeaseRenewal.needsCheckpoint(
+            ttl: 1_000, LeaseCheckpoint(id: 1, remainingTTL: 0))
         _ = fixture.lessor.takeCheckpoints(now: at(300), max: 10)
         // A checkpoint is proposed, but not applied: the reset follows it in the log.
         #expect(fixture.lessor.renew(1, now: at(301)) == back)
@@ -286,7 +286,7 @@ struct LeaseCheckpointTests {
         }
         fixture.promote(extendMilliseconds: 0, now: at(0))
         let back = LeaseCheckpoint(id: 1, remainingTTL: 0)
-        #expect(lessor.renew(1, now: at(50)) == .renewedOnceApplied(ttl: 1_000, nil, back))
+        #expect(lessor.renew(1, now: at(50)) == .needsCheckpoint(ttl: 1_000, back))
         fixture.checkpoint(1, 0)
         #expect(lessor.expired(at: at(100)) == [2])
         #expect(lessor.takeCheckpoints(now: at(300), max: 10) == [])

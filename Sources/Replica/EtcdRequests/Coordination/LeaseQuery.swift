@@ -39,14 +39,17 @@ package struct LeaseQuery: CoordinatedProcedure {
         case catchingUp
         /// Waits for the barrier that shows that this member leads and knows all leases.
         case confirming
-        /// The response is valid once the log has the renewal: the open query, and then the others.
-        case recording(LeaseTimeToLiveResponse, then: [ReplicaQuery])
+        /// Waits until an entry has removed the lease's earlier end. The renewal is then repeated,
+        /// so that its TTL counts from the response.
+        case recording
         case forwarded(leader: [String])
         case pausing
     }
 
     /// The pause between attempts, as in etcd. A forwarded request looks for a new leader as often.
     private static let retryMilliseconds: UInt64 = 50
+    /// How often a renewal that waits for the log extends its lease.
+    private static let extensionMilliseconds: UInt64 = 500
     /// How long a peer waits for the applied index, and again for a barrier. A stalled leader may
     /// have been replaced, and the peer can find the new one in the meantime.
     private static let peerWaitMilliseconds: UInt64 = 1_000
@@ -123,7 +126,11 @@ package struct LeaseQuery: CoordinatedProcedure {
             return .wait
         case .forwarded, .pausing: return attempt(now)
         // A timeout confirms nothing.
-        case .confirming, .recording: return retry(now)
+        case .confirming: return retry(now)
+        case .recording:
+            keepWhileWaiting()
+            nextCheck = now.advanced(byMilliseconds: Self.extensionMilliseconds)
+            return .wait
         }
     }
 
@@ -131,9 +138,7 @@ package struct LeaseQuery: CoordinatedProcedure {
         switch (phase, reply) {
         case (.catchingUp, .barrier): attempt(now)
         case (.confirming, .barrier): attempt(now, isConfirmed: true)
-        case (.recording(let lease, let rest), .barrier),
-            (.recording(let lease, let rest), .v3(.success)):
-            record(rest, thenRespond: lease)
+        case (.recording, .barrier), (.recording, .v3(.success)): attempt(now)
         case (.recording, .failed(.timeout)): .finish(.failure(.timeout))
         case (.recording, .v3(.failure(let error))) where !isFromPeer: .finish(.failure(error))
         default: retry(now)
@@ -177,15 +182,13 @@ package struct LeaseQuery: CoordinatedProcedure {
         case .renew(let id):
             let term = status.term
             switch lessor.renew(id, term: term.rawValue, now: time) {
-            case .renewed(let ttl):
-                return record([], thenRespond: LeaseTimeToLiveResponse(id: id, ttl: ttl))
-            case .renewedOnceApplied(let ttl, let time, let checkpoint):
-                var queries = time.map { [ReplicaQuery.leaseTime($0, term)] } ?? []
-                // A checkpoint in the log makes etcd 3.3 exit.
-                if let checkpoint, handler.versions.oldestRelease >= .etcd34 {
-                    queries.append(.checkpoint(checkpoint, term))
-                }
-                return record(queries, thenRespond: LeaseTimeToLiveResponse(id: id, ttl: ttl))
+            case .needsRecord(let record): return self.record(.leaseTime(record, term), now)
+            // A checkpoint in the log makes etcd 3.3 exit.
+            case .needsCheckpoint(_, let checkpoint) where handler.versions.oldestRelease >= .etcd34:
+                return record(.checkpoint(checkpoint, term), now)
+            case .renewed(let ttl), .needsCheckpoint(let ttl, _):
+                handler.v3.metrics.leasesRenewed.add()
+                return .finish(.success(LeaseTimeToLiveResponse(id: id, ttl: ttl)))
             case .notPrimary, .deferred: return retry(now)
             case .notFound:
                 // As in etcd, the request for an expired lease waits until that is revoked.
@@ -195,16 +198,11 @@ package struct LeaseQuery: CoordinatedProcedure {
         return knowsAll ? .finish(.failure(.leaseNotFound)) : confirm(now)
     }
 
-    /// Proposes the first of the entries that a renewal needs, or responds if none is left.
-    private mutating func record(
-        _ queries: [ReplicaQuery], thenRespond lease: LeaseTimeToLiveResponse
-    ) -> CoordinatorStep<Outcome> {
-        guard let first = queries.first else {
-            handler.v3.metrics.leasesRenewed.add()
-            return .finish(.success(lease))
-        }
-        phase = .recording(lease, then: Array(queries.dropFirst()))
-        return .ask(.replica(first))
+    private mutating func record(_ query: ReplicaQuery, _ now: Instant) -> CoordinatorStep<Outcome>
+    {
+        phase = .recording
+        nextCheck = now.advanced(byMilliseconds: Self.extensionMilliseconds)
+        return .ask(.replica(query))
     }
 
     private mutating func forward(to leader: [String], _ now: Instant) -> CoordinatorStep<Outcome> {
@@ -244,8 +242,7 @@ package struct LeaseQuery: CoordinatedProcedure {
     /// because this member lags.
     private func keepWhileWaiting() {
         guard case .renew(let id) = request else { return }
-        _ = handler.v3.lessor.renew(
-            id, term: handler.status.term.rawValue, now: handler.clock.monotonic())
+        handler.v3.lessor.extend(id, now: handler.clock.monotonic())
     }
 
     private mutating func confirm(_ now: Instant) -> CoordinatorStep<Outcome> {

@@ -187,6 +187,8 @@ struct LeaseQueryTests {
         }
         #expect(proposal.forwarding == .leaderOnly(1))
         #expect(request.checkpoints == [LeaseCheckpoint(id: 5, remainingTTL: 0)])
+        fixture.v3.lessor.checkpoint(
+            id: 5, remainingTTL: 0, backend: fixture.v3.backend, persists: false)
         bench.reply(.v3(.success(.leaseCheckpoint)))
         #expect(bench.ttl == .success(10))
     }
@@ -200,17 +202,30 @@ struct LeaseQueryTests {
         #expect(fixture.replica.registry.count == 0)
     }
 
-    @Test("the renewal of an overdue lease waits until the log has it", arguments: origins)
-    func overdue(origin: LeaseQuery.Origin) throws {
-        tickOnTime()
-        let later = now.advanced(byMilliseconds: 6_000)
-        _ = fixture.v3.lessor.takeExpired(now: later, max: 1)
-        try #require(fixture.v3.lessor.takeRecord(now: later)?.ends.count == 1)
+    @Test(
+        "a renewal beyond a recorded end waits for the log, and keeps its lease", arguments: origins
+    )
+    func beyondEnd(origin: LeaseQuery.Origin) throws {
+        let clock = try #require(fixture.replica.clock as? ManualClock)
+        status.publish(leadsUntil: Instant(nanoseconds: .max))
+        var record = LeaseTimeRecord()
+        (record.time, record.ends) = (1, [.init(lease: 5, time: 9_000_000_000)])
+        fixture.v3.lessor.apply(record, term: 1, backend: fixture.v3.backend)
         let bench = start(.renew(5), from: origin)
-        #expect(bench.ttl == nil)
         #expect(fixture.consensus.proposals.map(\.forwarding) == [.leaderOnly(1)])
+        for _ in 0..<6 {
+            clock.advance(milliseconds: 1_000)
+            bench.advance(milliseconds: 1_000)
+        }
+        func left() -> Int64? {
+            fixture.v3.lessor.timeToLive(5, withKeys: false, now: clock.monotonic())?.ttl
+        }
+        #expect(bench.ttl == nil && left() == 10)
+        clock.advance(milliseconds: 400)
+        (record.time, record.ends) = (2, [.init(lease: 5, time: 0)])
+        fixture.v3.lessor.apply(record, term: 1, backend: fixture.v3.backend)
         bench.reply(.barrier)
-        #expect(bench.ttl == .success(10))
+        #expect(bench.ttl == .success(10) && left() == 10)
     }
 
     // MARK: forwarding
