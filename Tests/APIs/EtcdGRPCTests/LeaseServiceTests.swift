@@ -1,6 +1,5 @@
 //  The Lease service over gRPC.
 
-@testable import EtcdRequests
 import EtcdFrontEnd
 import EtcdHTTPServer
 import EtcdProto
@@ -13,6 +12,7 @@ import TestSupport
 import Testing
 
 @testable import EtcdGRPC
+@testable import EtcdRequests
 @testable import EtcdServer
 
 @Suite("Lease service", .oneAtATime, .timeLimit(.minutes(1)))

@@ -73,6 +73,9 @@ package struct LeaseQuery: CoordinatedProcedure {
 
     package var wakeAt: Instant? { nextCheck.map { min($0, deadline ?? $0) } ?? deadline }
 
+    /// A checkpoint in the log makes etcd 3.3 exit.
+    private var takesCheckpoints: Bool { handler.versions.oldestRelease >= .etcd34 }
+
     private var isFromPeer: Bool {
         if case .peer = origin { true } else { false }
     }
@@ -183,8 +186,7 @@ package struct LeaseQuery: CoordinatedProcedure {
             let term = status.term
             switch lessor.renew(id, term: term.rawValue, now: time) {
             case .needsRecord(let record): return self.record(.leaseTime(record, term), now)
-            // A checkpoint in the log makes etcd 3.3 exit.
-            case .needsCheckpoint(_, let checkpoint) where handler.versions.oldestRelease >= .etcd34:
+            case .needsCheckpoint(_, let checkpoint) where takesCheckpoints:
                 return record(.checkpoint(checkpoint, term), now)
             case .renewed(let ttl), .needsCheckpoint(let ttl, _):
                 handler.v3.metrics.leasesRenewed.add()
