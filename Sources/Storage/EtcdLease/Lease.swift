@@ -25,10 +25,8 @@ struct Lease {
     var revocationRetry: Instant?
     /// A checkpoint has been proposed but not applied yet.
     var hasProposedCheckpoint = false
-    /// When to check whether the log needs an end, because the lease is overdue.
-    var overdueCheck = Instant.never
-    /// The earliest end among the records that are not applied yet, and the time of the last one.
-    var proposed: (end: UInt64, at: UInt64)?
+    /// Whether the primary has noticed that the lease is overdue.
+    var isOverdue = false
     /// Whether the lease was overdue at its last renewal, and so will probably be again.
     var isRenewedLate = false
     /// The times of this lease's valid entries in the two queues; its other entries are stale.
@@ -36,10 +34,7 @@ struct Lease {
     var checkpointEntry = Instant.never
 
     /// When the primary has to record an end, or to propose the revocation.
-    var expiryDue: Instant { revocationRetry ?? min(deadline, overdueCheck) }
-
-    /// Whether an end has been applied or proposed.
-    var mayHaveEnd: Bool { end != Lease.noEnd || proposed != nil }
+    var expiryDue: Instant { revocationRetry ?? (isOverdue ? deadline : min(deadline, overdueAt)) }
 
     // A lease without renewals ends 39/20 of its TTL after the last one. Or it goes unnoticed for
     // 11/20, and gets 4/3 from the next leader. The rest is for what the lease clock loses.
@@ -65,7 +60,7 @@ struct Lease {
     /// Records a grant, a renewal or a promotion.
     mutating func restart(at now: Instant) {
         renewedAt = now
-        overdueCheck = overdueAt
+        isOverdue = false
     }
 
     /// Whether a checkpoint with less than the full TTL has been applied or proposed.

@@ -64,6 +64,7 @@ extension Lessor {
     /// which finds the overdue leases.
     package func takeRecord(now: Instant) -> LeaseTimeRecord? {
         state.withLock { state in
+            state.repeatLostEnds(now: now)
             guard let primary = state.primary else { return nil }
             let changed = primary.changed.sorted().prefix(Self.endsPerRecordMax)
             state.primary?.changed.subtract(changed)
@@ -93,10 +94,28 @@ extension Lessor.State {
 
     /// Whether the primary may promise that the lease lasts until `instant`, because no successor
     /// would end it earlier.
-    func logAllows(_ lease: Lease, until instant: Instant) -> Bool {
+    func logAllows(_ id: Int64, _ lease: Lease, until instant: Instant) -> Bool {
         guard let clock, let primary, isClockKept else { return false }
         let time = instant.nanoseconds(since: primary.since)
-        return clock.reading(at: time) <= lease.end && time <= lease.proposed?.end ?? .max
+        return clock.reading(at: time) <= lease.end && time <= primary.proposed[id]?.end ?? .max
+    }
+
+    /// Whether an end of the lease has been applied or proposed.
+    func mayHaveEnd(_ id: Int64, _ lease: Lease) -> Bool {
+        lease.end != Lease.noEnd || primary?.proposed[id] != nil
+    }
+
+    /// Has the ends recorded again whose records have not been applied for some seconds.
+    fileprivate mutating func repeatLostEnds(now: Instant) {
+        guard let since = primary?.since, let proposed = primary?.proposed else { return }
+        for (id, last) in proposed
+        where now >= since.advanced(bySaturated: last.at).advanced(bySeconds: Lessor.retrySeconds) {
+            if leases[id] == nil {
+                primary?.proposed[id] = nil
+            } else {
+                primary?.changed.insert(id)
+            }
+        }
     }
 
     /// Whether the log lets the lease last beyond its `latestEnd`.
@@ -107,15 +126,17 @@ extension Lessor.State {
 
     /// Returns the next record of the primary.
     mutating func makeRecord(_ ends: [LeaseTimeRecord.End], now: Instant) -> LeaseTimeRecord {
-        guard let primary else { preconditionFailure("Only the primary may make a record.") }
+        guard let (since, recorded) = primary.map({ ($0.since, $0.recorded) }) else {
+            preconditionFailure("Only the primary may make a record.")
+        }
         var record = LeaseTimeRecord()
-        record.time = max(now.nanoseconds(since: primary.since), primary.recorded + 1)
+        record.time = max(now.nanoseconds(since: since), recorded + 1)
         record.resets = clock == nil
         record.ends = ends
-        self.primary?.recorded = record.time
+        primary?.recorded = record.time
         for end in ends where end.time > 0 {
-            let earliest = min(end.time, leases[end.lease]?.proposed?.end ?? .max)
-            leases[end.lease]?.proposed = (earliest, record.time)
+            let earliest = min(end.time, primary?.proposed[end.lease]?.end ?? .max)
+            primary?.proposed[end.lease] = (earliest, record.time)
         }
         return record
     }
@@ -126,7 +147,7 @@ extension Lessor.State {
         if now >= lease.overdueAt || lease.isRenewedLate {
             return .init(lease: id, time: lease.latestEnd.nanoseconds(since: primary.since))
         }
-        return lease.mayHaveEnd ? .init(lease: id, time: 0) : nil
+        return mayHaveEnd(id, lease) ? .init(lease: id, time: 0) : nil
     }
 
     fileprivate mutating func beginTerm(_ term: UInt64, _ changed: inout [Int64: UInt64]) {
@@ -154,10 +175,12 @@ extension Lessor.State {
             for (id, time) in endless { setEnd(start.addingSaturated(time), of: id, &changed) }
         }
         for end in record.ends where end.time == 0 || isLatest {
+            if record.time >= primary?.proposed[end.lease]?.at ?? .max {
+                primary?.proposed[end.lease] = nil
+            }
             guard let lease = leases[end.lease] else { continue }
             setEnd(
                 end.time == 0 ? Lease.noEnd : next.reading(at: end.time), of: end.lease, &changed)
-            if record.time >= lease.proposed?.at ?? 0 { leases[end.lease]!.proposed = nil }
             // The id may have been revoked and granted again while the record was on its way.
             if let primary, end.time > 0,
                 end.time < lease.deadline.nanoseconds(since: primary.since)

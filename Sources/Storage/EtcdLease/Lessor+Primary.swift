@@ -59,10 +59,10 @@ extension Lessor {
         state.withLock { state in
             guard state.primary?.term == term else { return .notPrimary }
             guard let lease = state.extend(id, now: now) else { return .notFound }
-            guard state.logAllows(lease, until: now.advanced(bySeconds: lease.ttl)) else {
+            guard state.logAllows(id, lease, until: now.advanced(bySeconds: lease.ttl)) else {
                 state.primary?.singleRecords += 1
                 let isCrowded = state.primary?.singleRecords ?? 0 > Self.singleRecordsMax
-                if isCrowded, lease.mayHaveEnd { return .deferred }
+                if isCrowded, state.mayHaveEnd(id, lease) { return .deferred }
                 return .needsRecord(state.makeRecord([.init(lease: id, time: 0)], now: now))
             }
             return lease.isCheckpointed
@@ -93,7 +93,8 @@ extension Lessor {
                 // After a renewal the entry is inserted again first, even if the new deadline has
                 // also passed.
                 if lease.expiryDue == entry.due, entry.due < lease.deadline {
-                    state.noteOverdue(entry.lease, now: now)
+                    state.leases[entry.lease]!.isOverdue = true
+                    if state.needsEarlierEnd(lease) { state.primary?.changed.insert(entry.lease) }
                 } else if lease.expiryDue == entry.due {
                     precondition(state.isPrimary, "Only the primary may let a lease expire.")
                     precondition(lease.deadline <= now, "A lease must not expire early.")
@@ -144,8 +145,7 @@ extension Lease {
         deadline = .never
         renewedAt = .never
         revocationRetry = nil
-        overdueCheck = .never
-        proposed = nil
+        isOverdue = false
         isRenewedLate = false
         hasProposedCheckpoint = false
         expiryEntry = .never
@@ -214,7 +214,7 @@ extension Lessor.State {
             return nil
         }
         let lease = leases.values[index]
-        if lease.mayHaveEnd || lease.isRenewedLate { primary?.changed.insert(id) }
+        if mayHaveEnd(id, lease) || lease.isRenewedLate { primary?.changed.insert(id) }
         return lease
     }
 
@@ -225,13 +225,6 @@ extension Lessor.State {
         guard let clock, let end = leases[id]?.end, end != Lease.noEnd else { return .max }
         if end >= clock.reading { return max(end - clock.reading, grace) }
         return grace - min(grace, clock.reading - end)
-    }
-
-    /// Has the end of an overdue lease recorded, and checks later that this has happened.
-    fileprivate mutating func noteOverdue(_ id: Int64, now: Instant) {
-        let isNeeded = needsEarlierEnd(leases[id]!)
-        if isNeeded { primary?.changed.insert(id) }
-        leases[id]!.overdueCheck = isNeeded ? now.advanced(bySeconds: Lessor.retrySeconds) : .never
     }
 
     fileprivate mutating func queueExpiry(of id: Int64) {

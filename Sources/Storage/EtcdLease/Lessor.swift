@@ -60,6 +60,8 @@ package final class Lessor: Sendable {
         var recorded: UInt64 = 0
         /// The leases whose recorded ends it has yet to set or to remove.
         var changed: Set<Int64> = []
+        /// By lease, the earliest end in records that are not applied yet, and the last one's time.
+        var proposed: [Int64: (end: UInt64, at: UInt64)] = [:]
         /// The renewals since the last batch that have got a record of their own.
         var singleRecords = 0
         /// The shortest TTL of the leases that have had an end since none had one, in nanoseconds.

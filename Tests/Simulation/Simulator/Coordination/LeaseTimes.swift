@@ -13,7 +13,8 @@ extension Simulation {
     private static let second: UInt64 = 1_000_000_000
     /// The overlap of two leaders and the grace, which a lease gets once.
     private static let allowance = 5 * second
-    /// What a term may lose because the last record of its leader was not committed.
+    /// What a term may lose because the last record of its leader was not committed. It also loses
+    /// the time since that record.
     private static let allowancePerTerm = second / 2
 
     /// Grants leases to a healthy cluster, and replaces its leader until they have ended. One is
@@ -36,10 +37,11 @@ extension Simulation {
             let length = Self.second / 2 + random.next(upperBound: termMax)
             let led = try lead(for: length)
             if cluster.checkers.oracle.model.leases[leases[0]] != nil {
-                guard led < left + Self.allowancePerTerm else {
+                left += Self.allowancePerTerm + min(Self.second, led / 16)
+                guard led < left else {
                     throw Violation(description: "lease 1 of \(ttl) s outlasts twice its TTL")
                 }
-                left = left + Self.allowancePerTerm - led
+                left -= led
                 cluster.occurrences[.leaderChangeOfLease] += 1
             }
             try replaceLeader(renewing: unrenewed.popFirst())

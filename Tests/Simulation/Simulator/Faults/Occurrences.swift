@@ -34,7 +34,7 @@ package enum Occurrence: String, Sendable, CaseIterable {
     case forwardedLeaseRequest = "forwarded lease requests"
     case leaseRequestBeforeApply = "forwarded lease requests that waited for the applied index"
     case leaseRequestToDeposedLeader = "lease requests to a leader that was deposed in a pause"
-    case leaderChangeOfLease = "changes of the leader in the last TTL of a lease"
+    case leaderChangeOfLease = "changes of the leader while a lease ran out"
     case peerHash = "hashes for a corruption check"
     case comparedCompaction = "compactions that all members have compared"
     case gracefulStop = "graceful stops"
