@@ -133,7 +133,7 @@ package final class Replica: Sendable {
         var sensors = ConsensusRole.Sensors()
         sensors.link = { peers?.link(to: $0) }
         sensors.applyNanoseconds = applyNanoseconds
-        sensors.openingEntry = { self.openingEntry() }
+        sensors.openingEntry = { self.openingEntry(of: $0) }
         let electionTicks = Int(
             configuration.electionMilliseconds / configuration.heartbeatMilliseconds)
         var raft = RaftConfiguration(
@@ -162,10 +162,11 @@ package final class Replica: Sendable {
     }
 
     /// Returns the entry that gives all leases a recorded end when this member becomes the leader.
-    private func openingEntry() -> Bytes? {
+    private func openingEntry(of term: Term) -> Bytes? {
         // As after an early election (Ordering.md, *early elections extend leases*).
         let overlap = 2 * configuration.electionMilliseconds
-        guard let record = v3.lessor.openingRecord(overlapMilliseconds: overlap) else { return nil }
+        let record = v3.lessor.openingRecord(term: term.rawValue, overlapMilliseconds: overlap)
+        guard let record else { return nil }
         var data: [UInt8] = []
         InternalRaftRequest(header: RequestHeader(id: ids.next()), kind: record.request)
             .encode(into: &data)

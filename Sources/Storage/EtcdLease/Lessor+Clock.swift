@@ -47,12 +47,14 @@ extension Lessor {
 
     // MARK: records to propose
 
-    /// Returns the record that a new leader appends with its first entry; `nil` without leases.
+    /// Returns the record that this member appends with its first entry if it wins the term; `nil`
+    /// without leases.
     ///
     /// - Parameter overlapMilliseconds: how long the former leader may still renew leases.
-    package func openingRecord(overlapMilliseconds: UInt64) -> LeaseTimeRecord? {
+    package func openingRecord(term: UInt64, overlapMilliseconds: UInt64) -> LeaseTimeRecord? {
         state.withLock { state in
             if state.leases.isEmpty { return nil }
+            state.openedTerm = term
             var record = LeaseTimeRecord()
             record.resets = state.clock == nil
             record.overlap = max(1, overlapMilliseconds * 1_000_000)
@@ -73,7 +75,7 @@ extension Lessor {
             let time = now.nanoseconds(since: primary.since)
             if state.endCount == 0 { state.primary?.shortestTTL = .max }
             let isTimeDue = time >= primary.recorded + primary.recordInterval
-            let needsTime = state.isClockKept ? state.endCount > 0 : !state.leases.isEmpty
+            let needsTime = state.clock != nil && state.endCount > 0
             guard !ends.isEmpty || (needsTime && isTimeDue) else { return nil }
             return state.makeRecord(ends, now: now)
         }
@@ -89,15 +91,15 @@ extension Lessor.Primary {
 }
 
 extension Lessor.State {
-    /// Whether the log shows that the leader of the current term maintains the recorded ends.
-    var isClockKept: Bool { clock?.isKept == true && clock?.term == primary?.term }
-
     /// Whether the primary may promise that the lease lasts until `instant`, because no successor
     /// would end it earlier.
     func logAllows(_ id: Int64, _ lease: Lease, until instant: Instant) -> Bool {
-        guard let clock, let primary, isClockKept else { return false }
+        // The opening record may still be on its way, with an end for this lease.
+        guard let primary, clock?.isKept == true || primary.term != openedTerm else { return false }
         let time = instant.nanoseconds(since: primary.since)
-        return clock.reading(at: time) <= lease.end && time <= primary.proposed[id]?.end ?? .max
+        // Without a clock, the first record of this term removes all ends, or else the next term.
+        return clock?.reading(at: time) ?? 0 <= lease.end
+            && time <= primary.proposed[id]?.end ?? .max
     }
 
     /// Whether an end of the lease has been applied or proposed.

@@ -74,6 +74,8 @@ package final class Lessor: Sendable {
         var clock: LeaseClock?
         /// The number of leases with a recorded end.
         var endCount = 0
+        /// The last term for which this member has made an opening record.
+        var openedTerm: UInt64?
         var primary: Primary?
         /// On the primary: one valid entry for each lease, not later than its `expiryDue`.
         var expiries = DeadlineQueue()
@@ -199,7 +201,7 @@ package final class Lessor: Sendable {
         }
         if let problem { throw problem }
         state.withLock { state in
-            state = State()
+            state = State(openedTerm: state.openedTerm)
             (state.leases, state.clock) = (leases, clock)
             state.endCount = leases.values.count { $0.end != Lease.noEnd }
         }

@@ -29,14 +29,14 @@ private final class Pair {
         for member in members { member.lessor.apply(record, term: term, backend: member.backend) }
     }
 
-    /// - Parameter runsEtcd: whether the new leader makes no records.
-    func changeLeader(after pause: Int = 0, runsEtcd: Bool = false) {
+    /// - Parameter recordsNothing: whether the term stays without a record, as with etcd.
+    func changeLeader(after pause: Int = 0, recordsNothing: Bool = false) {
         leader.demote()
         tenths += 10 * pause
         term += 1
-        let opening = leader.openingRecord(overlapMilliseconds: 2_000)
+        let opening = leader.openingRecord(term: term, overlapMilliseconds: 2_000)
         for member in members { member.lessor.beginTerm(term, backend: member.backend) }
-        if runsEtcd { return }
+        if recordsNothing { return }
         if let opening { apply(opening) }
         leader.promote(term: term, extendMilliseconds: 1_000, now: now)
     }
@@ -116,7 +116,7 @@ struct LeaseClockTests {
     @Test("a lease that is renewed in time needs no record", arguments: [20, 30] as [Double])
     func healthy(interval: Double) {
         for _ in 0..<20 { #expect(!pair.run(seconds: interval) && pair.renew() == nil) }
-        #expect(pair.records.count == 1)
+        #expect(pair.records.isEmpty)
     }
 
     @Test("after a change of the leader, a usual renewal does not wait for the log")
@@ -196,7 +196,7 @@ struct LeaseClockTests {
     @Test("a leader that runs etcd may have renewed every lease")
     func afterEtcd() {
         pair.age()
-        pair.changeLeader(runsEtcd: true)
+        pair.changeLeader(recordsNothing: true)
         pair.changeLeader()
         #expect(!pair.run(seconds: 60))
     }
@@ -217,6 +217,13 @@ struct LeaseClockTests {
         #expect(pair.renew() == nil)
         pair.changeLeader()
         #expect(!pair.run(seconds: 60))
+    }
+
+    @Test("no renewal is confirmed while the opening record is on its way")
+    func beforeOpening() {
+        pair.changeLeader(recordsNothing: true)
+        pair.leader.promote(term: pair.term, extendMilliseconds: 1_000, now: pair.now)
+        #expect(pair.renew() != nil)
     }
 
     @Test("a primary of an earlier term renews nothing")

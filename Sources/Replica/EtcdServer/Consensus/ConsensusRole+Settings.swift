@@ -11,8 +11,8 @@ extension ConsensusRole {
         package var link: @Sendable (MemberID) -> PeerLink? = { _ in nil }
         /// The processor time that the apply role has used, in nanoseconds.
         package var applyNanoseconds: @Sendable () -> UInt64 = { 0 }
-        /// The entry that this member should add to the first one of its next term, if any.
-        package var openingEntry: @Sendable () -> Bytes? = { nil }
+        /// The entry that this member should add to the first one of a term that it wins, if any.
+        package var openingEntry: @Sendable (Term) -> Bytes? = { _ in nil }
 
         package init() {}
     }

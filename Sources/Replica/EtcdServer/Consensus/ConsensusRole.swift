@@ -440,7 +440,7 @@ package struct ConsensusRole: Role, ~Copyable {
         eventLog.write(event)
         switch event {
         case .startedElection, .leaderLost: status.publishLeaderLost(at: nextTick)
-        case .becameCandidate: node.setOpeningEntry(sensors.openingEntry())
+        case .becameCandidate(let term): node.setOpeningEntry(sensors.openingEntry(term))
         case .startedEarlyElection(let term): status.publish(earlyElection: term)
         case .conflictingLeader(_, let term): status.publish(conflictingTerm: term)
         case .lostEntries(let committed, let last):

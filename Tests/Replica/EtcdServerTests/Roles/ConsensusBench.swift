@@ -42,7 +42,7 @@ final class ConsensusBench {
         sensors.applyNanoseconds = { [surroundings] in
             surroundings.applyNanoseconds.load(ordering: .relaxed)
         }
-        sensors.openingEntry = { opening }
+        sensors.openingEntry = { _ in opening }
         let confState = ConfState(voters: voters, learners: learners)
         let node = RawNode(
             configuration: RaftConfiguration(id: 1, preVote: false),
