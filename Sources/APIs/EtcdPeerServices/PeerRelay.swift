@@ -32,16 +32,17 @@ package struct PeerRelay: QueryRelay, PromotionRelay, PeerStatusSource {
 
     package func send(_ query: PeerQuery, on loop: any EventLoop) -> EventLoopFuture<PeerResponse> {
         switch query {
-        case .lease(.renew(let id), let leader, let timeout):
+        case .lease(.renew(let id), let leader, let patience):
             client.keepAlive(
-                id, at: leader, on: loop, timeout: .milliseconds(Int64(clamping: timeout))
+                id, at: leader, on: loop, timeout: limit,
+                patience: .milliseconds(Int64(clamping: patience))
             )
             .map { .lease(LeaseTimeToLiveResponse(id: id, ttl: $0)) }
             .recover { .failed(ServerError(relayed: $0)) }
-        case .lease(.timeToLive(let id, let withKeys), let leader, let timeout):
+        case .lease(.timeToLive(let id, let withKeys), let leader, let patience):
             client.timeToLive(
                 id, withKeys: withKeys, at: leader, on: loop,
-                timeout: .milliseconds(Int64(clamping: timeout))
+                timeout: limit, patience: .milliseconds(Int64(clamping: patience))
             )
             .map { .lease($0) }.recover { .failed(ServerError(relayed: $0)) }
         case .hash(let member, let request, let timeout):

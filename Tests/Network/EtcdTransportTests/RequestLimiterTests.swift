@@ -18,7 +18,7 @@ struct RequestLimiterTests {
         #expect(started == 16)
         limiter.leave(for: ["a"])
         #expect(started == 17)
-        loop.advanceTime(by: .milliseconds(20))
+        loop.advanceTime(by: RequestLimiter.patience)
         #expect(started == 97)
     }
 

@@ -44,11 +44,15 @@ package final class PeerServiceClient: Sendable {
     // MARK: Requests
 
     /// Renews a lease. Returns its new time to live in seconds.
+    ///
+    /// - Parameter patience: the limit of each exchange, without the wait for its turn.
     package func keepAlive(
-        _ lease: Int64, at urls: [String], on loop: any EventLoop, timeout: TimeAmount
+        _ lease: Int64, at urls: [String], on loop: any EventLoop, timeout: TimeAmount,
+        patience: TimeAmount? = nil
     ) -> EventLoopFuture<Int64> {
-        let query = PeerServiceRequest(
+        var query = PeerServiceRequest(
             "POST", "/leases", "application/protobuf", body: LeaseKeepAliveRequest(id: lease))
+        query.patience = patience
         return send(query, at: urls, on: loop, timeout: timeout) {
             (response) throws(PeerServiceError) in
             let message: LeaseKeepAliveResponse = try PeerServiceResponse.lease(response)
@@ -58,14 +62,17 @@ package final class PeerServiceClient: Sendable {
     }
 
     /// Returns the remaining time of a lease, and its keys if requested.
+    ///
+    /// - Parameter patience: as for `keepAlive`.
     package func timeToLive(
         _ lease: Int64, withKeys: Bool, at urls: [String], on loop: any EventLoop,
-        timeout: TimeAmount
+        timeout: TimeAmount, patience: TimeAmount? = nil
     ) -> EventLoopFuture<LeaseTimeToLiveResponse> {
         let request = LeaseTimeToLiveRequest(id: lease, keys: withKeys)
-        let query = PeerServiceRequest(
+        var query = PeerServiceRequest(
             "POST", "/leases/internal", "application/protobuf",
             body: LeaseInternalRequest(request: request), maximumResponse: 64 << 20)
+        query.patience = patience
         return send(query, at: urls, on: loop, timeout: timeout) {
             (response) throws(PeerServiceError) in
             let message: LeaseInternalResponse = try PeerServiceResponse.lease(response)
@@ -174,6 +181,8 @@ struct PeerServiceRequest: Sendable {
     var headers: HTTPHeaders = [:]
     var body = ByteBuffer()
     var isRepeatable = true
+    /// The limit of each exchange; `nil` for its share of the timeout.
+    var patience: TimeAmount?
     let maximumResponse: Int
 
     init(_ method: String, _ target: String) {
@@ -236,7 +245,7 @@ private final class ServiceAttempts<Value: Sendable> {
         let share = TimeAmount.nanoseconds(left.nanoseconds / Int64(urls.count))
         urls.removeFirst()
         client.execute(
-            query.request(to: url), on: loop, timeout: share,
+            query.request(to: url), on: loop, timeout: min(share, query.patience ?? share),
             maximumBody: query.maximumResponse
         ).assumeIsolated().whenComplete { result in
             switch result {

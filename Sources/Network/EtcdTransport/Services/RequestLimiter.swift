@@ -11,8 +11,9 @@ import RuntimeCore
 final class RequestLimiter {
     /// The requests that run without a wait.
     static let promptMax = 16
-    /// A request that has waited for this time gets another connection.
-    static let patience = TimeAmount.milliseconds(20)
+    /// A request that has waited for this time gets another connection. Shorter waits are usual on
+    /// busy machines, where more connections would only take memory.
+    static let patience = TimeAmount.milliseconds(250)
     /// The requests of all loops to one member, whose peer port has a limit of connections, too.
     static let runningMax = 192
     /// For clients that renew leases through a follower. With more than this the leader is

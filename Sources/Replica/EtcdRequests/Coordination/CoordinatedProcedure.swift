@@ -52,7 +52,8 @@ package enum ReplicaQuery: Sendable {
 /// A request to the peer port of another member (Protocol/peer-and-disk.md 2). It always gets one
 /// response, `.failed` at the latest after its timeout.
 package enum PeerQuery: Sendable {
-    /// `leader` contains the leader's peer URLs.
+    /// `leader` contains the leader's peer URLs. The timeout counts from the sending, before
+    /// which the request may wait for its turn.
     case lease(LeaseQuery.Request, leader: [String], timeoutMilliseconds: UInt64)
     case hash(of: Member, HashKVRequest, timeoutMilliseconds: UInt64)
     case version(of: Member, timeoutMilliseconds: UInt64)

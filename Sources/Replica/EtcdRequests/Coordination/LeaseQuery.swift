@@ -46,8 +46,10 @@ package struct LeaseQuery: CoordinatedProcedure {
         case pausing
     }
 
-    /// The pause between attempts, as in etcd. A forwarded request looks for a new leader as often.
+    /// The pause between attempts, as in etcd.
     private static let retryMilliseconds: UInt64 = 50
+    /// How soon a forwarded request goes to a new leader if the old one does not respond.
+    private static let leaderCheckMilliseconds: UInt64 = 100
     /// How often a renewal that waits for the log extends its lease.
     private static let extensionMilliseconds: UInt64 = 500
     /// How long a peer waits for the applied index, and again for a barrier. A stalled leader may
@@ -125,7 +127,7 @@ package struct LeaseQuery: CoordinatedProcedure {
             return attempt(now)
         case .catchingUp: return .finish(.failure(.timeoutWaitingForApply))
         case .forwarded(let leader) where leader == handler.cluster.leaderURLs:
-            nextCheck = now.advanced(byMilliseconds: Self.retryMilliseconds)
+            nextCheck = now.advanced(byMilliseconds: Self.leaderCheckMilliseconds)
             return .wait
         case .forwarded, .pausing: return attempt(now)
         // A timeout confirms nothing.
@@ -209,7 +211,7 @@ package struct LeaseQuery: CoordinatedProcedure {
 
     private mutating func forward(to leader: [String], _ now: Instant) -> CoordinatorStep<Outcome> {
         phase = .forwarded(leader: leader)
-        nextCheck = now.advanced(byMilliseconds: Self.retryMilliseconds)
+        nextCheck = now.advanced(byMilliseconds: Self.leaderCheckMilliseconds)
         if silent?.leader != leader { silent = (leader, now) }
         // An idle connection may have died unnoticed, so the first attempt is short. A list of keys
         // may take long.

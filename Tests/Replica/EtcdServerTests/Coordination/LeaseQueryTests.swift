@@ -257,7 +257,7 @@ struct LeaseQueryTests {
         let bench = start(.renew(5))
         bench.advance(milliseconds: 1_000)
         fixture.follow(3)
-        bench.advance(milliseconds: 50)
+        bench.advance(milliseconds: 100)
         // The failure of the first attempt does not start a third.
         bench.run(.response(.failed(.timeout), number: bench.sent[0].number))
         bench.advance(milliseconds: 1_000)
