@@ -33,12 +33,9 @@ package struct PeerRelay: QueryRelay, PromotionRelay, PeerStatusSource {
     package func send(_ query: PeerQuery, on loop: any EventLoop) -> EventLoopFuture<PeerResponse> {
         switch query {
         case .lease(.renew(let id), let leader, let patience):
-            client.keepAlive(
-                id, at: leader, on: loop, timeout: limit,
-                patience: .milliseconds(Int64(clamping: patience))
-            )
-            .map { .lease(LeaseTimeToLiveResponse(id: id, ttl: $0)) }
-            .recover { .failed(ServerError(relayed: $0)) }
+            renew(id, at: leader, on: loop, patience: .milliseconds(Int64(clamping: patience)))
+                .map { .lease(LeaseTimeToLiveResponse(id: id, ttl: $0)) }
+                .recover { .failed(ServerError(relayed: $0)) }
         case .lease(.timeToLive(let id, let withKeys), let leader, let patience):
             client.timeToLive(
                 id, withKeys: withKeys, at: leader, on: loop,
@@ -61,6 +58,17 @@ package struct PeerRelay: QueryRelay, PromotionRelay, PeerStatusSource {
                 return .version(versions.server)
             }
         }
+    }
+
+    /// Only a short attempt joins a batch, so that a slow renewal does not delay others for long.
+    private func renew(
+        _ id: Int64, at leader: [String], on loop: any EventLoop, patience: TimeAmount
+    )
+        -> EventLoopFuture<Int64>
+    {
+        patience < limit
+            ? client.keepAliveInBatch(id, at: leader, on: loop, timeout: limit, patience: patience)
+            : client.keepAlive(id, at: leader, on: loop, timeout: limit)
     }
 
     package func promote(

@@ -95,3 +95,17 @@ def test_renewal_at_etcd_outweighs_a_recorded_end(closing):
             assert stream.next().TTL == 12
         move_leader(cluster, first)
         assert remaining(first, lease) > 8
+
+
+@pytest.mark.release("3.5")
+@pytest.mark.skipif(not v3_reference.HAVE35, reason=v3_reference.WHY35)
+def test_renewals_of_one_stream_reach_either_leader(closing):
+    programs = [v3_reference.ETCD35, harness.OURS, harness.OURS]
+    with contextlib.closing(harness.Cluster(binaries=programs)) as cluster:
+        *leaders, follower = cluster.start().members
+        client = closing(Client(follower.client))
+        leases = [client.grant(600).ID, 7] * 150
+        for leader in leaders:
+            move_leader(cluster, leader)
+            with client.stream("LeaseKeepAlive", [{"ID": lease} for lease in leases]) as stream:
+                assert [stream.next().TTL for _ in leases] == [600, 0] * 150

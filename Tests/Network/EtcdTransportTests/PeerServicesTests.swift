@@ -50,6 +50,10 @@ private let members =
 private let responses: [ServiceResponse] = [
     ServiceResponse(
         path: "/leases", body: lease(1), status: 200, type: protobuf, response: [16, 1, 24, 60]),
+    ServiceResponse(
+        path: "/leases/renewals", body: [10, 2, 16, 1, 10, 2, 16, 100], status: 200, type: protobuf,
+        response: [10, 4, 16, 1, 24, 60, 10, 2, 16, 100]),
+    rejected("/leases/renewals", 400, "error unmarshalling request"),
     rejected("/leases", body: lease(100), 404, "lease not found"),
     rejected("/leases", body: lease(101), 408, behind),
     rejected("/leases", body: lease(102), 400, "not a primary lessor"),
@@ -300,6 +304,23 @@ struct PeerServiceClientTests {
             #expect(await peerFailure(leader.keepAlive(1)) == .timeout)
         }
         try await silent.close().get()
+    }
+
+    @Test("each renewal of a batch has its own outcome")
+    func batch() async throws {
+        try await withLeader { leader in
+            let futures = try await leader.loop.submit {
+                ([1, 100, 101] as [Int64]).map {
+                    leader.client.keepAliveInBatch(
+                        $0, at: leader.urls, on: leader.loop, timeout: leader.time,
+                        patience: leader.time)
+                }
+            }.get()
+            #expect(try await futures[0].get() == 60)
+            #expect(await peerFailure(futures[1]) == .leaseNotFound)
+            // A single request would report `notCaughtUp`.
+            #expect(await peerFailure(futures[2]) == .notPrimary)
+        }
     }
 
     @Test("concurrent renewals share a limited number of connections, and all complete")

@@ -108,7 +108,7 @@ private final class KeepAliveStream: RequestStreamHandler {
     }
 
     /// Beyond this number, further requests of the client wait.
-    private static let renewalsMax = 64
+    private static let renewalsMax = 128
 
     private let call: ServerCall<LeaseKeepAliveResponse>
     private let handler: RequestHandler

@@ -9,6 +9,7 @@ import NIOCore
 import NIOHTTP1
 import Raft
 import RuntimeCore
+import Synchronization
 
 extension PeerHTTPHandler {
     /// The maximum length of a service request (etcd's value).
@@ -30,6 +31,7 @@ extension PeerHTTPHandler {
         case .hashKV: hashKV(head, body, services, reply)
         case .status: reply.protobuf(services.status())
         case .leaseRenewal: renewLease(body, services, reply)
+        case .leaseRenewals: renewLeases(body, services, reply)
         case .leaseTimeToLive: leaseTimeToLive(body, services, reply)
         case .downgradeEnabled: downgradeEnabled(services, reply)
         default: reply.notFound()
@@ -51,6 +53,29 @@ extension PeerHTTPHandler {
                     reply.protobuf(LeaseKeepAliveResponse(id: request.id, ttl: ttl))
                 case .failure(let error): reply.leaseError(error, otherwise: 400)
                 }
+            }
+        }
+    }
+
+    private func renewLeases(_ body: ByteBuffer, _ services: any PeerServices, _ reply: PeerReply) {
+        guard let body = readable(body, reply) else { return }
+        guard let batch = try? RenewalBatch(decoding: body),
+            (1...RenewalBatch.countMax).contains(batch.renewals.count)
+        else { return reply.bareError(400, "error unmarshalling request") }
+        let reply = reply.crossThread
+        let progress = Mutex((response: batch, missing: batch.renewals.count))
+        for (place, renewal) in batch.renewals.enumerated() {
+            services.renewLease(renewal.id) { result in
+                let complete = progress.withLock { progress -> RenewalBatch? in
+                    switch result {
+                    case .success(let ttl): progress.response.renewals[place].ttl = ttl
+                    case .failure(.leaseNotFound): progress.response.renewals[place].ttl = 0
+                    case .failure: progress.response.renewals[place].ttl = -1
+                    }
+                    progress.missing -= 1
+                    return progress.missing == 0 ? progress.response : nil
+                }
+                if let complete { reply.write { $0.protobuf(complete) } }
             }
         }
     }

@@ -12,6 +12,7 @@ enum PeerPath: Equatable {
     case hashKV
     case status
     case leaseRenewal
+    case leaseRenewals
     case leaseTimeToLive
     case version
     case downgradeEnabled
@@ -25,8 +26,9 @@ enum PeerPath: Equatable {
         case "/raft/probing": self = .probing
         case "/members": self = .members
         case "/members/hashkv": self = .hashKV
-        // Not in etcd.
+        // The next two are not in etcd.
         case "/members/status": self = .status
+        case "/leases/renewals": self = .leaseRenewals
         case "/leases": self = .leaseRenewal
         case "/leases/internal": self = .leaseTimeToLive
         case "/version": self = .version
@@ -46,7 +48,7 @@ enum PeerPath: Equatable {
     /// The only allowed method, or `nil` if all are allowed.
     var method: String? {
         switch self {
-        case .message, .snapshot, .promote, .leaseRenewal, .leaseTimeToLive: "POST"
+        case .message, .snapshot, .promote, .leaseRenewal, .leaseRenewals, .leaseTimeToLive: "POST"
         case .stream, .members, .hashKV, .status, .version, .downgradeEnabled:
             "GET"
         case .probing, .unknown: nil

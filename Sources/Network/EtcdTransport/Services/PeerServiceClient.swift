@@ -20,6 +20,7 @@ package final class PeerServiceClient: Sendable {
     private let clusterIDText: String
     private let history: @Sendable () -> HistoryID
     private let limiters: [ObjectIdentifier: NIOLoopBoundBox<RequestLimiter>]
+    private let batches: [ObjectIdentifier: NIOLoopBoundBox<PendingRenewals>]
 
     /// - Parameters:
     ///   - history: that of this member. Hashes of other histories are rejected.
@@ -39,6 +40,11 @@ package final class PeerServiceClient: Sendable {
                         RequestLimiter(loop: loop, loopCount: loops.count), eventLoop: loop)
                 )
             }, uniquingKeysWith: { first, _ in first })
+        batches = Dictionary(
+            loops.map {
+                (ObjectIdentifier($0), .makeBoxSendingValue(PendingRenewals(), eventLoop: $0))
+            },
+            uniquingKeysWith: { first, _ in first })
     }
 
     // MARK: Requests
@@ -58,6 +64,61 @@ package final class PeerServiceClient: Sendable {
             let message: LeaseKeepAliveResponse = try PeerServiceResponse.lease(response)
             guard message.id == lease else { throw .failed("lease: renew id mismatch") }
             return message.ttl
+        }
+    }
+
+    /// Like `keepAlive`, but shares one request with the other renewals that the loop has at hand,
+    /// and so waits for the slowest of them. Call it on `loop`.
+    package func keepAliveInBatch(
+        _ lease: Int64, at urls: [String], on loop: any EventLoop, timeout: TimeAmount,
+        patience: TimeAmount
+    ) -> EventLoopFuture<Int64> {
+        guard let pending = batches[ObjectIdentifier(loop)]?.value,
+            pending.refusal.map({ $0.leader != urls || $0.until < loop.now }) ?? true,
+            pending.waiting[urls]?.count ?? 0 < RenewalBatch.countMax
+        else { return keepAlive(lease, at: urls, on: loop, timeout: timeout, patience: patience) }
+        if pending.waiting[urls] == nil {
+            loop.assumeIsolated().execute {
+                self.sendBatch(
+                    of: pending, at: urls, on: loop, timeout: timeout, patience: patience)
+            }
+        }
+        let promise = loop.makePromise(of: Int64.self)
+        pending.waiting[urls, default: []].append((lease, promise))
+        return promise.futureResult
+    }
+
+    private func sendBatch(
+        of pending: PendingRenewals, at urls: [String], on loop: any EventLoop, timeout: TimeAmount,
+        patience: TimeAmount
+    ) {
+        let renewals = pending.waiting.removeValue(forKey: urls) ?? []
+        func sendSingly() {
+            for (lease, promise) in renewals {
+                keepAlive(lease, at: urls, on: loop, timeout: timeout, patience: patience)
+                    .cascade(to: promise)
+            }
+        }
+        guard renewals.count > 1 else { return sendSingly() }
+        let batch = RenewalBatch(renewals: renewals.map { LeaseKeepAliveResponse(id: $0.lease) })
+        var query = PeerServiceRequest(
+            "POST", "/leases/renewals", "application/protobuf", body: batch)
+        query.patience = patience
+        send(query, at: urls, on: loop, timeout: timeout) { response -> RenewalBatch? in
+            try? PeerServiceResponse.lease(response) as RenewalBatch
+        }.assumeIsolated().whenComplete { result in
+            switch result {
+            case .failure(let error): for renewal in renewals { renewal.promise.fail(error) }
+            case .success(let response?) where response.renewals.map(\.id) == renewals.map(\.lease):
+                for (renewal, outcome) in zip(renewals, response.renewals) {
+                    let error: PeerServiceError = outcome.ttl == 0 ? .leaseNotFound : .notPrimary
+                    renewal.promise.completeWith(
+                        outcome.ttl > 0 ? .success(outcome.ttl) : .failure(error))
+                }
+            case .success:
+                pending.refusal = (urls, loop.now + PendingRenewals.refusalLife)
+                sendSingly()
+            }
         }
     }
 
