@@ -91,7 +91,7 @@ def test_renewal_at_etcd_outweighs_a_recorded_end(closing):
             eventually(lambda: remaining(etcd, lease) < 4, PATIENCE, "an overdue lease")
             move_leader(cluster, member)
         move_leader(cluster, etcd)
-        with client.stream("LeaseKeepAlive", [{"ID": lease}]) as stream:
+        with client.stream("LeaseKeepAlive", {"ID": lease}) as stream:
             assert stream.next().TTL == 12
         move_leader(cluster, first)
         assert remaining(first, lease) > 8
@@ -107,5 +107,5 @@ def test_renewals_of_one_stream_reach_either_leader(closing):
         leases = [client.grant(600).ID, 7] * 150
         for leader in leaders:
             move_leader(cluster, leader)
-            with client.stream("LeaseKeepAlive", [{"ID": lease} for lease in leases]) as stream:
+            with client.stream("LeaseKeepAlive", *({"ID": lease} for lease in leases)) as stream:
                 assert [stream.next().TTL for _ in leases] == [600, 0] * 150
