@@ -19,7 +19,11 @@ def patient_cluster(closing):
     cluster = closing(fault_tools.cluster_of(3)).start()
     for member in sorted(cluster.members, key=harness.Member.is_leader):
         member.terminate()
+        earlier = len(member.log())
         member.start(extra=["--election-timeout=50000"]).wait_ready()
+        # A member serves before its peers have dialled it again, and posts its messages until then.
+        for side in ("stream-reader-type", "stream-writer-type"):
+            harness.eventually(lambda: member.log()[earlier:].count(side) >= 4, 30, "two streams with each peer")
     return cluster
 
 
