@@ -1,61 +1,19 @@
 """The console in a browser: what it shows and changes, who sees it, and that nothing comes from
 other servers."""
 
-import base64
 import contextlib
 import json
 import re
-import shutil
 
 import pytest
 
 import harness
+from console_tools import b64, browser, log_in, member, put, visit  # noqa: F401
 from fault_tools import OF_LOAD
-from headless import Browser, Page
+from headless import Page
 
 PAGE = harness.ROOT / "Sources/APIs/EtcdConsole/Page"
 pytestmark = pytest.mark.skipif(harness.TESTING_REFERENCE, reason="etcd has no console")
-
-
-def b64(text):
-    return base64.b64encode(text if isinstance(text, bytes) else text.encode()).decode()
-
-
-def put(member, key, value):
-    answer = member.gateway("kv/put", key=b64(key), value=b64(value))
-    assert answer.status == 200, answer
-    return int(answer.json()["header"]["revision"])
-
-
-@pytest.fixture(scope="module")
-def browser():
-    if not shutil.which("chromium"):
-        pytest.skip("needs Debian's package chromium")
-    with contextlib.closing(Browser()) as browser:
-        yield browser
-
-
-@pytest.fixture(scope="module")
-def member():
-    with contextlib.closing(harness.single(flags=["--console", "read-write"])) as member:
-        yield member
-
-
-@pytest.fixture
-def visit(browser):
-    """visit(member, place) opens the console. In the end no page may have had a problem, or have sent
-    a request to another server. List it after `start`, so that pages close before their member stops."""
-    pages = []
-
-    def begin(member, place="", **settings):
-        page = Page(browser, f"{member.client}/console/{place}", **settings)
-        pages.append((member, page))
-        return page
-    yield begin
-    for member, page in pages:
-        page.close()
-        assert page.problems == []
-        assert [url for url in page.requests if not url.startswith(member.client + "/")] == []
 
 
 def test_texts():
@@ -252,16 +210,6 @@ def test_v2_keys(visit, member):
     page.click("Save")
     page.wait("document.querySelector('.detail pre')?.textContent == '二'")
     assert member.get("/dir/a").json()["node"]["value"] == "二"
-
-
-def log_in(page, name, password):
-    page.wait("document.querySelector('.login')")
-    page.evaluate(f"""{{
-        const [name, password] = document.querySelectorAll('.login input');
-        name.value = {json.dumps(name)};
-        password.value = {json.dumps(password)};
-        document.querySelector('.login button').click();
-    }}""")
 
 
 def test_login(start, visit):
