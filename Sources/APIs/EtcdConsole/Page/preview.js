@@ -1,0 +1,142 @@
+// The dialog of a restoration or an import: first what would be written, then what was.
+
+import { user } from './api.js';
+import { difference } from './difference.js';
+import { h, number, readable } from './dom.js';
+import { t } from './texts.js';
+import { checkRoom, isUnchanged, write } from './writer.js';
+
+const pageMax = 100;
+
+/** The dialog that has begun to write and was not closed, as `{box, user}`. */
+let unread;
+
+/** Shows that dialog again after an expired login has removed it. */
+export function showUnread() {
+    if (unread?.user !== user() || unread.box.isConnected) return;
+    unread.box.removeAttribute('open');
+    document.body.append(unread.box);
+    unread.box.showModal();
+}
+
+/** A list that makes its rows a page at a time. */
+export function paged(items, row) {
+    const list = h('ul', { class: 'rows' });
+    const more = h('button', { type: 'button', onclick: extend }, t('Show more'));
+    function extend() {
+        list.append(...items.slice(list.childElementCount, list.childElementCount + pageMax).map(row));
+        more.hidden = list.childElementCount === items.length;
+    }
+    extend();
+    return h('div', { class: 'paged' }, list, more);
+}
+
+/** Makes its content when it is first opened. */
+function folded(title, content, isOpen) {
+    const fill = () => { if (box.open && box.childElementCount === 1) box.append(h('div', {}, content())); };
+    const box = h('details', { open: isOpen, ontoggle: fill }, h('summary', {}, title));
+    fill();
+    return box;
+}
+
+const label = ({ key, note }) => [h('span', { class: 'mono' }, readable(key)), note && h('small', {}, note)];
+const plain = item => h('li', {}, label(item));
+const created = item => plain({ ...item, note: readable(item.value.slice(0, 100)) });
+
+function changed(item, index) {
+    const note = item.now.lease === '0' ? undefined : t('It has a lease now, and becomes permanent.');
+    if (item.now.value === item.value) return plain({ ...item, note });
+    return h('li', {}, folded(label({ ...item, note }), () => difference(item.now.value, item.value), index < 3));
+}
+
+const group = (title, items, row = plain, isOpen = true) => items.length > 0
+    && folded(t('{0}: {1}', title, number(items.length)), () => paged(items, row), isOpen);
+
+/** Sorts items by what is to happen. `skip` is the reason why an item must not be written. */
+function sorted(items) {
+    const plan = { create: [], change: [], unchanged: [], skipped: [] };
+    for (const item of items) {
+        if (isUnchanged(item)) plan.unchanged.push(item);
+        else if (item.skip) plan.skipped.push({ key: item.key, note: item.skip });
+        else plan[item.now ? 'change' : 'create'].push(item);
+    }
+    return plan;
+}
+
+function report({ written, overtaken, refused, unknown, left, failure }, { skipped }, total) {
+    const isWhole = written.length === total && !skipped.length;
+    return [
+        h('p', { class: isWhole ? 'note' : 'note warn' },
+            t('Keys written: {0} of {1}.', number(written.length), number(total + skipped.length))),
+        failure && h('p', { class: 'bad' }, failure.message),
+        unknown.length + left.length > 0 && h('p', {}, t('Begin again to see what still differs, and to write that.')),
+        group(t('Not known whether written'), unknown),
+        group(t('Not written, because changed since the preview'), overtaken),
+        group(t('Not written, because refused'), refused),
+        group(t('Not written, because stopped before'), left, plain, false),
+        group(t('Skipped'), skipped),
+        group(t('Written'), written, plain, false),
+    ];
+}
+
+/**
+ * Shows what `prepare(signal)` wants to write, and writes it on request. That returns the `items`, the
+ * `revision` at which it has read the present keys, and perhaps a `warning`.
+ */
+export async function preview(title, verb, prepare, afterWrites) {
+    const stop = new AbortController();
+    let isWriting = false;
+    const content = h('div', { class: 'content' }, h('p', { class: 'soft' }, t('Loading …')));
+    const problem = h('p', { class: 'bad', role: 'alert' });
+    const leave = h('button', { type: 'button', onclick: () => isWriting ? stop.abort() : box.close() }, t('Cancel'));
+    const confirm = h('button', { type: 'button', class: 'primary', hidden: true }, verb);
+    const box = h('dialog', {
+        class: 'preview', 'aria-label': title,
+        onclose() {
+            stop.abort();
+            // The outcome of the writes must be seen.
+            if (isWriting) return box.showModal();
+            unread = undefined;
+            box.remove();
+        },
+    }, h('h2', {}, title), content, problem, h('footer', {}, leave, confirm));
+    const show = (...children) => content.replaceChildren(...children.filter(Boolean));
+
+    async function run(plan, items) {
+        const progress = count => show(h('progress', { max: items.length, value: count }),
+            h('p', { role: 'status' }, t('Writing: {0} of {1} …', number(count), number(items.length))));
+        isWriting = confirm.hidden = true;
+        unread = { box, user: user() };
+        leave.textContent = t('Stop');
+        progress(0);
+        try {
+            show(...report(await write(items, stop.signal, progress), plan, items.length));
+            afterWrites();
+        } catch (failure) {
+            show();
+            problem.textContent = failure.message;
+        }
+        isWriting = false;
+        leave.textContent = t('Close');
+        leave.focus();
+    }
+
+    document.body.append(box);
+    box.showModal();
+    try {
+        const { items, revision, warning } = await prepare(stop.signal);
+        const plan = sorted(items), wanted = [...plan.create, ...plan.change];
+        show(h('p', { class: 'soft' }, t('Compared with revision {0}. No key is deleted.', number(revision))),
+            warning && h('p', { class: 'note warn' }, warning),
+            !wanted.length && h('p', {}, t('There is nothing to write.')),
+            group(t('To change'), plan.change, changed), group(t('To create'), plan.create, created, plan.create.length <= 10),
+            group(t('Skipped'), plan.skipped), group(t('Unchanged'), plan.unchanged, plain, false));
+        if (!wanted.length) return;
+        await checkRoom(wanted);
+        confirm.addEventListener('click', () => run(plan, wanted), { once: true });
+        confirm.hidden = false;
+    } catch (failure) {
+        if (!content.querySelector('details')) show();
+        problem.textContent = failure.message;
+    }
+}
