@@ -7,17 +7,32 @@
 static const unsigned char api_js[] = {
 #embed "../../APIs/EtcdConsole/Page/api.js"
 };
+static const unsigned char changes_js[] = {
+#embed "../../APIs/EtcdConsole/Page/changes.js"
+};
 static const unsigned char console_css[] = {
 #embed "../../APIs/EtcdConsole/Page/console.css"
 };
 static const unsigned char console_js[] = {
 #embed "../../APIs/EtcdConsole/Page/console.js"
 };
+static const unsigned char difference_js[] = {
+#embed "../../APIs/EtcdConsole/Page/difference.js"
+};
 static const unsigned char dom_js[] = {
 #embed "../../APIs/EtcdConsole/Page/dom.js"
 };
+static const unsigned char editor_js[] = {
+#embed "../../APIs/EtcdConsole/Page/editor.js"
+};
 static const unsigned char findings_js[] = {
 #embed "../../APIs/EtcdConsole/Page/findings.js"
+};
+static const unsigned char folder_js[] = {
+#embed "../../APIs/EtcdConsole/Page/folder.js"
+};
+static const unsigned char history_js[] = {
+#embed "../../APIs/EtcdConsole/Page/history.js"
 };
 static const unsigned char icon_svg[] = {
 #embed "../../APIs/EtcdConsole/Page/icon.svg"
@@ -37,31 +52,52 @@ static const unsigned char overview_js[] = {
 static const unsigned char plots_js[] = {
 #embed "../../APIs/EtcdConsole/Page/plots.js"
 };
+static const unsigned char preview_js[] = {
+#embed "../../APIs/EtcdConsole/Page/preview.js"
+};
+static const unsigned char search_js[] = {
+#embed "../../APIs/EtcdConsole/Page/search.js"
+};
 static const unsigned char stores_js[] = {
 #embed "../../APIs/EtcdConsole/Page/stores.js"
 };
 static const unsigned char texts_js[] = {
 #embed "../../APIs/EtcdConsole/Page/texts.js"
 };
+static const unsigned char transfer_js[] = {
+#embed "../../APIs/EtcdConsole/Page/transfer.js"
+};
 static const unsigned char value_js[] = {
 #embed "../../APIs/EtcdConsole/Page/value.js"
+};
+static const unsigned char writer_js[] = {
+#embed "../../APIs/EtcdConsole/Page/writer.js"
 };
 
 static const struct console_file files[] = {
     {"api.js", api_js, sizeof api_js},
+    {"changes.js", changes_js, sizeof changes_js},
     {"console.css", console_css, sizeof console_css},
     {"console.js", console_js, sizeof console_js},
+    {"difference.js", difference_js, sizeof difference_js},
     {"dom.js", dom_js, sizeof dom_js},
+    {"editor.js", editor_js, sizeof editor_js},
     {"findings.js", findings_js, sizeof findings_js},
+    {"folder.js", folder_js, sizeof folder_js},
+    {"history.js", history_js, sizeof history_js},
     {"icon.svg", icon_svg, sizeof icon_svg},
     {"index.html", index_html, sizeof index_html},
     {"keys.js", keys_js, sizeof keys_js},
     {"leases.js", leases_js, sizeof leases_js},
     {"overview.js", overview_js, sizeof overview_js},
     {"plots.js", plots_js, sizeof plots_js},
+    {"preview.js", preview_js, sizeof preview_js},
+    {"search.js", search_js, sizeof search_js},
     {"stores.js", stores_js, sizeof stores_js},
     {"texts.js", texts_js, sizeof texts_js},
+    {"transfer.js", transfer_js, sizeof transfer_js},
     {"value.js", value_js, sizeof value_js},
+    {"writer.js", writer_js, sizeof writer_js},
 };
 
 const struct console_file *console_files(size_t *count) {

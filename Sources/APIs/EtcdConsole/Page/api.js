@@ -23,10 +23,37 @@ export const escape = bytes => bytes.replace(/[^\w\-.~/]/g, byte =>
 export const unescape = text => text.replace(/%(..)/g, (_, digits) =>
     String.fromCharCode(parseInt(digits, 16)));
 
+/** `status` is that of HTTP, and 0 if there was no response. */
 export class Failure extends Error {
     constructor(message, status) {
         super(message);
         this.status = status;
+    }
+}
+
+/** A member gives up after seven seconds. A large body may take longer. */
+const responseMilliseconds = 12_000, bodyMilliseconds = 60_000;
+
+/** Fetches a whole response in time, or with `isStream` its beginning. */
+async function request(url, credentials, { signal, isStream, ...options } = {}) {
+    // Pages of other origins cannot send this field. It works behind any reverse proxy.
+    const headers = { 'X-Etcd-Console': '1', ...(credentials && { Authorization: credentials }) };
+    const own = new AbortController(), abort = () => own.abort();
+    signal?.throwIfAborted();
+    signal?.addEventListener('abort', abort);
+    let timer = setTimeout(abort, responseMilliseconds);
+    try {
+        const response = await fetch(url, { cache: 'no-store', headers, ...options, signal: own.signal });
+        if (isStream) return response;
+        clearTimeout(timer);
+        timer = setTimeout(abort, bodyMilliseconds);
+        await response.clone().arrayBuffer();
+        return response;
+    } catch {
+        signal?.throwIfAborted();
+        throw new Failure(t('The member does not respond.'), 0);
+    } finally {
+        clearTimeout(timer);
     }
 }
 
@@ -38,11 +65,9 @@ export function logOut() {
 }
 
 /** Responds to a request; fails with the member's own text. */
-async function send(path, credentials, options = {}) {
-    // Pages of other origins cannot send this field. It works behind any reverse proxy.
-    const headers = { 'X-Etcd-Console': '1', ...(credentials && { Authorization: credentials }) };
+async function send(path, credentials, options) {
     // Relative, so that a proxy can serve the member below a path of its own.
-    const response = await fetch('../' + path, { cache: 'no-store', headers, ...options });
+    const response = await request('../' + path, credentials, options);
     if (response.ok) return response;
     const text = await response.text();
     let body = {};
@@ -51,18 +76,26 @@ async function send(path, credentials, options = {}) {
         throw new Failure(t('The JSON API is off (--enable-grpc-gateway).'));
     }
     const cause = body.cause ? `: ${body.cause}` : '';
-    throw new Failure((body.message ?? text.trim()) + cause, response.status);
+    throw new Failure((body.message ?? (text.trim() || `HTTP ${response.status}`)) + cause, response.status);
 }
 
 export const metrics = async () => (await send('metrics')).text();
 
+/** Why the member cannot serve, as it tells anybody; empty if it can. */
+export async function fault() {
+    const response = await request('../health');
+    const { health, reason = '' } = await response.json().catch(() => ({}));
+    if (health === 'true') return '';
+    // An alarm hides the other reasons, and before 3.5 there are none.
+    if (/^etcd_server_has_leader 0$/m.test(await metrics())) return t('This member has no leader.');
+    if (reason.startsWith('ALARM ')) return t('The alarm {0} is active.', reason.slice(6));
+    return t('The health check fails: {0}', reason || `HTTP ${response.status}`);
+}
+
 /** A document of the console, or `{login: API}` if the user has to log in. */
 async function report(name) {
-    const credentials = session.token || session.basic;
-    const response = await fetch(name, {
-        cache: 'no-store', headers: credentials ? { Authorization: credentials } : {},
-    });
-    if (!response.ok && response.status !== 401) throw new Failure(response.statusText);
+    const response = await request(name, session.token || session.basic);
+    if (!response.ok && response.status !== 401) throw new Failure(`HTTP ${response.status}`, response.status);
     return response.json();
 }
 
@@ -71,9 +104,9 @@ export const findings = async () => (await report('findings')).findings;
 
 /** The status of the cluster, or `{login: API}` if the user has to log in. */
 export async function status() {
-    const status = await report('status');
+    const { basic } = session, status = await report('status');
     // The v2 API needs the password with each request, the v3 API never again.
-    if (!status.login && !status.v2Users) session.basic = '';
+    if (basic && !status.login && !status.v2Users) session.basic = '';
     return status;
 }
 
@@ -93,17 +126,21 @@ export async function call(method, body = {}, options = {}) {
 
 /** The responses of a streaming call, until `signal` aborts it. */
 export async function* stream(method, body, signal) {
-    const options = { method: 'POST', body: JSON.stringify(body), signal };
+    const options = { method: 'POST', body: JSON.stringify(body), signal, isStream: true };
     for await (const line of lines(await send('v3/' + method, session.token, options))) {
         if (line.error) throw new Failure(line.error.message);
         yield line.result;
     }
 }
 
+/** A WebSocket for a streaming call. It cannot have header fields, so the token is a subprotocol. */
+export const socket = method => new WebSocket(new URL('../v3/' + method, location.href).href.replace(/^http/, 'ws'),
+    session.token ? ['Bearer', session.token] : []);
+
 /** A request to the v2 API, with the fields of a form for writes. */
 export async function keys(method, key, query = {}, form, signal) {
     const path = `v2/keys${escape(key)}?${new URLSearchParams(query)}`;
-    const options = { method, signal, body: form && new URLSearchParams(form) };
+    const options = { method, signal, isStream: query.wait, body: form && new URLSearchParams(form) };
     try {
         return await send(path, session.basic || session.token, options);
     } catch (failure) {

@@ -1,7 +1,8 @@
 // The frame of the page: login, navigation, shortcuts, and the status that the views show.
 
-import { Failure, findings, logIn, logOut, metrics, status, user } from './api.js';
-import { h, markCurrent } from './dom.js';
+import { Failure, fault, findings, logIn, logOut, metrics, status, user } from './api.js';
+import { h, markCurrent, moment } from './dom.js';
+import { hasDraft } from './editor.js';
 import { browser } from './keys.js';
 import { leases } from './leases.js';
 import { health, overview } from './overview.js';
@@ -9,9 +10,16 @@ import { Samples } from './plots.js';
 import { v2, v3 } from './stores.js';
 import { language, setLanguage, t } from './texts.js';
 
-const pollMilliseconds = 3000;
+/** The time between two readings of the status, and the age at which it and the findings are old. */
+const pollMilliseconds = 3000, statusMilliseconds = 10_000, findingsMilliseconds = 25_000;
 
-let latest, view, samples = new Samples(), timer, found, isExamining = false;
+let latest, view, samples = new Samples(), timer, found = {}, isExamining = false;
+
+/** When the status was last requested with success, the failure since then, and the number of the latest poll. */
+let readTime, failure, polls = 0;
+
+/** The API whose login was last required. */
+let loginAPI;
 
 const isWritable = () => latest.writable;
 const views = () => [
@@ -23,9 +31,13 @@ const views = () => [
 
 const main = h('main', { id: 'main', tabindex: '-1' });
 const state = h('a', { class: 'state', href: '#' });
+const notice = h('p', { class: 'notice', role: 'alert', hidden: true });
 const links = h('nav', { 'aria-label': t('Views') });
 
-/** Shows the view that the address names, in the form `#VIEW:PREFIX:KEY`. */
+/**
+ * Shows the view that the address names, in the form `#VIEW:PREFIX:KEY`. Its `draw` gets all that the
+ * frame knows. Its `update` is called after each poll to read its own data, with whether there was a gap.
+ */
 function route() {
     const [name, ...place] = location.hash.slice(1).split(':');
     const all = views();
@@ -36,7 +48,7 @@ function route() {
         main.replaceChildren(view.element);
         document.title = `${title} – etcd`;
         markCurrent(links.children, links.children[all.findIndex(each => each[0] === id)]);
-        update();
+        draw();
     }
     view.route?.(...place);
 }
@@ -54,88 +66,128 @@ function show() {
     document.body.replaceChildren(h('header', { class: 'frame' },
         h('a', { class: 'brand', href: '#' }, h('img', { src: 'icon.svg', alt: '' }), 'etcd'),
         ...(latest.login ? [] : [links, state, help]), switcher,
-        user() && !latest.login ? h('button', { type: 'button', onclick: leave }, t('Log out')) : ''), main);
+        user() && !latest.login ? h('button', { type: 'button', onclick: leave }, t('Log out')) : ''), notice, main);
     if (latest.login) return;
     links.replaceChildren(...views().map(([id, title]) => h('a', { href: `#${id}` }, title)));
     route();
 }
 
 function leave() {
-    logOut();
-    samples = new Samples();
-    found = undefined;
+    latest = { login: loginAPI };
+    logInFirst();
     poll();
 }
 
-function update() {
-    const { level, title } = health(latest, found);
+const nextStep = () => t('To find the cause, run {0} on a member.', 'etcd-swift diagnose');
+
+/** Shows a text above the page, or nothing. */
+function announce(text) {
+    notice.hidden = !text;
+    if (notice.textContent !== text) notice.textContent = text;
+}
+
+/** Shows what is known, and whether it is old. */
+function draw() {
+    if (!view) {
+        const problem = failure ? `${t('No connection')}: ${failure.message}` : found.fault ?? found.failure;
+        return announce(problem ? `${problem} ${nextStep()}` : '');
+    }
+    const doubt = failure ? { level: 'bad', title: t('No connection') }
+        : Date.now() - readTime > statusMilliseconds && { level: 'unknown', title: t('Waiting for the member …') };
+    const recent = Date.now() - found.time < findingsMilliseconds ? found : {};
+    const { level, title } = health(latest, recent, doubt);
     state.className = `state ${level}`;
     state.textContent = title;
     // The overview has this as its title.
     state.hidden = !view.id;
-    view.update?.(latest, samples, found);
+    main.classList.toggle('old', Boolean(doubt));
+    announce(!doubt ? '' : [failure?.message, t('What you see is from {0} or earlier.', moment(readTime)),
+        failure && nextStep()].filter(Boolean).join(' '));
+    view.draw?.(latest, samples, recent, doubt);
 }
 
 function logInFirst(problem = '') {
     const name = h('input', { name: 'name', autocomplete: 'username', required: true, autocapitalize: 'off' });
     const password = h('input', { type: 'password', autocomplete: 'current-password', required: true });
     const message = h('p', { class: 'bad', role: 'alert' }, problem);
+    const submit = h('button', { class: 'primary' }, t('Log in'));
+    loginAPI = latest.login;
+    logOut();
+    samples = new Samples();
+    found = {};
     show();
+    draw();
+    main.classList.remove('old');
     main.replaceChildren(h('form', {
         class: 'card login',
         async onsubmit(event) {
             event.preventDefault();
+            submit.disabled = true;
+            message.textContent = '';
             try {
                 await logIn(latest.login, name.value, password.value);
-                await refresh();
-                if (latest.login) throw new Failure(t('The name or the password is wrong.'));
-                poll();
-            } catch (failure) {
-                message.textContent = failure.message;
+                await poll();
+                if (latest.login) throw failure ?? new Failure(t('The name or the password is wrong.'));
+            } catch (cause) {
+                logOut();
+                // What the member tells anybody explains more than a timeout.
+                const known = !failure && (cause.status === 0 || cause.status >= 500) && found.fault;
+                message.textContent = t('The login has failed: {0}', known || cause.message);
                 password.select();
             }
+            submit.disabled = false;
         },
-    }, h('h1', {}, t('Log in')), h('label', {}, t('User'), name), h('label', {}, t('Password'), password),
-    message, h('button', { class: 'primary' }, t('Log in'))));
+    }, h('h1', {}, t('Log in')), hasDraft() && h('p', { class: 'soft' }, t('Your edit continues when you have logged in again.')),
+    h('label', {}, t('User'), name), h('label', {}, t('Password'), password), message, submit));
     name.focus();
 }
 
-/** Reads the status and the metrics. Fails without connection. */
-async function refresh() {
-    const last = latest;
-    latest = await status();
+/** Shows a new status, and the metrics that were read with it. */
+function accept(next, page, time) {
+    const last = latest, hadGap = Boolean(failure) || time - readTime > statusMilliseconds;
+    [latest, readTime, failure] = [next, time, undefined];
+    if (hadGap || latest.login !== last?.login) found = {};
     if (latest.login) {
         if (!last?.login) logInFirst(last && user() ? t('The login has expired.') : '');
-        return;
+    } else {
+        samples.add(page);
+        if (!last || last.login) show(); else view.update?.(hadGap);
     }
-    samples.add(await metrics());
-    if (!last || last.login) show(); else update();
     examine();
 }
 
-/** Reads the findings beside the status, because they take longer. */
+/** Reads the health and the findings beside the status, because they take longer. */
 async function examine() {
     if (isExamining) return;
     isExamining = true;
-    // `poll` reports a lost connection.
-    found = await findings().catch(() => undefined);
+    const earlier = found, next = { time: Date.now() };
+    try {
+        [next.fault, next.list] = await Promise.all([fault(), latest.login ? undefined : findings()]);
+    } catch (cause) {
+        next.failure = cause.message;
+    }
     isExamining = false;
-    if (found && view) update();
+    // After a gap or a login, this is out of date.
+    if (found !== earlier) return examine();
+    found = next;
+    draw();
 }
 
-/** Refreshes now, and again after a while. */
+/** Reads the status now, and again after a while. */
 async function poll() {
     clearTimeout(timer);
+    // A hidden page causes no load, and its login expires.
+    if (document.hidden) return;
+    const own = polls += 1, time = Date.now();
     try {
-        // A hidden page causes no load, and its login expires.
-        if (!document.hidden) await refresh();
-    } catch (failure) {
-        state.hidden = false;
-        state.className = 'state bad';
-        state.textContent = t('No connection');
-        if (!latest) document.body.replaceChildren(h('main', {}, h('p', { class: 'bad' }, failure.message)));
+        const next = await status(), page = next.login ? '' : await metrics();
+        if (own === polls) accept(next, page, time);
+    } catch (cause) {
+        if (own === polls) failure = cause;
     }
-    if (!latest?.login) timer = setTimeout(poll, pollMilliseconds);
+    if (own !== polls) return;
+    draw();
+    timer = setTimeout(poll, pollMilliseconds);
 }
 
 const shortcuts = () => [
@@ -166,5 +218,8 @@ function showShortcuts() {
 
 addEventListener('hashchange', () => { if (latest && !latest.login) route(); });
 addEventListener('keydown', press);
-document.addEventListener('visibilitychange', () => { if (!document.hidden) poll(); });
+document.addEventListener('visibilitychange', () => { draw(); poll(); });
+document.body.append(notice);
+// What is shown grows old while a request hangs.
+setInterval(() => { if (!document.hidden) draw(); }, 1000);
 poll();

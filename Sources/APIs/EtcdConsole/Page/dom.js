@@ -1,7 +1,7 @@
 // Elements, and values as text. Everything from the cluster enters the page as text nodes only.
 
 import { toText } from './api.js';
-import { language } from './texts.js';
+import { language, t } from './texts.js';
 
 /** Creates an element. Properties are attributes, or listeners if they start with `on`. */
 export function h(name, properties = {}, ...children) {
@@ -69,3 +69,16 @@ export const clock = time => new Intl.DateTimeFormat(language, { timeStyle: 'med
 
 export const moment = time =>
     new Intl.DateTimeFormat(language, { dateStyle: 'medium', timeStyle: 'medium' }).format(time);
+
+/** A line that tells when a list was read, which `mark` sets, with a button that reads it again. */
+export function readAt(onclick) {
+    const time = h('span');
+    const element = h('p', { class: 'read soft', hidden: true }, time, h('button', { type: 'button', onclick }, t('Refresh')));
+    return {
+        element,
+        mark() {
+            time.textContent = t('Read at {0}', moment(Date.now()));
+            element.hidden = false;
+        },
+    };
+}

@@ -28,10 +28,10 @@ export function findings() {
     const { element, update } = card('findings', t('Findings'));
     return {
         element,
-        /** `list` is undefined until the member has responded. */
-        update: list => update(
+        /** There is neither a list nor a failure until the member has responded. */
+        update: ({ list, failure }) => update(
             list?.length ? h('ul', {}, list.map(finding))
-                : h('p', {}, list ? t('Nothing is wrong.') : t('Loading …')),
+                : h('p', {}, list ? t('Nothing is wrong.') : failure ?? t('Loading …')),
             h('small', {}, t('From the status of all members and the metrics of this one. The command {0} also compares keys and examines the other members.',
                 'etcd-swift diagnose'))),
     };

@@ -1,10 +1,13 @@
 // The browser of one key space: folders, a key with its value and history, live changes.
 
 import { escape, toBytes, toText, unescape, user } from './api.js';
-import { clock, h, markCurrent, moment, number, readable, remaining, size } from './dom.js';
+import { difference } from './difference.js';
+import { clock, h, markCurrent, moment, number, readable, readAt, remaining, size } from './dom.js';
+import { dialog, edit, isEditable, resume } from './editor.js';
+import { folderTools } from './folder.js';
 import { after, entryOf } from './stores.js';
 import { t } from './texts.js';
-import { difference, forms, rendered } from './value.js';
+import { forms, rendered } from './value.js';
 
 /** Entries of one page of a list, and changes that stay visible. */
 const pageMax = 100, changesMax = 200;
@@ -28,6 +31,9 @@ export function browser(name, store, isWritable) {
     const more = h('button', { type: 'button', onclick: () => load() }, t('Show more'));
     const message = h('p', { class: 'soft', role: 'status' });
     const live = h('button', { type: 'button', 'aria-pressed': 'false', onclick: toggleWatch }, t('Watch'));
+
+    const read = readAt(() => list());
+    const tools = store.ranges && folderTools(link, isWritable, list);
 
     function entry(each, isFolder) {
         const text = readable(each.slice(folderOf(prefix).length)) || '""';
@@ -85,6 +91,7 @@ export function browser(name, store, isWritable) {
     function list() {
         pages = store.list(prefix);
         shown = new Map();
+        read.mark();
         entries.replaceChildren();
         return load();
     }
@@ -132,18 +139,63 @@ export function browser(name, store, isWritable) {
     const detail = h('article', { class: 'card detail', 'aria-label': t('Key'), hidden: true });
 
     /** Nothing moves under the reader: a new value is shown on request. */
-    const newer = h('p', { class: 'note', role: 'status' }, t('There is a newer value.'), ' ',
+    const news = h('span');
+    const newer = h('p', { class: 'note', role: 'status', hidden: true }, news, ' ',
         h('button', { type: 'button', onclick: () => open() }, t('Show the latest')));
+    const ttl = h('dd');
 
+    /** The key as it was last opened, in the form `{key, record}`. */
+    let opened, isChecking = false;
+
+    function tell(text) {
+        newer.hidden = !text;
+        if (news.textContent !== text) news.textContent = text;
+    }
+
+    /** Shows the latest record of the key, and returns it. */
     async function open() {
         const wanted = key;
-        newer.hidden = true;
+        opened = undefined;
         try {
             const record = await store.get(wanted);
-            if (wanted === key) show(record, record);
+            if (wanted !== key) return undefined;
+            opened = { key, record };
+            tell('');
+            ttl.textContent = '–';
+            show(record, record);
+            showTimeLeft(record);
+            return record;
         } catch (failure) {
-            if (wanted === key) detail.replaceChildren(head(), h('p', { class: 'bad' }, failure.message));
+            if (wanted !== key) return undefined;
+            tell(failure.message);
+            detail.replaceChildren(head(), newer);
         }
+    }
+
+    /** Tells whether the open key still is as it is shown. */
+    async function check() {
+        const own = opened;
+        if (!own || own.key !== key || isChecking) return;
+        isChecking = true;
+        try {
+            const now = await store.get(key, 0, true);
+            if (own !== opened) return;
+            tell(now?.revision === own.record?.revision ? '' : now ? t('There is a newer value.') : t('The key has been deleted.'));
+            await showTimeLeft(now);
+        } catch (failure) {
+            if (own !== opened) return;
+            tell(t('This may be out of date: {0}', failure.message));
+            ttl.textContent = t('not known');
+        } finally {
+            isChecking = false;
+        }
+    }
+
+    /** Only the member knows whether a lease was renewed, so the page does not count down. */
+    async function showTimeLeft(record) {
+        const own = opened;
+        const left = record?.lease > 0 ? await store.remaining(record.lease).catch(() => undefined) : record?.ttl;
+        if (own === opened) ttl.textContent = left === undefined ? '–' : left < 0 ? t('expired') : remaining(left);
     }
 
     function head(...buttons) {
@@ -154,26 +206,23 @@ export function browser(name, store, isWritable) {
     /** Shows a record, which may be an older one than `latest`. */
     function show(record, latest, chosen) {
         if (!record) {
-            return detail.replaceChildren(head(), h('p', { class: 'soft' }, t('This key does not exist.')),
+            return detail.replaceChildren(head(), newer, h('p', { class: 'soft' }, t('This key does not exist.')),
                 store.previous ? h('p', { class: 'soft' }, t('If it was deleted, {0} lists its values, and {1} can restore it.',
-                    'etcd-swift ctl history', 'etcd-swift ctl undo')) : '');
+                    'etcd-swift ctl history', 'etcd-swift ctl undo')) : '', tools ? h('p', {}, tools.changesOf(key)) : '');
         }
         const isLatest = record === latest;
         const all = forms(record.value), form = all.includes(chosen) ? chosen : all[0];
         const names = { json: 'JSON', text: t('Text'), hex: t('Hex') };
-        const ttl = h('dd', {}, '–');
         const facts = [
             [t('Revision'), number(record.revision)], [t('First revision'), number(record.created)],
             record.version && [t('Version'), number(record.version)],
             [t('Size'), size(record.value.length)],
         ].filter(Boolean).map(([term, value]) => h('div', {}, h('dt', {}, term), h('dd', {}, value)));
         if (store.time) facts.push(h('div', {}, h('dt', {}, t('Changed')), h('dd', {}, timeOf(record))));
-        const ends = record.ttl || record.lease > 0;
-        if (ends) facts.push(h('div', {}, h('dt', {}, t('Expires in')), ttl));
+        if (isLatest && (record.ttl || record.lease > 0)) facts.push(h('div', {}, h('dt', {}, t('Expires in')), ttl));
         detail.replaceChildren(
             head(...(isWritable() && isLatest ? [
-                toText(record.value) === undefined ? ''
-                    : h('button', { type: 'button', onclick: () => edit(record) }, t('Edit')),
+                isEditable(record) && h('button', { type: 'button', onclick: editLatest }, t('Edit')),
                 h('button', { type: 'button', class: 'danger', onclick: () => remove(record) }, t('Delete')),
             ] : []),
             // A value of a lease belongs to the holder of that.
@@ -190,7 +239,6 @@ export function browser(name, store, isWritable) {
             isLatest ? '' : h('section', {}, h('h3', {}, t('Changes since this value')),
                 difference(record.value, latest.value)),
             store.previous ? history(record, latest, form) : '');
-        if (ends) countDown(record, ttl);
     }
 
     /** An element that shows when a record was written, as soon as the member has said so. */
@@ -200,22 +248,12 @@ export function browser(name, store, isWritable) {
         return output;
     }
 
-    /** The time until a key expires, which its lease knows. */
-    async function countDown({ ttl, lease }, output) {
-        const left = ttl ?? await store.remaining(lease).catch(() => undefined);
-        const end = Date.now() + left * 1000;
-        (function tick() {
-            if (!output.isConnected || left === undefined) return;
-            output.textContent = remaining(Math.max(0, Math.round((end - Date.now()) / 1000)));
-            setTimeout(tick, 1000);
-        })();
-    }
-
     function history(record, latest, form) {
         const items = h('ol', {}), note = h('p', { class: 'soft' });
         let oldest = record;
         const older = h('button', { type: 'button' }, t('Show more'));
         async function load(most) {
+            note.textContent = '';
             try {
                 for (let count = 0; count < most && oldest; count += 1) {
                     const previous = oldest = await store.previous(oldest);
@@ -225,9 +263,10 @@ export function browser(name, store, isWritable) {
                     }, number(previous.revision), timeOf(previous), h('small', {}, preview(previous.value)))));
                 }
                 if (!oldest) note.textContent = items.childElementCount ? '' : t('This is the first value.');
-            } catch {
-                oldest = undefined;
-                note.textContent = t('Older values have been compacted.');
+            } catch (failure) {
+                const isCompacted = failure.message.includes('compacted');
+                if (isCompacted) oldest = undefined;
+                note.textContent = isCompacted ? t('Older values have been compacted.') : failure.message;
             }
             older.hidden = !oldest;
         }
@@ -240,27 +279,19 @@ export function browser(name, store, isWritable) {
 
     // MARK: changes
 
-    function edit(old) {
-        const field = h('input', { required: true, value: old ? readable(old.key) : toText(prefix) ?? '', readonly: Boolean(old) });
-        const value = h('textarea', { rows: '12', spellcheck: 'false' });
-        value.value = old ? toText(old.value) : '';
-        const ttl = h('input', { type: 'number', min: '1', inputmode: 'numeric' });
-        dialog(old ? t('Edit') : t('New key'), t('Save'), [
-            h('label', {}, t('Key'), field), h('label', {}, t('Value'), value),
-            old ? '' : h('label', {}, t('Expires after seconds (optional)'), ttl),
-        ], async () => {
-            const target = old?.key ?? toBytes(field.value);
-            if (!await store.put(target, toBytes(value.value), old, Number(ttl.value))) {
-                throw new Error(old ? t('The key has changed in the meantime.') : t('The key exists already.'));
-            }
-            if (linkTo(target) === location.hash) open(); else location.hash = linkTo(target);
-            list();
-        });
+    async function editLatest() {
+        const record = await open();
+        if (record && isEditable(record)) edit(store, record, prefix, saved);
+    }
+
+    function saved(target) {
+        if (target === key && detail.isConnected) open(); else location.hash = linkTo(target);
+        list();
     }
 
     function remove(old) {
         dialog(t('Delete this key?'), t('Delete'), [h('p', { class: 'mono' }, readable(old.key))], async () => {
-            if (!await store.remove(old)) throw new Error(t('The key has changed in the meantime.'));
+            if (!await store.remove(old) && await store.get(old.key)) throw new Error(t('The key has changed in the meantime.'));
             location.hash = link(prefix);
             list();
         });
@@ -268,31 +299,10 @@ export function browser(name, store, isWritable) {
 
     function restore(older, latest) {
         dialog(t('Restore this value?'), t('Restore'), difference(latest.value, older.value), async () => {
-            if (!await store.put(latest.key, older.value, latest)) throw new Error(t('The key has changed in the meantime.'));
+            const isDone = await store.put(latest.key, older.value, latest) || (await store.get(latest.key))?.value === older.value;
+            if (!isDone) throw new Error(t('The key has changed in the meantime.'));
             open();
         });
-    }
-
-    /** Asks for input and repeats that until `action` succeeds or the user cancels. */
-    function dialog(title, verb, fields, action) {
-        const problem = h('p', { class: 'bad', role: 'alert' });
-        const box = h('dialog', { 'aria-label': title, onclose: () => box.remove() }, h('form', {
-            async onsubmit(event) {
-                event.preventDefault();
-                try {
-                    await action();
-                    box.close();
-                } catch (failure) {
-                    problem.textContent = failure.message;
-                }
-            },
-        }, h('h2', {}, title), ...fields, problem, h('footer', {},
-            h('button', { type: 'button', onclick: () => box.close() }, t('Cancel')),
-            h('button', { class: 'primary' }, verb))));
-        document.body.append(box);
-        box.showModal();
-        const input = box.querySelector('input');
-        input?.setSelectionRange(input.value.length, input.value.length);
     }
 
     // MARK: watch
@@ -307,34 +317,46 @@ export function browser(name, store, isWritable) {
         restartWatch();
     }
 
-    async function restartWatch() {
+    /** After an interruption, `isResumed` keeps the changes so far, and marks the gap. */
+    async function restartWatch(isResumed) {
         watch?.abort();
         if (feed.hidden) return;
         const own = watch = new AbortController();
-        changes.replaceChildren();
+        if (!isResumed) changes.replaceChildren();
         const state = h('p', { class: 'soft' }, t('Loading …'));
         feed.replaceChildren(h('h2', {}, t('Changes below {0}', readable(prefix) || t('All keys'))), state, changes);
         try {
             const queue = [];
             for await (const change of store.watch(prefix, own.signal)) {
                 state.textContent = change ? '' : t('Waiting for changes …');
+                if (!change && isResumed) markGap();
                 if (!change) continue;
-                if (queue.push(change) > changesMax) queue.shift();
+                if (queue.push({ ...change, time: Date.now() }) > changesMax) queue.shift();
                 if (queue.length === 1) requestAnimationFrame(() => queue.splice(0).forEach(changed));
             }
             throw new Error(t('The connection was closed.'));
         } catch (failure) {
-            if (!own.signal.aborted) state.textContent = failure.message;
+            if (own.signal.aborted) return;
+            state.className = 'bad';
+            state.textContent = t('The watch is interrupted: {0}', failure.message);
+            own.abort();
         }
     }
 
-    function changed({ key: target, value }) {
+    function markGap() {
+        if (changes.firstChild?.className === 'gap') changes.firstChild.remove();
+        changes.prepend(h('li', { class: 'gap' }, h('time', {}, clock(Date.now())),
+            t('The watch has begun again. Earlier changes may be missing.')));
+        list();
+    }
+
+    function changed({ key: target, value, time }) {
         const isRemoved = value === undefined;
         changes.prepend(h('li', { class: isRemoved ? 'removed' : '' },
-            h('time', {}, clock(Date.now())), h('a', { href: linkTo(target) }, readable(target)),
+            h('time', {}, clock(time)), h('a', { href: linkTo(target) }, readable(target)),
             h('small', {}, isRemoved ? t('deleted') : preview(value))));
         if (changes.childElementCount > changesMax) changes.lastChild.remove();
-        if (target === key) newer.hidden = false;
+        if (target === key) check();
         const name = entryOf(prefix, target);
         if (isRemoved && name === target) {
             shown.get(name)?.remove();
@@ -358,13 +380,14 @@ export function browser(name, store, isWritable) {
         return item;
     }
 
+    resume(store, saved);
     return {
         element: h('div', { class: 'browser', onkeydown: event => { if (event.key === 'Escape' && key !== undefined && !event.target.closest('dialog')) location.hash = link(prefix); } },
             h('section', { class: 'card list', onkeydown: move },
                 h('form', { role: 'search', onsubmit: visit }, address, live,
-                    isWritable() ? h('button', { type: 'button', onclick: () => edit() }, t('New key')) : ''),
-                crumbs, entries, message, more),
-            h('div', { class: 'side' }, detail, feed,
+                    isWritable() ? h('button', { type: 'button', onclick: () => edit(store, undefined, prefix, saved) }, t('New key')) : ''),
+                crumbs, tools?.bar, entries, message, more, read.element),
+            h('div', { class: 'side' }, detail, tools?.panel, feed,
                 h('p', { class: 'hint soft' }, t('Choose a key to see its value, or watch the changes of all keys here.')))),
         search: () => address.select(),
         watch: () => live.click(),
@@ -380,10 +403,19 @@ export function browser(name, store, isWritable) {
                 open();
             }
             if (!isNew) return mark();
+            tools?.route(prefix);
             showPath();
             restartWatch();
             list().then(() => { if (hadFocus) entries.querySelector('a')?.focus(); });
         },
-        close: () => watch?.abort(),
+        update(hadGap) {
+            check();
+            // A connection can die without a sign while the member is away.
+            if (hadGap || watch?.signal.aborted) restartWatch(true);
+        },
+        close() {
+            watch?.abort();
+            tools?.close();
+        },
     };
 }

@@ -1,59 +1,82 @@
 // All leases of the v3 API with their remaining time and their keys.
 
 import { call, escape } from './api.js';
-import { h, number, readable, remaining } from './dom.js';
+import { h, number, readable, readAt, remaining } from './dom.js';
+import { v3 } from './stores.js';
 import { t } from './texts.js';
 
 const pageMax = 50, keysMax = 5;
 
 export function leases() {
-    let ids = [], isClosed = false;
+    let ids = [], isUpdating = false;
+    /** For the row of each lease that has not ended, a function that reads its time again. */
+    const rows = new Map(), read = readAt(list);
     const body = h('tbody'), message = h('p', { class: 'soft', role: 'status' }, t('Loading …'));
-    const more = h('button', { type: 'button', hidden: true, onclick: load }, t('Show more'));
+    const more = h('button', { type: 'button', hidden: true, onclick: () => load().catch(fail) }, t('Show more'));
     const title = h('h1', {}, t('Leases'));
 
-    function line(id, { TTL, grantedTTL, keys = [] }) {
-        const end = Date.now() + Number(TTL) * 1000;
+    const fail = failure => { message.textContent = failure.message; };
+
+    function line(id, { TTL = 0, grantedTTL, keys = [] }) {
         const left = h('span'), bar = h('i');
-        (function tick() {
-            const seconds = Math.max(0, Math.round((end - Date.now()) / 1000));
-            left.textContent = seconds ? remaining(seconds) : t('expired');
-            bar.style.width = `${100 * seconds / Number(grantedTTL)}%`;
-            if (seconds && !isClosed) setTimeout(tick, 1000);
-        })();
+        // Only the member knows whether a lease was renewed, so the page does not count down.
+        function show(seconds) {
+            left.textContent = seconds === undefined ? t('not known') : seconds < 0 ? t('expired') : remaining(seconds);
+            bar.style.width = `${100 * Math.max(0, seconds ?? 0) / Number(grantedTTL)}%`;
+            if (seconds < 0) rows.delete(row);
+        }
         const links = keys.slice(0, keysMax).map(atob).map(key => {
             const start = key.lastIndexOf('/') + 1;
             const href = `#v3:${escape(key.slice(0, start))}:${escape(key.slice(start))}`;
             return h('a', { href }, readable(key));
         });
         const rest = keys.length > keysMax ? t('and {0} more', number(keys.length - keysMax)) : '';
-        return h('tr', {}, h('th', { scope: 'row', class: 'mono' }, BigInt(id).toString(16)),
+        const row = h('tr', {}, h('th', { scope: 'row', class: 'mono' }, BigInt(id).toString(16)),
             h('td', { 'data-label': t('Expires in') }, left, h('span', { class: 'bar' }, bar)),
             h('td', { 'data-label': t('Keys') }, ...links, rest));
+        rows.set(row, () => v3.remaining(id).then(show, () => show()));
+        show(Number(TTL));
+        return row;
     }
 
     async function load() {
-        const page = ids.splice(0, pageMax);
+        const own = ids, page = ids.slice(0, pageMax);
         more.hidden = true;
-        const all = await Promise.all(page.map(ID => call('lease/timetolive', { ID, keys: true })));
-        // A lease that has ended since has no time left.
-        all.forEach((each, index) => { if (Number(each.TTL) > 0) body.append(line(page[index], each)); });
-        more.hidden = !ids.length;
+        try {
+            const all = await Promise.all(page.map(ID => call('lease/timetolive', { ID, keys: true })));
+            if (own !== ids) return;
+            ids = ids.slice(pageMax);
+            body.append(...all.map((each, index) => line(page[index], each)));
+        } finally {
+            more.hidden = !ids.length;
+        }
+    }
+
+    async function list() {
+        try {
+            ids = ((await call('lease/leases')).leases ?? []).map(each => each.ID);
+            read.mark();
+            rows.clear();
+            body.replaceChildren();
+            title.textContent = t('Leases: {0}', number(ids.length));
+            message.textContent = ids.length ? '' : t('There are no leases.');
+            await load();
+        } catch (failure) {
+            fail(failure);
+        }
     }
 
     return {
-        element: h('section', { class: 'card leases' }, title, h('table', {}, h('thead', {}, h('tr', {},
+        element: h('section', { class: 'card leases' }, title, read.element, h('table', {}, h('thead', {}, h('tr', {},
             ['Lease', 'Expires in', 'Keys'].map(text => h('th', { scope: 'col' }, t(text))))), body), message, more),
-        async route() {
-            try {
-                ids = ((await call('lease/leases')).leases ?? []).map(each => each.ID);
-                title.textContent = t('Leases: {0}', number(ids.length));
-                message.textContent = ids.length ? '' : t('There are no leases.');
-                await load();
-            } catch (failure) {
-                message.textContent = failure.message;
-            }
+        route: list,
+        /** Reads the times of the rows in and near the window. */
+        async update() {
+            if (isUpdating) return;
+            isUpdating = true;
+            const near = [...rows].filter(([row]) => Math.abs(row.getBoundingClientRect().top) < 2 * innerHeight);
+            await Promise.all(near.map(([, refresh]) => refresh()));
+            isUpdating = false;
         },
-        close() { isClosed = true; },
     };
 }

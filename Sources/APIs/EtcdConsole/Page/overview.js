@@ -7,10 +7,25 @@ import { t } from './texts.js';
 
 const hexadecimal = id => BigInt(id ?? 0).toString(16);
 
-/** What status and findings mean: `{level, title, notes}`, with level `good`, `warn` or `bad`. */
-export function health({ members, alarms, v2Keys }, found = []) {
+/** What a member does that runs but does not serve. */
+function waitingOf({ state, situation }) {
+    const text = {
+        forming: t('waits to form the cluster'), joining: t('waits to join'), repairing: t('waits for its repair'),
+        starting: t('starts'), stopping: t('stops'),
+    }[state] ?? state;
+    return situation ? `${text}: ${situation}` : text;
+}
+
+/**
+ * What is known means `{level, title, notes}`, with level `good`, `warn`, `bad` or `unknown`. `found` has
+ * the `list` of the findings and the member's `fault`, or a `failure`, or nothing yet. `doubt` has
+ * level and title if the status is old.
+ */
+export function health({ member: ownID, members, alarms, v2Keys }, found, doubt) {
+    if (doubt) return { ...doubt, notes: [] };
     const voters = members.filter(each => !each.isLearner);
-    const lost = members.filter(each => !each.status);
+    const own = members.find(each => each.member.id === ownID);
+    const lost = members.filter(each => !each.status), silent = lost.filter(each => !each.waiting);
     const spare = voters.filter(each => each.status).length - Math.floor(voters.length / 2) - 1;
     const name = id => nameOf(members.find(each => each.member.id === id));
     const notes = alarms.map(({ member, alarm }) => ({
@@ -18,21 +33,30 @@ export function health({ members, alarms, v2Keys }, found = []) {
         CORRUPT: t('The data of {0} differ from those of the other members.', name(member)),
     }[alarm] ?? `${name(member)}: ${alarm}`));
     if (v2Keys) notes.push(v2Keys.replace(/^etcdserver: /, ''));
-    if (!members.some(each => Number(each.status?.leader))) {
-        notes.unshift(t('Reads and writes fail until a majority of the members is connected.'));
-        return { level: 'bad', title: t('The cluster has no leader'), notes };
+    if (spare < 0 || !Number(own?.status?.leader)) {
+        // The others may have a leader that this member cannot reach.
+        const title = spare < 0 ? t('{0} reaches no majority', nameOf(own)) : t('{0} has no leader', nameOf(own));
+        notes.unshift(t('Reads and writes fail here until a majority of the members is connected.'));
+        return { level: 'bad', title, notes };
     }
-    if (alarms.length) return { level: 'bad', title: t('The cluster needs attention'), notes };
+    if (found.fault && !alarms.length) notes.unshift(found.fault);
+    if (found.fault || alarms.length) return { level: 'bad', title: t('The cluster needs attention'), notes };
     if (lost.length) {
-        notes.unshift(spare > 0
-            ? t('Reads and writes work. The cluster tolerates the loss of another member.')
-            : t('Reads and writes work, but not if another member is lost.'));
-        return { level: 'warn', title: t('{0} cannot be reached', lost.map(nameOf).join(', ')), notes };
+        if (found.list) {
+            notes.unshift(spare > 0
+                ? t('Reads and writes work. The cluster tolerates the loss of another member.')
+                : t('Reads and writes work, but not if another member is lost.'));
+        }
+        const title = silent.length ? t('{0} cannot be reached', silent.map(nameOf).join(', '))
+            : `${nameOf(lost[0])} ${waitingOf(lost[0].waiting)}`;
+        return { level: 'warn', title, notes };
     }
-    if (found.some(each => each.severity === 'problem')) {
+    if (found.list?.some(each => each.severity === 'problem')) {
         return { level: 'bad', title: t('The cluster needs attention'), notes };
     }
     if (v2Keys) return { level: 'warn', title: t('The v2 keys are read-only'), notes };
+    if (found.failure) return { level: 'warn', title: t('The findings cannot be read'), notes };
+    if (!found.list) return { level: 'unknown', title: t('Checking the cluster …'), notes };
     return { level: 'good', title: t('The cluster is healthy'), notes };
 }
 
@@ -54,12 +78,12 @@ function row() {
     };
     return {
         element,
-        update({ member, isLearner, status }, { leader, committed, own, alarms }) {
+        update({ member, isLearner, status, waiting }, { leader, committed, own, alarms }) {
             const badges = [
                 member.id === leader && ['leader', t('leader')],
                 isLearner && ['learner', t('learner')],
                 member.id === own && ['own', t('serves this page')],
-                !status && ['bad', t('not reachable')],
+                !status && ['bad', waiting ? waitingOf(waiting) : t('not reachable')],
                 ...alarms.filter(each => each.member === member.id).map(each => ['bad', each.alarm]),
             ].filter(Boolean);
             element.className = badges.some(each => each[0] === 'bad') ? 'bad' : 'good';
@@ -98,10 +122,10 @@ export function overview() {
             h('section', { class: 'card' }, h('h2', {}, t('Members')),
                 h('table', {}, h('thead', {}, h('tr', {}, heads)), body)),
             h('div', { class: 'pair' }, findingsCard.element, backupsCard.element), charts.element),
-        update(status, samples, found) {
-            const { level, title: text, notes: lines } = health(status, found);
+        draw(status, samples, found, doubt) {
+            const { level, title: text, notes: lines } = health(status, found, doubt);
             banner.className = `banner ${level}`;
-            title.textContent = text;
+            if (title.textContent !== text) title.textContent = text;
             const statuses = status.members.map(each => each.status).filter(Boolean);
             const state = {
                 own: status.member, alarms: status.alarms,
@@ -124,7 +148,7 @@ export function overview() {
                 body.replaceChildren(...Array.from(rows.values(), each => each.element));
             }
             for (const each of status.members) rows.get(each.member.id).update(each, state);
-            findingsCard.update(found);
+            findingsCard.update(doubt && !found.list?.length ? { failure: t('not known') } : found);
             backupsCard.update(samples.latest.backups);
             charts.update(samples.all);
         },

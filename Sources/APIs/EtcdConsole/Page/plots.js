@@ -1,16 +1,19 @@
 // Plots of the last minutes, from differences between two readings of /metrics.
 
-import { clock, h, latency, number, remaining, svg } from './dom.js';
+import { clock, h, latency, number, svg } from './dom.js';
 import { t } from './texts.js';
 
 /** Readings that are kept, and the fewest that fill a plot: five minutes, and one. */
 const readingsMax = 100, readingsMin = 20;
 
+/** The usual time between two readings, and the longest one that is no gap. */
+const stepMilliseconds = 3000, gapMilliseconds = 15_000;
+
 const reads = ['Range', 'ReadonlyTxn'], writes = ['Put', 'Txn', 'DeleteRange'];
 
 const gauges = {
     etcd_debugging_mvcc_keys_total: 'keys', etcd_debugging_mvcc_current_revision: 'revision',
-    etcd_debugging_mvcc_watcher_total: 'watchers',
+    etcd_debugging_mvcc_watcher_total: 'watchers', process_start_time_seconds: 'start',
 };
 
 /** Sums of a metrics page: requests, the cumulative buckets of two histograms, and backups. */
@@ -58,6 +61,7 @@ export class Samples {
         const now = read(text), last = this.latest;
         this.latest = now;
         if (!last) return;
+        if (now.time - last.time > gapMilliseconds || now.start !== last.start) return this.addGap(last.time, now.time);
         const seconds = (now.time - last.time) / 1000;
         const rate = key => Math.max(0, now[key] - last[key]) / seconds;
         this.all.push({
@@ -67,6 +71,13 @@ export class Samples {
             sync50: quantile(0.5, last.syncs, now.syncs), sync99: quantile(0.99, last.syncs, now.syncs),
         });
         if (this.all.length > readingsMax) this.all.shift();
+    }
+
+    /** Readings without values, for a time in which the page was hidden or the member away. */
+    addGap(start, end) {
+        const length = Math.min(readingsMax, Math.ceil((end - start) / stepMilliseconds));
+        const gap = Array.from({ length }, (_, index) => ({ time: end - (length - 1 - index) * stepMilliseconds }));
+        this.all = [...this.all, ...gap].slice(-readingsMax);
     }
 }
 
@@ -96,7 +107,7 @@ function plot(title, format, series) {
             values[position].textContent = value === undefined ? '–' : format(value);
         });
         cursor.setAttribute('d', chosen === undefined ? '' : `M${x(index)} 0V100`);
-        time.textContent = chosen === undefined ? t('now') : clock(samples[index].time);
+        time.textContent = samples[index] ? clock(samples[index].time) : '';
     }
     area.addEventListener('pointermove', event => {
         const { left, width } = area.getBoundingClientRect();
@@ -113,8 +124,7 @@ function plot(title, format, series) {
         update(all) {
             samples = all;
             span = Math.max(readingsMin, all.length);
-            const seconds = all.length < span ? 3 * span : (all.at(-1).time - all[0].time) / 1000;
-            start.textContent = t('{0} ago', remaining(seconds));
+            start.textContent = all.length ? clock(all[0].time - (span - all.length) * stepMilliseconds) : '';
             const limit = ceiling(Math.max(0, ...samples.flatMap(each => series.map(([key]) => each[key] ?? 0))));
             top.textContent = samples.length ? format(limit) : t('The first values appear in a moment.');
             middle.textContent = samples.length ? format(limit / 2) : '';

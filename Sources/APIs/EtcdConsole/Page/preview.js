@@ -49,7 +49,7 @@ function changed(item, index) {
     return h('li', {}, folded(label({ ...item, note }), () => difference(item.now.value, item.value), index < 3));
 }
 
-const group = (title, items, row = plain, isOpen = true) => items.length > 0
+const group = (title, items, row = plain, isOpen = items.length <= 10) => items.length > 0
     && folded(t('{0}: {1}', title, number(items.length)), () => paged(items, row), isOpen);
 
 /** Sorts items by what is to happen. `skip` is the reason why an item must not be written. */
@@ -73,7 +73,7 @@ function report({ written, overtaken, refused, unknown, left, failure }, { skipp
         group(t('Not known whether written'), unknown),
         group(t('Not written, because changed since the preview'), overtaken),
         group(t('Not written, because refused'), refused),
-        group(t('Not written, because stopped before'), left, plain, false),
+        group(t('Not written, because stopped before'), left),
         group(t('Skipped'), skipped),
         group(t('Written'), written, plain, false),
     ];
@@ -126,10 +126,12 @@ export async function preview(title, verb, prepare, afterWrites) {
     try {
         const { items, revision, warning } = await prepare(stop.signal);
         const plan = sorted(items), wanted = [...plan.create, ...plan.change];
+        const leased = plan.change.filter(each => each.now.lease !== '0').length;
         show(h('p', { class: 'soft' }, t('Compared with revision {0}. No key is deleted.', number(revision))),
             warning && h('p', { class: 'note warn' }, warning),
+            leased > 0 && h('p', { class: 'note warn' }, t('Keys that lose their lease: {0}.', number(leased))),
             !wanted.length && h('p', {}, t('There is nothing to write.')),
-            group(t('To change'), plan.change, changed), group(t('To create'), plan.create, created, plan.create.length <= 10),
+            group(t('To change'), plan.change, changed), group(t('To create'), plan.create, created),
             group(t('Skipped'), plan.skipped), group(t('Unchanged'), plan.unchanged, plain, false));
         if (!wanted.length) return;
         await checkRoom(wanted);

@@ -59,5 +59,5 @@ export function search({ prefix, linkTo, task }) {
         return false;
     }
 
-    return [h('form', { onsubmit: begin }, field, h('button', {}, t('Search'))), list, bar, state, controls];
+    return [h('form', { onsubmit: begin }, field, h('button', {}, t('Search'))), bar, state, controls, list];
 }

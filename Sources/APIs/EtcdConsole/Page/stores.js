@@ -2,6 +2,7 @@
 //
 // A list consists of keys, and of folders that end with a slash, in pairs of name and whether it is a
 // folder. A record is `{key, value, revision, created, version, lease, ttl}`, of which v2 keys lack some.
+// With `isLossy`, the API may have replaced bytes of its value.
 
 import { Failure, call, keys, lines, stream, toBytes, toText } from './api.js';
 
@@ -11,7 +12,7 @@ export function after(prefix) {
     return start && start.slice(0, -1) + String.fromCharCode(start.charCodeAt(start.length - 1) + 1);
 }
 
-const below = prefix => ({ key: btoa(prefix || '\0'), range_end: btoa(after(prefix) || '\0') });
+export const below = prefix => ({ key: btoa(prefix || '\0'), range_end: btoa(after(prefix) || '\0') });
 
 /** The entry of the list of `prefix` that stands for `key`: a folder below it, or the key itself. */
 export function entryOf(prefix, key) {
@@ -20,7 +21,39 @@ export function entryOf(prefix, key) {
     return slash < 0 ? key : key.slice(0, slash + 1);
 }
 
-const record = kv => kv && {
+/** The ranges that one request of a list explores, the names that it reads, and the parts of a range. */
+const gapsMax = 64, namesMax = 1000, partsMax = 16;
+
+/** A key that ends with a slash belongs to the folder of that name. */
+function itemOf(prefix, kv) {
+    const key = atob(kv.key), isFolder = entryOf(prefix, key + '\0') !== key + '\0';
+    const entry = entryOf(prefix, key);
+    return { entry, isFolder, next: isFolder ? after(entry) : key + '\0' };
+}
+
+/** The gaps between two items of a list, divided at the first byte in which their names differ. */
+function gapsBetween(low, high, parts) {
+    let place = 0;
+    while (low.entry[place] === high.entry[place]) place += 1;
+    const first = low.entry.charCodeAt(place) || 0, last = high.entry.charCodeAt(place);
+    const step = Math.max(1, Math.ceil((last - first) / parts)), bounds = [low.next];
+    for (let byte = first + step; byte <= last && parts > 1; byte += step) {
+        const bound = high.entry.slice(0, place) + String.fromCharCode(byte);
+        if (bound > low.next) bounds.push(bound);
+    }
+    return bounds.map((from, index) => ({ from, end: bounds[index + 1] ?? high.entry })).filter(({ from, end }) => from < end);
+}
+
+/** What takes the place of a gap, given its first keys and its last one. */
+function explored(prefix, { kvs = [], more }, last) {
+    const items = kvs.map(kv => itemOf(prefix, kv)).filter((each, index, all) => each.entry !== all[index - 1]?.entry);
+    const high = more && last.kvs && itemOf(prefix, last.kvs[0]);
+    if (!high || high.entry <= items.at(-1).entry) return items;
+    // Where most keys are entries, reading on is as quick.
+    return [...items, ...gapsBetween(items.at(-1), high, items.length < 50 ? partsMax : 1), high];
+}
+
+export const record = kv => kv && {
     key: atob(kv.key),
     value: atob(kv.value ?? ''),
     revision: Number(kv.mod_revision),
@@ -29,48 +62,60 @@ const record = kv => kv && {
     lease: kv.lease ?? '0',
 };
 
+/** The result of a write. Its failure has `isUncertain` unless the member has refused it. */
+const written = request => request.catch(failure => {
+    throw Object.assign(failure, { isUncertain: [0, 408].includes(failure.status) || failure.status >= 500 });
+});
+
 export const v3 = {
     /** The prefix of all keys. */
     root: '',
 
     /**
-     * The folders and keys below a prefix, in order. Reads one page of keys at a time and continues
-     * after each folder, so that the number of keys in a folder does not matter.
+     * The folders and keys below a prefix, in order. What is not known yet is a gap, and each request
+     * looks into many gaps at once, so that neither the size nor the number of folders matters much.
      */
     async *list(prefix) {
-        const end = below(prefix).range_end;
-        let from = prefix || '\0';
-        for (let limit = 100; ;) {
-            const page = await call('kv/range', {
-                key: btoa(from), range_end: end, limit, keys_only: true,
-            });
-            let last, count = 0;
-            for (const kv of page.kvs ?? []) {
-                const key = atob(kv.key);
-                const entry = entryOf(prefix, key);
-                const isFolder = entry !== key;
-                from = isFolder ? after(entry) : key + '\0';
-                if (entry === last) continue;
-                last = entry;
-                count += 1;
+        for (let queue = [{ from: prefix || '\0', end: after(prefix) || '\0' }]; queue.length;) {
+            if (queue[0].entry) {
+                const { entry, isFolder } = queue.shift();
                 yield [entry, isFolder];
+                continue;
             }
-            if (!page.more) return;
-            limit = count < 10 ? 10 : 100;
+            const gaps = queue.slice(0, 2 * gapsMax).filter(each => each.from).slice(0, gapsMax);
+            const limit = Math.min(200, Math.floor(namesMax / gaps.length));
+            const { pages } = await this.ranges(gaps.flatMap(({ from, end }) => {
+                const range = { key: btoa(from), range_end: btoa(end), keys_only: true };
+                return [{ ...range, limit }, { ...range, limit: 1, sort_order: 'DESCEND' }];
+            }));
+            queue = queue.flatMap(each => {
+                const index = gaps.indexOf(each);
+                return index < 0 ? each : explored(prefix, pages[2 * index], pages[2 * index + 1]);
+            });
         }
     },
 
     /** The number of keys below each prefix. */
     async counts(prefixes) {
-        const success = prefixes.map(prefix =>
-            ({ request_range: { ...below(prefix), count_only: true } }));
-        const { responses = [] } = await call('kv/txn', { success });
-        return responses.map(each => Number(each.response_range.count ?? 0));
+        const { pages } = await this.ranges(prefixes.map(prefix => ({ ...below(prefix), count_only: true })));
+        return pages.map(each => Number(each.count ?? 0));
+    },
+
+    /** The `pages` of range requests and the newest `revision`, in one transaction if the member permits so many. */
+    async ranges(requests) {
+        try {
+            const { header, responses = [] } = await call('kv/txn', { success: requests.map(each => ({ request_range: each })) });
+            return { pages: responses.map(each => each.response_range), revision: Number(header.revision) };
+        } catch (failure) {
+            if (requests.length < 2 || !failure.message.includes('too many operations')) throw failure;
+            const half = requests.length >> 1, first = await this.ranges(requests.slice(0, half));
+            return { ...first, pages: [...first.pages, ...(await this.ranges(requests.slice(half))).pages] };
+        }
     },
 
     /** Undefined if the key does not exist, or did not at that revision. */
-    async get(key, revision = 0) {
-        const { kvs = [] } = await call('kv/range', { key: btoa(key), revision: String(revision) });
+    async get(key, revision = 0, omitsValue = false) {
+        const { kvs = [] } = await call('kv/range', { key: btoa(key), revision: String(revision), keys_only: omitsValue });
         return record(kvs[0]);
     },
 
@@ -85,8 +130,8 @@ export const v3 = {
         return Number(entries[0].time) || undefined;
     },
 
-    /** Seconds until a lease ends. */
-    remaining: async lease => Number((await call('lease/timetolive', { ID: lease })).TTL),
+    /** Seconds until a lease ends; negative if it has ended. */
+    remaining: async lease => Number((await call('lease/timetolive', { ID: lease })).TTL ?? 0),
 
     /**
      * First undefined, when the watch has begun; then the changes, as `{key, value}`, without value
@@ -125,7 +170,7 @@ export const v3 = {
 
     async change(key, old, operation) {
         const compare = [{ key: btoa(key), target: 'MOD', mod_revision: String(old?.revision ?? 0) }];
-        const { succeeded } = await call('kv/txn', { compare, success: [operation] });
+        const { succeeded } = await written(call('kv/txn', { compare, success: [operation] }));
         return succeeded ?? false;
     },
 };
@@ -136,11 +181,12 @@ const node = node => node && {
     revision: node.modifiedIndex,
     created: node.createdIndex,
     ttl: node.ttl,
+    isLossy: node.value?.includes('\ufffd'),
 };
 
 async function changed(request) {
     try {
-        await request;
+        await written(request);
         return true;
     } catch (failure) {
         // Compare failed, key already exists, key not found.
@@ -180,7 +226,9 @@ export const v2 = {
         }
     },
 
-    put(key, value, old, ttl) {
+    async put(key, value, old, ttl) {
+        // The time that is left now, not when the edit began.
+        if (old?.ttl) ttl ||= (await this.get(key))?.ttl;
         const query = old ? { prevIndex: old.revision } : { prevExist: false };
         const form = { value: toText(value), ttl: ttl || old?.ttl || '' };
         return changed(keys('PUT', key, query, form));
