@@ -13,7 +13,7 @@ FOLDERS = {
     "clients": "nftables nginx",
     "cluster": "dnsmasq-base iproute2 nftables strace",
     "consistency": "nftables strace",
-    "operations": "chromium prometheus strace",
+    "operations": "chromium libnss3-tools prometheus strace",
     "packages": "ccache debhelper debian-archive-keyring debootstrap dpkg-dev fakeroot iproute2 jq "
                 "man-db prometheus rpm systemd-container umoci",
     "security": "chromium dnsmasq-base",

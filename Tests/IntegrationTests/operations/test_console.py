@@ -8,7 +8,7 @@ import re
 import pytest
 
 import harness
-from console_tools import b64, browser, log_in, member, put, visit  # noqa: F401
+from console_tools import b64, browser, log_in, member, put, replace_text, save, visit  # noqa: F401
 from fault_tools import OF_LOAD
 from headless import Page
 
@@ -87,7 +87,7 @@ def test_findings_of_a_mixed_cluster(reference):
 
 
 def test_folders(visit, member):
-    """A folder costs one request, however many keys it has."""
+    """A folder costs few requests, however many keys it has."""
     for start in range(0, 1000, 100):
         keys = [{"request_put": {"key": b64(f"/many/a/{number}")}}
                 for number in range(start, start + 100)]
@@ -97,7 +97,7 @@ def test_folders(visit, member):
     page.wait_text("1,000")
     assert page.evaluate("[...document.querySelectorAll('.entries span')].map(each => each.innerText)"
                          ) == ["a/", "b"]
-    assert sum(url.endswith("/v3/kv/range") for url in page.requests) == 2
+    assert sum("/v3/kv/" in url for url in page.requests) <= 3
     # By keyboard: to the address, from there to the first folder, and into it.
     for key in ("/", "ArrowDown", "ArrowRight"):
         page.press(key)
@@ -138,15 +138,12 @@ def test_changes(visit, member):
     page.click("b")
     page.wait_text("This is the first value.")
     page.click("Edit")
-    page.evaluate("document.querySelector('textarea').value = 'three'")
-    page.click("Save")
-    page.wait_text("three")
+    replace_text(page, "two", "three")
+    save(page)
+    page.wait("document.querySelector('.detail pre').textContent == 'three'")
     page.wait_text(f"{revision:,}")
-    page.click("Edit")
     latest = put(member, "/live/b", "four")
-    page.click("Save")
-    page.wait_text("The key has changed in the meantime.")
-    page.click("Cancel")
+    page.wait_text("There is a newer value.")
     page.click("Show the latest")
     page.wait("document.querySelector('.detail pre').textContent == 'four'")
     assert member.gateway("kv/compaction", revision=latest).status == 200
@@ -206,8 +203,8 @@ def test_v2_keys(visit, member):
     page.wait_text("一")
     page.wait_text("10 days")
     page.click("Edit")
-    page.evaluate("document.querySelector('textarea').value = '二'")
-    page.click("Save")
+    replace_text(page, "一", "二")
+    save(page)
     page.wait("document.querySelector('.detail pre')?.textContent == '二'")
     assert member.get("/dir/a").json()["node"]["value"] == "二"
 

@@ -60,3 +60,27 @@ def log_in(page, name, password):
         password.value = {json.dumps(password)};
         document.querySelector('.login button').click();
     }}""")
+
+
+def enable_users(member):
+    """The user root, with the password `r`."""
+    for path, fields in [("user/add", {"name": "root", "password": "r"}),
+                         ("user/grant", {"user": "root", "role": "root"}), ("enable", {})]:
+        assert member.gateway("auth/" + path, **fields).status == 200
+
+
+def replace_text(page, old, new):
+    """Types `new` over the first `old` in the editor."""
+    page.wait("document.querySelector('dialog[open] textarea').checkVisibility()")
+    page.evaluate(f"""{{
+        const field = document.querySelector('textarea'), old = {json.dumps(old)};
+        field.focus();
+        field.setSelectionRange(field.value.indexOf(old), field.value.indexOf(old) + old.length);
+    }}""")
+    page.call("Input.insertText", text=new)
+
+
+def save(page):
+    """Passes the difference that the editor shows first."""
+    page.evaluate("document.querySelector('dialog .primary').click()")
+    page.click("Save")

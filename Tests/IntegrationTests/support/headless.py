@@ -13,12 +13,35 @@ import time
 # Generous: the machine may be busy.
 SECONDS = 60.0
 
+# Lets the time of a page jump ahead: `skip(ms)` moves its clock, and runs the timers that are then due.
+CLOCK = """{
+    const now = Date.now, set = setTimeout, clear = clearTimeout, timers = new Map();
+    let ahead = 0;
+    Date.now = () => now() + ahead;
+    window.clearTimeout = id => { timers.delete(id); clear(id); };
+    window.setTimeout = (action, delay = 0) => {
+        const run = () => { clearTimeout(id); action(); }, id = set(run, delay);
+        timers.set(id, [Date.now() + delay, run]);
+        return id;
+    };
+    window.skip = time => {
+        ahead += time;
+        for (const [id, [due, run]] of [...timers]) if (timers.has(id) && due <= Date.now()) run();
+    };
+}"""
+
 
 class Browser:
     """One process. Its pages share no cookies and no storage."""
 
-    def __init__(self):
+    def __init__(self, home=None):
+        """With `home`, the browser takes its certificates from there, and presents one without asking."""
         self.directory = tempfile.mkdtemp(prefix="etcd-it-browser-")
+        if home:
+            choice = {"auto_select_certificate": {"https://127.0.0.1:*,*": {"setting": {"filters": [{}]}}}}
+            os.mkdir(os.path.join(self.directory, "Default"))
+            with open(os.path.join(self.directory, "Default/Preferences"), "w") as file:
+                json.dump({"profile": {"content_settings": {"exceptions": choice}}}, file)
         ours, theirs = os.pipe(), os.pipe()
         # The browser reads from descriptor 3 and writes to 4. Higher ones cannot be in the way.
         ends = [fcntl.fcntl(end, fcntl.F_DUPFD, 20) for end in (theirs[0], ours[1])]
@@ -30,7 +53,7 @@ class Browser:
             self.process = subprocess.Popen(
                 ["bash", "-c", 'exec "$@" 3<&%d 4>&%d' % tuple(ends), "bash", *words],
                 pass_fds=ends, stdin=subprocess.DEVNULL, stdout=log, stderr=log,
-                start_new_session=True)
+                start_new_session=True, env={**os.environ, "HOME": str(home)} if home else None)
         for end in (*ends, theirs[0], ours[1]):
             os.close(end)
         self.input, self.output = theirs[1], ours[0]
@@ -96,6 +119,7 @@ class Page:
                   deviceScaleFactor=1, mobile=size[0] < 500)
         self.call("Emulation.setEmulatedMedia",
                   features=[{"name": "prefers-color-scheme", "value": scheme}])
+        self.call("Page.addScriptToEvaluateOnNewDocument", source=CLOCK)
         self.call("Page.navigate", url=url)
 
     def call(self, method, **parameters):
@@ -136,11 +160,18 @@ class Page:
     def wait_text(self, text):
         self.wait(f"document.body.innerText.includes({json.dumps(text)})")
 
+    def text(self):
+        return self.evaluate("document.body.innerText")
+
+    def skip(self, seconds):
+        """Lets this time pass for the page at once."""
+        self.evaluate(f"skip({seconds * 1000})")
+
     def click(self, text):
         """Clicks the last link or button with this text."""
         self.wait(f"""(() => {{
             const all = [...document.querySelectorAll('a, button')].filter(each =>
-                (each.querySelector('span') ?? each).textContent === {json.dumps(text)});
+                (each.querySelector('span') ?? each).textContent === {json.dumps(text)} && !each.disabled);
             all.at(-1)?.click();
             return all.length;
         }})()""")

@@ -1,0 +1,185 @@
+"""The console on a bad day: what it shows is current or visibly old, and its login works with the
+certificates of the manual, or says why it cannot."""
+
+import json
+import re
+import shutil
+
+import pytest
+
+import harness
+from console_tools import (  # noqa: F401
+    b64, browser, enable_users, log_in, member, put, replace_text, save, visit)
+from headless import Browser, Page
+from tls_certs import Pair
+from tls_member import SecureMember, curl
+
+pytestmark = pytest.mark.skipif(harness.TESTING_REFERENCE, reason="etcd has no console")
+
+HEALTHY = "The cluster is healthy"
+
+
+def poll_until(page, text):
+    """Lets the page ask again at once, and waits for a text."""
+    page.skip(3)
+    page.wait_text(text)
+
+
+def change_document(page, name, script):
+    """Lets a script change the JSON `body` of each response for this path, or fail."""
+    page.evaluate(f"""{{
+        window.realFetch ??= fetch;
+        window.fetch = async (url, options) => {{
+            const response = await realFetch(url, options);
+            if (!url.endsWith({json.dumps(name)})) return response;
+            const body = await response.json();
+            {script};
+            return Response.json(body);
+        }};
+    }}""")
+
+
+def test_frozen_member(visit, member):
+    page = visit(member)
+    page.wait_text(HEALTHY)
+    member.pause()
+    try:
+        page.skip(45)
+        page.wait_text("What you see is from")
+        assert HEALTHY not in page.text() and "Nothing is wrong" not in page.text()
+        page.skip(45)
+        page.wait_text("No connection")
+    finally:
+        member.resume()
+    page.skip(3)
+    page.wait("!document.body.innerText.includes('What you see is from')")
+
+
+def test_killed_member(visit, member):
+    """The watch begins again with the member, and admits its gap."""
+    page = visit(member, "#v3:/killed/")
+    page.click("Watch")
+    page.wait_text("Waiting for changes")
+    member.kill()
+    try:
+        poll_until(page, "What you see is from")
+        assert HEALTHY not in page.text()
+    finally:
+        member.start().wait_ready()
+    put(member, "/killed/missed", "")
+    poll_until(page, "Earlier changes may be missing.")
+    page.wait_text("missed")
+    put(member, "/killed/seen", "")
+    page.wait_text("/killed/seen")
+    page.problems.clear()
+
+
+def test_healthy_only_if_known(visit, member):
+    page = visit(member)
+    page.wait_text("Members")
+    change_document(page, "findings", "throw new TypeError()")
+    page.skip(30)
+    poll_until(page, "The findings cannot be read")
+    assert HEALTHY not in page.text()
+    # A leader has not yet noticed that it is alone.
+    others = "body.members.push(...['a', 'b'].map(id => ({ member: { id, name: id }, status: null, %s })))"
+    change_document(page, "status", others % "")
+    poll_until(page, "infra0 reaches no majority")
+    assert "Reads and writes work" not in page.text()
+    change_document(page, "status", others % "waiting: { state: 'repairing', situation: 'no-login' }")
+    poll_until(page, "waits for its repair: no-login")
+    assert "not reachable" not in page.text()
+
+
+def test_leases_and_open_keys(visit, member):
+    lease = member.gateway("lease/grant", TTL=600).json()["ID"]
+    member.gateway("kv/put", key=b64("/leased/k"), value=b64("v"), lease=lease)
+    pages = visit(member, "#leases"), visit(member, "#v3:/leased/:k")
+    for page in pages:
+        page.wait(r"/\d min/.test(document.body.innerText)")
+        # For the page, this is a lease that has been renewed all the time.
+        page.skip(700)
+        page.wait(r"/\d min/.test(document.body.innerText) && !document.querySelector('.old')")
+        assert "expired" not in page.text() and "Read at" in page.text()
+    member.gateway("lease/revoke", ID=lease)
+    poll_until(pages[0], "expired")
+    poll_until(pages[1], "The key has been deleted.")
+
+
+def test_login_without_leader(visit):
+    with harness.Cluster(size=2) as cluster:
+        ours, other = cluster.members
+        enable_users(ours)
+        page = visit(ours)
+        page.wait("document.querySelector('.login')")
+        other.kill()
+        harness.eventually(lambda: b"\netcd_server_has_leader 0" in ours.request("GET", "/metrics").body,
+                           30, "no leader")
+        poll_until(page, "This member has no leader")
+        assert "etcd-swift diagnose" in page.text()
+        log_in(page, "root", "r")
+        page.skip(20)
+        page.wait_text("The login has failed")
+        ours.kill()
+        poll_until(page, "No connection")
+        page.problems.clear()
+
+
+@pytest.mark.long
+def test_login_page_names_an_alarm(start, visit):
+    member = start()
+    member.gateway("maintenance/alarm", action="ACTIVATE", memberID=str(int(member.id(), 16)), alarm="NOSPACE")
+    enable_users(member)
+    page = visit(member)
+    page.wait_text("The alarm NOSPACE is active.")
+    page.problems.clear()
+
+
+def commands(name, word):
+    """The blocks of a page of the manual that contain a word."""
+    text = (harness.ROOT / "packaging/manual" / name).read_text()
+    return "".join(block for block in re.findall(r"```sh\n(.*?)```", text, re.S) if word in block)
+
+
+def test_certificates_of_the_manual(closing, tmp_path):
+    """A user logs in through a client certificate, which gives no rights. An edit outlasts the login."""
+    for program in ("chromium", "certutil"):
+        if not shutil.which(program):
+            pytest.skip(f"needs {program}")
+    application = commands("tls.md", "name=app")
+    script = (commands("tls.md", "-days 3650") + commands("tls.md", "subjectAltName")
+              + application.replace("name=app", "name=root") + application.replace("name=app", "name=browser")
+              + commands("console.md", ".p12"))
+    done = harness.run(["bash", "-ec", script], environment={"HOME": str(tmp_path)}, data="")
+    assert done.returncode == 0, done.stderr
+    tls = tmp_path / "tls"
+    member = closing(SecureMember("infra0", flags=["--console", "read-write"], client_flags=[
+        "--cert-file", f"{tls}/infra0.crt", "--key-file", f"{tls}/infra0.key",
+        "--trusted-ca-file", f"{tls}/ca.crt", "--client-cert-auth"]))
+    member.start().wait_ready()
+    put(member, "/k", "old")
+    enable_users(member)
+    root = Pair(tls, "root")
+    root.cert = f"{tls}/root.crt"
+
+    def read(*words):
+        return curl(f"{member.secure}/v3/kv/range", "-d", json.dumps({"key": b64("/k")}), *words,
+                    ca=f"{tls}/ca.crt", pair=root)
+    page = Page(closing(Browser(home=tmp_path)), f"{member.secure}/console/#v3:/:k")
+    log_in(page, "root", "r")
+    page.click("Edit")
+    replace_text(page, "old", "new")
+    status, _, body = read()
+    assert status == 400 and "CommonName" in body
+    assert "user name is empty" in read("-H", "X-Etcd-Console: 1")[2]
+
+    token = member.gateway("auth/authenticate", name="root", password="r").json()["token"]
+    assert member.request("POST", "/v3/auth/user/changepw", headers=[("Authorization", token)],
+                          json_body={"name": "root", "password": "s"}).status == 200
+    poll_until(page, "The login has expired.")
+    page.click("中文")
+    page.click("English")
+    log_in(page, "root", "s")
+    page.wait("document.querySelector('textarea').value == 'new'")
+    save(page)
+    page.wait("document.querySelector('.detail pre').textContent == 'new'")
