@@ -1,0 +1,342 @@
+"""What the console does with a whole folder of v3 keys: its list, its recent changes and their
+restoration, the search in names, export and import."""
+
+import base64
+import hashlib
+import json
+
+import pytest
+
+import harness
+from console_tools import b64, browser, enable_users, log_in, member, put, visit  # noqa: F401
+
+pytestmark = pytest.mark.skipif(harness.TESTING_REFERENCE, reason="etcd has no console")
+
+
+def below(prefix):
+    return {"key": b64(prefix), "range_end": b64(prefix[:-1] + chr(ord(prefix[-1]) + 1))}
+
+
+def fill(member, keys, value="v", count=128):
+    keys = list(keys)
+    for start in range(0, len(keys), count):
+        puts = [{"request_put": {"key": b64(key), "value": b64(value)}} for key in keys[start:start + count]]
+        assert member.gateway("kv/txn", success=puts).status == 200
+
+
+def put_leased(member, key, value):
+    lease = member.gateway("lease/grant", TTL=3600).json()["ID"]
+    assert member.gateway("kv/put", key=b64(key), value=b64(value), lease=lease).status == 200
+
+
+def delete(member, prefix):
+    return int(member.gateway("kv/deleterange", **below(prefix)).json()["header"]["revision"])
+
+
+def stored(member, prefix):
+    """The values of the permanent keys below a prefix, and `None` for the others."""
+    return {base64.b64decode(kv["key"]): None if "lease" in kv else base64.b64decode(kv.get("value", ""))
+            for kv in member.gateway("kv/range", **below(prefix)).json().get("kvs", [])}
+
+
+def texts(page, selector):
+    return page.evaluate(f"[...document.querySelectorAll({json.dumps(selector)})].map(each => each.textContent)")
+
+
+def groups(page):
+    """The headings of the lists in the dialog."""
+    return texts(page, "dialog .content > details > summary")
+
+
+def confirm(page):
+    page.wait("!document.querySelector('dialog .primary').hidden")
+    page.evaluate("document.querySelector('dialog .primary').click()")
+
+
+def close(page):
+    page.evaluate("document.querySelector('dialog footer button').click()")
+    page.wait("!document.querySelector('dialog')")
+
+
+def restore(page, index=0):
+    """Clicks a button of the recent changes."""
+    page.wait(f"document.querySelectorAll('.revisions button')[{index}]")
+    page.evaluate(f"document.querySelectorAll('.revisions button')[{index}].click()")
+
+
+def choose(page, content):
+    """Chooses a file for the import, with this text or these entries."""
+    text = content if isinstance(content, str) else json.dumps({"keys": content})
+    page.wait("document.querySelector('.tools input')")
+    page.evaluate(f"""{{
+        const input = document.querySelector('.tools input'), transfer = new DataTransfer();
+        transfer.items.add(new File([{json.dumps(text)}], 'keys.json'));
+        input.files = transfer.files;
+        input.dispatchEvent(new Event('change'));
+    }}""")
+
+
+def intercept(page, part, action):
+    """Runs a script after each response to a request whose body contains `part`, which `count` counts."""
+    page.evaluate(f"""{{
+        const real = fetch;
+        let count = 0;
+        window.fetch = async (url, options) => {{
+            const response = await real(url, options);
+            if (options.body?.includes?.({json.dumps(part)})) {{ count += 1; {action} }}
+            return response;
+        }};
+    }}""")
+
+
+@pytest.mark.parametrize("size, name", [
+    (20, "service-{number:03}"),
+    pytest.param(3, "{digest}", marks=pytest.mark.long),
+    pytest.param(250, "service-{number}", marks=pytest.mark.long),
+    pytest.param(251, "{digest}", marks=pytest.mark.long),
+])
+def test_many_folders(visit, member, size, name):
+    """A hundred folders take a few requests, whatever their sizes and names."""
+    prefix = f"/wide{size}/"
+    names = [name.format(number=number, digest=hashlib.sha1(bytes([number])).hexdigest()) + "/"
+             for number in range(100)]
+    fill(member, (f"{prefix}{folder}{key or ''}" for folder in names for key in range(size)))
+    page = visit(member, f"#v3:{prefix}")
+    page.wait("document.querySelector('.entries li:nth-child(100) small').textContent")
+    assert texts(page, ".entries span") == sorted(names)
+    assert set(texts(page, ".entries small")) == {str(size)}
+    assert sum("/v3/kv/" in url for url in page.requests) <= 12
+
+
+@pytest.mark.long
+def test_list_is_complete(visit, member):
+    """No entry is lost or repeated where a range is divided."""
+    names = [bytes([a, b]) for a in b"\0-.0a\xff" for b in b"\0.0\xff"] + [b"a", b"\0"]
+    entries = sorted(names + [name + b"/" for name in names])
+    fill(member, (b"/odd/" + entry + (b"%d" % key if entry.endswith(b"/") else b"")
+                  for entry in entries for key in range(40 if entry.endswith(b"/") else 1)))
+    page = visit(member, "#v3:/odd/")
+    page.wait(f"document.querySelectorAll('.entries li').length >= {len(entries)}")
+    links = page.evaluate("[...document.querySelectorAll('.entries a')].map(each => unescape(each.hash))")
+    assert [link.removeprefix("#v3:/odd/").removeprefix(":").encode("latin-1") for link in links] == entries
+
+
+def test_restoration(visit, member):
+    """A folder that is gone is found from above. Its restoration spares leases and newer values."""
+    fill(member, (f"/site/shop/{number:03}" for number in range(300)))
+    put_leased(member, "/site/shop/lock", "held")
+    mistake = delete(member, "/site/shop/")
+    put(member, "/site/shop/000", "newer")
+    page = visit(member, "#v3:/site/")
+    page.click("Recent changes")
+    page.wait_text("These are the changes of the revisions 1 to")
+    assert texts(page, ".revisions summary") == [
+        "301 keys deleted", "44 keys written", "128 keys written", "128 keys written"]
+    page.wait(r"/, 20\d\d|time unknown/.test(document.querySelector('.revisions time').textContent)")
+    page.click("Restore all")
+    page.wait_text("To create: 299")
+    for text in (f"before revision {mistake}", "It had a lease.", "It has changed again since."):
+        assert text in page.text()
+    put(member, "/site/shop/200", "meanwhile")
+    confirm(page)
+    page.wait_text("Keys written: 298 of 301.")
+    assert groups(page) == ["Not written, because changed since the preview: 1", "Skipped: 2", "Written: 298"]
+    assert stored(member, "/site/") == {
+        b"/site/shop/%03d" % number: {0: b"newer", 200: b"meanwhile"}.get(number, b"v") for number in range(300)}
+    close(page)
+    # One key of the revision, whose newer value is then overwritten on purpose.
+    page.wait_text("301 keys deleted")
+    page.evaluate("document.querySelector('summary.lost').click()")
+    page.wait("document.querySelector('summary.lost + div button')")
+    page.evaluate("document.querySelector('summary.lost + div button').click()")
+    page.wait_text("- newer")
+    confirm(page)
+    page.wait_text("Keys written: 1 of 1.")
+    assert stored(member, "/site/shop/000") == {b"/site/shop/000": b"v"}
+
+
+def test_older_changes(visit, member):
+    """Pages of changes follow each other without a gap, down to a compaction."""
+    revisions = [put(member, "/past/a", str(number)) for number in range(60)]
+    assert member.gateway("kv/compaction", revision=revisions[2]).status == 200
+    page = visit(member, "#v3:/past/")
+    page.click("Recent changes")
+    page.wait_text("Show older changes")
+    assert len(texts(page, ".revisions b")) == 50
+    page.click("Show older changes")
+    page.wait_text(f"The history before revision {revisions[2]:,} has been compacted.")
+    assert texts(page, ".revisions b") == [f"Revision: {each:,}" for each in reversed(revisions[2:])]
+    assert "may be missing" not in page.text()
+    restore(page, 57)
+    page.wait_text("etcd-swift ctl undo --from-backup takes them from a backup.")
+    # The browser reports every response with an error.
+    page.problems.clear()
+
+
+@pytest.mark.long
+def test_without_websocket(visit, member):
+    """Behind a proxy that passes no WebSocket, the page says that it cannot know the end."""
+    put(member, "/proxied/a", "one")
+    delete(member, "/proxied/")
+    page = visit(member, "#v3:/proxied/:a")
+    page.wait_text("This key does not exist.")
+    page.evaluate("window.WebSocket = class { constructor() { setTimeout(() => this.onclose()); } close() {} }")
+    page.click("Recent changes")
+    page.wait("document.querySelectorAll('.revisions > li').length == 2")
+    assert "may be missing" not in page.text()
+    page.evaluate("location.hash = '#v3:/unused/'")
+    page.wait("document.querySelector('.tool').hidden")
+    page.evaluate("document.querySelector('.tools button').click()")
+    page.wait("skip(1000) || document.body.innerText.includes('Changes may be missing')")
+
+
+def test_search(visit, member):
+    fill(member, (f"/names/{each:04}/{'hay' if each % 10 else 'Needle'}" for each in range(2100)))
+    page = visit(member, "#v3:/names/")
+    page.click("Search names")
+    intercept(page, '"limit":2000', "if (count == 2) document.querySelector('.tool footer button').click();")
+    page.call("Input.insertText", text="needle")
+    page.click("Search")
+    # It waits after every 100 matches, and once because it was stopped.
+    for matches, names in [(100, 991), (100, 991), (200, 1991)]:
+        page.wait_text("Continue")
+        assert f"Matches: {matches}. Names searched: {names:,} of 2,100." in page.text()
+        page.click("Continue")
+    page.wait_text("Matches: 210. Names searched: 2,100 of 2,100.")
+    assert texts(page, ".found a") == [f"/names/{each:04}/Needle" for each in range(0, 2100, 10)]
+
+
+def test_export_and_import(visit, member):
+    fill(member, (f"/file/{number:03}" for number in range(200)))
+    put(member, b"/file/\xff", "\ufeff一\r\n")
+    put(member, "/file/binary", b"\0\xff")
+    put_leased(member, "/file/lock", "")
+    revision = put(member, "/file/z", "old")
+    before = stored(member, "/file/")
+    page = visit(member, "#v3:/file/")
+    page.wait_text("Show more")
+    page.evaluate("{ const real = URL.createObjectURL; URL.createObjectURL = blob => real(window.file = blob); }")
+    # A write between two pages is not part of the file.
+    change = json.dumps({"key": b64("/file/z"), "value": b64("new")})
+    intercept(page, '"limit":16', f"await real('../v3/kv/put', {{ method: 'POST', body: '{change}' }});")
+    page.click("Export")
+    page.wait_text("Save the file")
+    text = page.evaluate("file.text()")
+    lines = text.split("\n")
+    assert lines[:2] == [f'{{"revision":{revision},"keys":[', '{"key":"/file/000","value":"v"},']
+    assert lines[-6:] == [
+        '{"key":"/file/binary","value_base64":"AP8="},', '{"key":"/file/lock","value":"","leased":true},',
+        '{"key":"/file/z","value":"old"},', '{"key_base64":"L2ZpbGUv/w==","value":"\ufeff一\\r\\n"}', "]}", ""]
+
+    delete(member, "/file/1")
+    delete(member, "/file/lock")
+    put(member, b"/file/\xff", "other")
+    put(member, "/file/extra", "stays")
+    put_leased(member, "/file/000", "v")
+    choose(page, text)
+    page.wait_text("It has a lease now, and becomes permanent.")
+    assert groups(page) == ["To change: 3", "To create: 100", "Skipped: 1", "Unchanged: 100"]
+    assert "- new\n+ old\n" in texts(page, ".difference")
+    confirm(page)
+    page.wait_text("Keys written: 103 of 104.")
+    del before[b"/file/lock"]
+    assert stored(member, "/file/") == {**before, b"/file/extra": b"stays"}
+
+
+@pytest.mark.long
+def test_invalid_files(visit, member):
+    page = visit(member, "#v3:/invalid/")
+    good = {"key": "/invalid/a", "value": "", "unknown": 1}
+    for content, text in [
+            ("{", "The file is not JSON"), ("[]", "The file has no list named keys."),
+            ([good, None], "Entry 2: It needs either key or key_base64."),
+            ([good, {"key": "b"}], "Entry 2 (b): It needs either value or value_base64."),
+            ([good, {"key": "", "value": ""}], "Entry 2: The key is empty."),
+            ([good, {"key": "b", "value": 1}], "Entry 2 (b): value is not a valid string."),
+            ([good, {"key": "b", "value": "\ud800"}], "Entry 2 (b): value is not a valid string."),
+            ([good, {"key": "b", "value_base64": "A"}], "Entry 2 (b): value_base64 is not valid Base64."),
+            ([good, {"key_base64": b64("/invalid/a"), "value": ""}], "Entry 2 (/invalid/a): The key occurs twice.")]:
+        choose(page, content)
+        page.wait_text(text)
+        assert page.evaluate("document.querySelector('dialog .primary').hidden")
+        close(page)
+    assert stored(member, "/invalid/") == {}
+
+
+def test_lost_response(visit, member):
+    """Keys without a response count neither as written nor as not written, and the rest is left."""
+    entries = [{"key": f"/lost/{number}", "value": "v"} for number in range(300)]
+    page = visit(member, "#v3:/lost/")
+    choose(page, entries)
+    intercept(page, "request_put", "if (count == 2) throw new TypeError('lost');")
+    confirm(page)
+    page.wait_text("Begin again to see what still differs")
+    assert groups(page) == [
+        "Not known whether written: 128", "Not written, because stopped before: 44", "Written: 128"]
+    close(page)
+    choose(page, entries)
+    page.wait_text("To create: 44")
+
+
+def test_limits(start, visit):
+    """A small member, and a user who may read one folder and write a part of it."""
+    member = start(flags=["--console", "read-write", "--quota-backend-bytes", str(2 << 20), "--max-txn-ops", "10"])
+    fill(member, (f"/own/large/{number}" for number in range(100)), "x" * 10_000, count=10)
+    delete(member, "/own/large/")
+    fill(member, (f"/own/small/{part}/{number}" for part in "ab" for number in range(15)), count=10)
+    delete(member, "/own/small/")
+    put(member, "/secret", "two")
+    for path, fields in [
+            ("role/add", {"name": "own"}),
+            ("role/grant", {"name": "own", "perm": {"permType": "READ", **below("/own/")}}),
+            ("role/grant", {"name": "own", "perm": {"permType": "WRITE", **below("/own/small/a/")}}),
+            ("user/add", {"name": "ann", "password": "a"}), ("user/grant", {"user": "ann", "role": "own"})]:
+        assert member.gateway("auth/" + path, **fields).status == 200
+    harness.eventually(lambda: int(member.request("GET", "/console/status").json()["members"][0]["status"][
+        "dbSizeInUse"]) > 1_000_000, 30, "the size of the keys")
+    enable_users(member)
+    page = visit(member, "#v3:/own/")
+    log_in(page, "ann", "a")
+    page.click("Recent changes")
+    page.wait_text("These are the changes")
+    assert "may be missing" not in page.text()
+    restore(page, 1)
+    page.wait_text("Nothing was written: this needs 1.1 MB")
+    assert page.evaluate("document.querySelector('dialog .primary').hidden")
+    close(page)
+    restore(page, 0)
+    confirm(page)
+    page.wait_text("Keys written: 15 of 30.")
+    assert groups(page) == ["Not written, because refused: 15", "Written: 15"]
+    page.wait_text("small/")
+    page.problems.clear()
+
+
+@pytest.mark.long
+def test_read_only(start, visit):
+    member = start()
+    put(member, "/a/b", "one")
+    delete(member, "/a/")
+    page = visit(member, "#v3:")
+    page.click("Recent changes")
+    page.wait_text("These are the changes")
+    assert texts(page, ".tools button, .revisions button") == ["Recent changes", "Search names", "Export"]
+
+
+@pytest.mark.long
+def test_login_ends_while_writing(start, visit):
+    """The outcome is shown after the next login."""
+    member = start(flags=["--console", "read-write"])
+    enable_users(member)
+    page = visit(member, "#v3:/")
+    log_in(page, "root", "r")
+    choose(page, [{"key": f"/{number}", "value": "v"} for number in range(200)])
+    change = json.dumps({"name": "root", "password": "new"})
+    intercept(page, "request_put",
+              f"if (count == 1) await real('../v3/auth/user/changepw', {{ ...options, body: '{change}' }});")
+    confirm(page)
+    log_in(page, "root", "new")
+    page.wait("!document.querySelector('.login')")
+    page.wait_text("Keys written: 128 of 200.")
+    assert groups(page) == ["Not written, because stopped before: 72", "Written: 128"]
+    page.problems.clear()
