@@ -289,14 +289,16 @@ folder(
         module(
             "EtcdHTTP",
             [
-                "EtcdAuth", "EtcdConsole", "EtcdFrontEnd", "EtcdHTTPServer", "EtcdMembership",
+                "EtcdAuth", "EtcdConsole", "EtcdDataDirectory", "EtcdFrontEnd", "EtcdHTTPServer",
+                "EtcdMembership",
                 "EtcdNet", "EtcdProto", "EtcdRequests", "EtcdServer", "EtcdStateMachine",
                 "EtcdV2Store", "JSON", "Protobuf", "Raft", "RuntimeCore", "RuntimePosix", logging,
             ] + nio),
         module(
             "EtcdPeerServices",
             [
-                "EtcdBackend", "EtcdFrontEnd", "EtcdGRPC", "EtcdHTTP", "EtcdMVCC", "EtcdMembership",
+                "EtcdBackend", "EtcdDataDirectory", "EtcdFrontEnd", "EtcdGRPC", "EtcdHTTP",
+                "EtcdHTTPClient", "EtcdMVCC", "EtcdMembership",
                 "EtcdNet", "EtcdProto", "EtcdRequests", "EtcdServer", "EtcdStateMachine",
                 "EtcdTransport", "Raft", "RuntimeCore", "RuntimePosix",
             ] + nio, isSmall: true),

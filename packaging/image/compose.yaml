@@ -1,5 +1,6 @@
 # Three members on one machine: docker compose -f packaging/image/compose.yaml up
-# Clients: http://127.0.0.1:2379, :22379 and :32379.
+# Clients: http://127.0.0.1:2379, :22379 and :32379. There are no users, and the ports are
+# published on all interfaces, so use this on a trusted network only.
 # A member whose volume was deleted replaces its former self.
 # docker-compose 1.x wants the version, and Docker 1.13 takes no later one.
 version: "3"

@@ -1,8 +1,10 @@
 //  Sends requests to the peer ports of other members.
 
+package import EtcdDataDirectory
 import EtcdFrontEnd
 import EtcdGRPC
 import EtcdHTTP
+import EtcdHTTPClient
 package import EtcdMembership
 package import EtcdNet
 package import EtcdProto
@@ -82,6 +84,17 @@ package struct PeerRelay: QueryRelay, PromotionRelay, PeerStatusSource {
         StatusResponse
     > {
         client.status(at: member.peerURLs, on: loop, timeout: .seconds(1))
+    }
+
+    package func wait(of member: Member, on loop: any EventLoop) -> EventLoopFuture<MemberWait?> {
+        let waits = member.peerURLs.map { url in
+            queries.client.execute(
+                HTTPClientRequest(origin: url, target: MemberWait.path), on: loop,
+                timeout: .seconds(1), maximumBody: 16 << 10
+            ).map { $0.status == 200 ? MemberWait(text: String(buffer: $0.body)[...]) : nil }
+                .recover { _ in nil }
+        }
+        return EventLoopFuture.whenAllSucceed(waits, on: loop).map { $0.compactMap(\.self).first }
     }
 }
 

@@ -2,10 +2,12 @@
 //  not a member.
 
 import EtcdAdmission
+import EtcdConfig
 import EtcdDataDirectory
 import EtcdHTTPClient
 package import EtcdHTTPServer
 import EtcdMembership
+package import EtcdNet
 import EtcdPeerServices
 package import EtcdRequests
 package import EtcdTransport
@@ -53,7 +55,9 @@ package struct AdmissionHandler: HTTPHandler {
             let id = UInt64(head.target.dropFirst(path.count), radix: 16) ?? 0
             return (MemberID(id), UInt64(cluster, radix: 16) ?? 0)
         }
-        if head.method == "GET", head.target.hasPrefix(PeerReport.path) {
+        if head.method == "GET", head.target == MemberWait.path {
+            WaitHandler(local: local).handle(head, body: body, responder: responder)
+        } else if head.method == "GET", head.target.hasPrefix(PeerReport.path) {
             let (id, clusterID) = caller(after: PeerReport.path)
             var report = local.report(for: id, of: clusterID)
             for (peer, counters) in running?.transport.traffic ?? [] {
@@ -121,6 +125,40 @@ struct WaitingProbes: HTTPHandler {
             responder.respond(
                 503, local.state == .empty ? "not a member yet\n" : "the member is being repaired\n"
             )
+        }
+    }
+}
+
+/// Tells why the process serves no clients.
+struct WaitHandler: HTTPHandler {
+    let local: LocalMember
+
+    func plan(for head: EtcdHTTPServer.HTTPRequestHead, responder: any HTTPResponder)
+        -> HTTPBodyPlan
+    {
+        .ignore
+    }
+
+    func handle(
+        _ head: EtcdHTTPServer.HTTPRequestHead, body: ByteBuffer, responder: any HTTPResponder
+    ) {
+        let wait = local.wait
+        responder.respond(wait == nil ? 404 : 200, wait?.text ?? "")
+    }
+}
+
+extension AdmissionDriver {
+    /// Serves `MemberWait` on the local sockets until the process ends. It is only for `diagnose`,
+    /// so a name that another process has taken is no error.
+    package func reportWait(on loops: EventLoops) async {
+        let urls = (config.listenClientURLs + config.advertiseClientURLs).filter {
+            !$0.scheme.isUnix && $0.port != 0
+        }
+        for path in Set(urls.map { MemberWait.socketPath(host: $0.host, port: Int($0.port)) }) {
+            guard let socket = try? BoundSocket(.unix(path: path)) else { continue }
+            _ = try? await Listener.open(
+                socket, loops: loops, settings: ListenerSettings(maxConnections: 4),
+                handler: WaitHandler(local: local))
         }
     }
 }

@@ -40,6 +40,8 @@ package struct RevisionTimes: ProtobufMessage {
     package static let entriesMax = 1_000
 
     package var entries: [RevisionTime] = []
+    /// The text of the member's `HistoryID`, in the response to a request without entries.
+    package var history = ""
 
     package init() {}
 
@@ -47,5 +49,6 @@ package struct RevisionTimes: ProtobufMessage {
 
     package mutating func visit<V: FieldVisitor>(_ visitor: inout V) {
         visitor.field(1, "entries", &entries)
+        visitor.field(2, "history", &history)
     }
 }

@@ -204,7 +204,7 @@ package struct Admission: Procedure {
         let record = local.record
         precondition(record.damage == nil && record.phase != .emptying, "the files are damaged")
         precondition(record.founder == nil, "the id is still on offer")
-        local.status.withLock { ($0.state, $0.obstacle) = (.member, nil) }
+        local.status.withLock { ($0.state, $0.obstacle, $0.reason) = (.member, nil, "") }
     }
 
     /// Logs the notice when it is new, and again each minute.
@@ -214,7 +214,10 @@ package struct Admission: Procedure {
         let hashing = exchange(&hashingMilliseconds, with: 0) * Self.pausePerHashing
         wakeAt = now.advanced(
             byMilliseconds: max(milliseconds, min(hashing, Self.reminderMilliseconds)))
-        let previous = local.status.withLock { exchange(&$0.obstacle, with: notice?.obstacle) }
+        let previous = local.status.withLock { status in
+            status.reason = notice?.reason ?? ""
+            return exchange(&status.obstacle, with: notice?.obstacle)
+        }
         if notice == nil, previous != nil, local.isServing {
             round.reminders = [:]
             return .ask(.announce("serving as \(local.settings.name) again"))

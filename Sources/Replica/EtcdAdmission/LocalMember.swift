@@ -49,6 +49,9 @@ package final class LocalMember: Sendable {
         /// As of the last `change`.
         var record = AdmissionRecord()
         var obstacle: Obstacle?
+        /// The details of the last wait.
+        var reason = ""
+        var hasTriedJoin = false
         /// Why a learner that is to vote cannot be promoted.
         var promotionObstacle: Obstacle?
         var offer: FoundingOffer?
@@ -167,6 +170,32 @@ package final class LocalMember: Sendable {
             }
             status.callers.removeFirst(max(0, status.callers.count - Self.callersMax))
         }
+    }
+
+    /// Why this process serves no clients; `nil` if it does.
+    package var wait: MemberWait? {
+        let status = status.withLock { $0 }
+        if status.isServing, status.state == .member { return nil }
+        return MemberWait(
+            activity(status), obstacle: status.obstacle ?? status.promotionObstacle,
+            reason: status.reason)
+    }
+
+    private func activity(_ status: Status) -> MemberWait.Activity {
+        if status.state == .stopping { return .stopping }
+        if status.hasFinding || status.record.phase != .idle || status.record.rejoin != nil {
+            return .repairing
+        }
+        // Only a member that has run has published its client URLs.
+        if let opened = status.opened,
+            opened.cluster.members.contains(where: { $0.id == opened.id && !$0.clientURLs.isEmpty })
+        {
+            return .starting
+        }
+        let joins =
+            status.hasTriedJoin || status.record.hasAddedItself
+            || settings.clusterState == .existing || !settings.newcomer.endpoints.isEmpty
+        return joins ? .joining : .forming
     }
 
     /// Returns the response to a `Question`, without the traffic, which the transport knows.

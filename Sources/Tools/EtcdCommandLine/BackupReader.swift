@@ -22,6 +22,19 @@ package struct BackupReader: Sendable {
         }
     }
 
+    /// What a backup records about the cluster that has made it.
+    package struct Origin: Sendable {
+        /// Its last revision; 0 for v2 keys.
+        package var revision: Int64 = 0
+        package let members: Set<UInt64>
+        /// The text of a `HistoryID`.
+        package let history: String
+
+        package init(members: Set<UInt64>, history: String) {
+            (self.members, self.history) = (members, history)
+        }
+    }
+
     package struct Content: Sendable {
         /// The path or the URL of the file.
         package let file: String
@@ -30,11 +43,13 @@ package struct BackupReader: Sendable {
         /// A v2 directory has a slash at its end. A v2 key has the lease 1 if it or a directory
         /// above it has a TTL.
         package let pairs: [KeyValue]
+        package let origin: Origin
 
-        package init(file: String, revision: Int64, pairs: [KeyValue]) {
+        package init(file: String, revision: Int64, pairs: [KeyValue], origin: Origin) {
             self.file = file
             self.revision = revision
             self.pairs = pairs
+            self.origin = origin
         }
     }
 

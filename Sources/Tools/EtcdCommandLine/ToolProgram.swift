@@ -82,6 +82,8 @@ package struct ToolProgram: Sendable {
     }
 
     private func run(_ body: ToolCommand.Body, _ invocation: ToolInvocation) async -> Int32 {
+        var invocation = invocation
+        invocation.calledAs = calledAs
         do {
             return try await body(invocation)
         } catch {

@@ -1,6 +1,7 @@
 //  Measures a running cluster through etcd's standard interfaces.
 
 import EtcdClient
+import EtcdCommandLine
 import EtcdConfig
 import EtcdHTTPClient
 import EtcdNet
@@ -23,7 +24,6 @@ struct ClusterSurvey: Sendable {
     private static let window = Duration.seconds(2)
     /// The size up to which databases are compared. To compute its hash, a member reads all of it.
     private static let comparedBytesMax: Int64 = 256 << 20
-    private static let pageBytesMax = 16 << 20
     private static let tokenAttempts = 10
     private static let tokenPause = Duration.milliseconds(100)
 
@@ -31,6 +31,8 @@ struct ClusterSurvey: Sendable {
     private struct Contact: Sendable {
         let endpoint: String
         let status: StatusResponse
+        /// Why the call Status was refused, if `status` is made from the metrics.
+        var refusal: GRPCStatus?
     }
 
     /// The settings without the user. The survey logs in only once and reuses the token, because
@@ -41,7 +43,7 @@ struct ClusterSurvey: Sendable {
     private let comparesAll: Bool
     private let loop = MultiThreadedEventLoopGroup.singleton.next()
     private let tls: TLSContext
-    private let http: HTTPClient
+    private let pages: ClientPages
 
     /// - Parameters:
     ///   - timeout: for each request.
@@ -53,33 +55,37 @@ struct ClusterSurvey: Sendable {
         self.timeout = timeout
         self.comparesAll = comparesAll
         tls = try settings.makeTLS()
-        var options = settings.tls
-        options.dials = true
-        http = HTTPClient(loops: loop, tls: try TLSContext(options))
+        pages = try ClientPages(settings, timeout: timeout)
     }
 
     func run() async -> Measurements {
         var survey = self
         let loginFailure = await survey.logIn()
         let found = await survey.measureCluster(loginFailure)
-        http.shutdown()
+        pages.close()
         return found
     }
 
     /// Logs in and stores the token. Returns the error, or `nil` after a success.
     private mutating func logIn() async -> GRPCStatus? {
         guard let user else { return nil }
-        let client = connect(settings.endpoints)
-        var failure: GRPCStatus?
-        do throws(GRPCStatus) {
-            let response = try await client.call(
-                AuthenticateRequest(name: user.name, password: user.password), timeout: timeout)
-            settings.token = response.token
-        } catch {
-            failure = GRPCStatus(error.code, "login: \(error.message)")
+        let survey = self
+        // A member without a leader cannot log anybody in, so it must not be the one that is asked.
+        let readings = await concurrently(settings.endpoints) { await survey.metrics(at: $0) }
+        let leaders = readings.map { $0?.status?.leader }
+        if leaders.contains(0), leaders.allSatisfy({ $0 ?? 0 == 0 }) {
+            return GRPCStatus(.unavailable, "no login is possible without a leader")
         }
-        client.close()
-        return failure
+        let led = zip(settings.endpoints, leaders).filter { $1 == 1 }.map(\.0)
+        let client = connect(led.isEmpty ? settings.endpoints : led)
+        defer { client.close() }
+        do throws(GRPCStatus) {
+            let request = AuthenticateRequest(name: user.name, password: user.password)
+            settings.token = try await client.call(request, timeout: timeout).token
+        } catch {
+            return GRPCStatus(error.code, "login: \(error.message)")
+        }
+        return nil
     }
 
     private func measureCluster(_ loginFailure: GRPCStatus?) async -> Measurements {
@@ -87,30 +93,29 @@ struct ClusterSurvey: Sendable {
         found.now = Int(wallSeconds())
         let results = await concurrently(settings.endpoints) { await contact($0) }
         let contacts = results.compactMap { try? $0.get() }
-        if contacts.isEmpty {
-            for (endpoint, result) in zip(settings.endpoints, results) {
-                guard case .failure(let status) = result else { continue }
-                if status.isDenied {
-                    // A login fails without a leader, for example.
-                    found.gaps.append(gap(endpoint, loginFailure ?? status))
-                } else {
-                    found.unreachable.append((endpoint, status.message))
-                }
+        if !contacts.isEmpty { await measureMembers(contacts, loginFailure, &found) }
+        let silent = zip(settings.endpoints, results).compactMap { endpoint, result in
+            if case .failure(let status) = result { (endpoint, status) } else { nil }
+        }
+        let explained = await WaitSurvey(settings, pages: pages).measure(
+            silent: silent.map(\.0), &found)
+        // The endpoint of a member that is down has its own finding.
+        let down = found.members.filter { $0.status == nil }.flatMap(\.clientURLs)
+        for (endpoint, status) in silent where !explained.contains(endpoint) {
+            if status.isDenied {
+                found.gaps.append(gap(endpoint, loginFailure ?? status))
+            } else if found.members.isEmpty || !found.hasAllMembers {
+                found.unreachable.append((endpoint, status.message))
+            } else if !down.contains(settings.origin(endpoint)) {
+                found.gaps.append(gap(endpoint, status))
             }
-        } else {
-            await measureMembers(contacts, &found)
         }
         let measured = found
         async let access = peerPortAccess(measured)
         found.certificates = await certificates(found.members)
         found.peerPortAccess = await access
-        found.endpointClusters = contacts.map { ($0.endpoint, $0.status.header?.clusterID ?? 0) }
-        // The endpoint of a member that is down has its own finding.
-        let down = found.members.filter { $0.status == nil }.flatMap(\.clientURLs)
-        for (endpoint, result) in zip(settings.endpoints, results) where !contacts.isEmpty {
-            if case .failure(let status) = result, !down.contains(settings.origin(endpoint)) {
-                found.gaps.append(gap(endpoint, status))
-            }
+        found.endpointClusters = contacts.filter { $0.refusal == nil }.map {
+            ($0.endpoint, $0.status.header?.clusterID ?? 0)
         }
         for member in found.members where member.isSkipped {
             let endpoints = (settings.endpoints + member.clientURLs).joined(separator: ",")
@@ -127,14 +132,14 @@ struct ClusterSurvey: Sendable {
     private func gaps(
         of member: Measurements.Member, _ certificates: [Measurements.Certificate]
     ) -> [Measurements.Gap] {
-        let pages = [
+        let known = [
             ("health", "/health", member.hasHealthPage),
             ("metrics", "/metrics", member.metrics != nil),
             ("clock", "/version", member.clockLead != nil),
         ]
         // With --listen-client-http-urls, etcd has its pages at URLs that it does not advertise.
-        let servesHTTP = pages.contains { $0.2 }
-        let unread = pages.filter { !$0.2 }.map { subject, target, _ in
+        let servesHTTP = known.contains { $0.2 }
+        let unread = known.filter { !$0.2 }.map { subject, target, _ in
             let url = settings.origin(member.endpoint) + target
             return Measurements.Gap(
                 subject: "the \(subject) of \(member.title)",
@@ -153,24 +158,46 @@ struct ClusterSurvey: Sendable {
             }
     }
 
-    private func measureMembers(_ contacts: [Contact], _ found: inout Measurements) async {
-        // The client uses only members that have responded, so that its calls succeed while others
-        // are down.
-        let client = connect(contacts.map(\.endpoint))
-        let listed: [ClusterMember]
+    private func measureMembers(
+        _ contacts: [Contact], _ loginFailure: GRPCStatus?, _ found: inout Measurements
+    ) async {
+        // The client uses only members that have responded, and if possible have a leader, so that
+        // its calls succeed while others are down or cut off.
+        let led = contacts.filter { $0.status.leader != 0 && $0.refusal == nil }
+        let client = connect((led.isEmpty ? contacts : led).map(\.endpoint))
+        var listed: [ClusterMember] = []
         do throws(GRPCStatus) {
-            let response = try await client.call(
-                MemberListRequest(), timeout: timeout)
-            listed = response.members
+            listed = try await client.call(MemberListRequest(), timeout: timeout).members
         } catch {
-            found.gaps.append(gap("the list of members", error))
-            listed = []
+            var missing = gap("the list of members", error)
+            if error.isDenied {
+                missing = Measurements.Gap(
+                    subject: "members, alarms, leases and keys",
+                    reason: (loginFailure ?? error).message, next: Self.loginCommand)
+            }
+            missing.isEssential = true
+            found.gaps.append(missing)
+            found.hasAllMembers = false
+            for contact in contacts {
+                let (id, url) = (
+                    contact.status.header?.memberID ?? 0, settings.origin(contact.endpoint)
+                )
+                if listed.contains(where: { $0.id == id }) { continue }
+                listed.append(
+                    ClusterMember(
+                        id: id, name: url, clientURLs: [url], isLearner: contact.status.isLearner))
+            }
         }
         found.members = await concurrently(listed) { await measureMember($0, contacts) }
         let start = ContinuousClock.now
         let before = await readings(found.members)
-        await measureAlarms(client, &found)
-        await measureLeases(client, &found)
+        // Without a leader, these calls would only wait for their timeouts.
+        let servesCalls =
+            found.hasAllMembers && found.responding.contains { $0.status?.leader != 0 }
+        if servesCalls {
+            await measureAlarms(client, &found)
+            await measureLeases(client, &found)
+        }
         try? await Task.sleep(until: start + Self.window)
         let after = await readings(found.members)
         let seconds = (ContinuousClock.now - start) / .seconds(1)
@@ -179,8 +206,8 @@ struct ClusterSurvey: Sendable {
             found.members[place].metrics = MemberMetrics(
                 latest: latest, earlier: earlier, seconds: seconds)
         }
-        await measurePrefixes(client, &found)
-        await measureHashes(&found)
+        if servesCalls { await measurePrefixes(client, &found) }
+        if found.hasAllMembers { await measureHashes(&found) }
         client.close()
     }
 
@@ -196,6 +223,12 @@ struct ClusterSurvey: Sendable {
             result = await self.status(client, endpoint)
         }
         client.close()
+        // A member that is cut off does not know the token, either.
+        if case .failure(let refusal) = result, refusal.isDenied,
+            let status = await metrics(at: endpoint)?.status
+        {
+            return .success(Contact(endpoint: endpoint, status: status, refusal: refusal))
+        }
         return result
     }
 
@@ -219,16 +252,18 @@ struct ClusterSurvey: Sendable {
         member.isLearner = listed.isLearner
         member.clientURLs = listed.clientURLs
         member.peerURLs = listed.peerURLs
-        if let known = contacts.first(where: { $0.status.header?.memberID == listed.id }) {
-            (member.endpoint, member.status) = (known.endpoint, known.status)
+        func note(_ contact: Contact) {
+            (member.endpoint, member.status) = (contact.endpoint, contact.status)
+            member.isSeenWithoutLogin = contact.refusal != nil
         }
+        contacts.first { $0.status.header?.memberID == listed.id }.map(note)
         let urls = listed.clientURLs.filter(settings.permits)
         member.isSkipped = member.status == nil && urls.isEmpty && !listed.clientURLs.isEmpty
         for url in urls where member.status == nil {
             switch await contact(url) {
             case .failure(let status): member.failure = status.message
             case .success(let reached) where reached.status.header?.memberID == listed.id:
-                (member.endpoint, member.status) = (url, reached.status)
+                note(reached)
             case .success: member.failure = "another member responds at its client URL \(url)"
             }
         }
@@ -237,7 +272,7 @@ struct ClusterSurvey: Sendable {
     }
 
     private func measurePages(_ member: inout Measurements.Member) async {
-        if let health = await page("/health", of: member) {
+        if let health = await pages.get("/health", at: member.endpoint) {
             member.hasHealthPage = true
             let report = try? JSONValue.parse(Bytes(Array(health.body.readableBytesView)))
             if health.status != 200 || report?["health"]?.text != "true" {
@@ -253,7 +288,8 @@ struct ClusterSurvey: Sendable {
         // The clock is measured over an open connection, so that the time to connect does not
         // distort it.
         let sent = wallSeconds()
-        guard let date = await page("/version", of: member)?.headers.first(name: "Date"),
+        let version = await pages.get("/version", at: member.endpoint)
+        guard let date = version?.headers.first(name: "Date"),
             let second = HTTPDate.seconds(date).map({ Double($0) })
         else { return }
         // The header omits the fraction of the second.
@@ -262,22 +298,15 @@ struct ClusterSurvey: Sendable {
 
     private func readings(_ members: [Measurements.Member]) async -> [MetricsReading?] {
         await concurrently(members) { member in
-            guard member.status != nil, let page = await page("/metrics", of: member),
-                page.status == 200
-            else { return nil }
-            return MetricsReading(String(buffer: page.body))
+            member.status == nil ? nil : await metrics(at: member.endpoint)
         }
     }
 
-    private func page(
-        _ target: String, of member: Measurements.Member
-    ) async -> HTTPClientResponse? {
-        let origin = settings.origin(member.endpoint)
-        var request = HTTPClientRequest(origin: origin, target: target)
-        request.proxy = try? settings.connection.proxies.proxy(for: origin)
-        return try? await http.execute(
-            request, on: loop, timeout: timeout, maximumBody: Self.pageBytesMax
-        ).get()
+    private func metrics(at endpoint: String) async -> MetricsReading? {
+        guard let page = await pages.get("/metrics", at: endpoint), page.status == 200 else {
+            return nil
+        }
+        return MetricsReading(String(buffer: page.body))
     }
 
     private func wallSeconds() -> Double {
@@ -417,7 +446,7 @@ struct ClusterSurvey: Sendable {
         defer { client.shutdown() }
         let response = try? await client.execute(
             HTTPClientRequest(origin: origin, target: "/version"), on: loop, timeout: timeout,
-            maximumBody: Self.pageBytesMax
+            maximumBody: 64 << 10
         ).get()
         return response?.status == 200
     }
@@ -437,18 +466,6 @@ struct ClusterSurvey: Sendable {
     private func connect(_ endpoints: [String]) -> Client {
         Client(settings.with(endpoints: endpoints), tls: tls, loop: loop)
     }
-
-    /// Returns the results in the order of the elements.
-    private func concurrently<Element: Sendable, Result: Sendable>(
-        _ elements: [Element], _ body: @escaping @Sendable (Element) async -> Result
-    ) async -> [Result] {
-        await withTaskGroup(of: (Int, Result).self) { group in
-            for (place, element) in elements.enumerated() {
-                group.addTask { (place, await body(element)) }
-            }
-            return await group.reduce(into: []) { $0.append($1) }
-        }.sorted { $0.0 < $1.0 }.map(\.1)
-    }
 }
 
 extension GRPCStatus {
@@ -456,4 +473,16 @@ extension GRPCStatus {
     fileprivate var isDenied: Bool {
         [.permissionDenied, .unauthenticated, .invalidArgument].contains(code)
     }
+}
+
+/// Returns the results in the order of the elements.
+func concurrently<Element: Sendable, Result: Sendable>(
+    _ elements: [Element], _ body: @escaping @Sendable (Element) async -> Result
+) async -> [Result] {
+    await withTaskGroup(of: (Int, Result).self) { group in
+        for (place, element) in elements.enumerated() {
+            group.addTask { (place, await body(element)) }
+        }
+        return await group.reduce(into: []) { $0.append($1) }
+    }.sorted { $0.0 < $1.0 }.map(\.1)
 }

@@ -30,7 +30,8 @@ struct DiagnosisReport {
                 "  next:  \($0.text(program: program, on: platform))\n"
             }
             return "\(finding.severity.rawValue): \(finding.summary)\n"
-                + "  known: \(finding.evidence)\n" + commands.joined()
+                + "  known: \(finding.evidence)\n" + (finding.step.map { "  step:  \($0)\n" } ?? "")
+                + commands.joined()
         }.joined(separator: "\n")
     }
 
@@ -52,6 +53,7 @@ struct DiagnosisReport {
             return "{\"severity\":\"\(finding.severity.rawValue)\",\"name\":\"\(finding.name)\","
                 + "\"summary\":\(JSONValue.quoted(finding.summary)),"
                 + "\"evidence\":\(JSONValue.quoted(finding.evidence)),"
+                + (finding.step.map { "\"step\":\(JSONValue.quoted($0))," } ?? "")
                 + "\"next\":[\(next.joined(separator: ","))]}"
         }
         return "{\"healthy\":\(isHealthy),\"findings\":[\(list.joined(separator: ","))]"

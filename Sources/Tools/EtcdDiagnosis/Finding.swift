@@ -83,28 +83,19 @@ struct Finding: Sendable, Hashable {
     let summary: String
     /// The measured values.
     let evidence: String
+    /// What the operator should do, if no single command does it.
+    let step: String?
     let next: [Command]
 
     init(
-        _ severity: Severity, _ name: String, _ summary: String, evidence: String, next: Command...
+        _ severity: Severity, _ name: String, _ summary: String, evidence: String,
+        step: String? = nil, next: Command...
     ) {
         self.severity = severity
         self.name = name
         self.summary = summary
         self.evidence = evidence
+        self.step = step
         self.next = next
-    }
-}
-
-extension Bytes {
-    /// This key for a shell, in quotes if necessary. Control characters are replaced.
-    var shellText: String {
-        let text = String(text.map { ($0.asciiValue ?? 32) < 32 ? "?" : $0 })
-        let isPlain = text.utf8.allSatisfy { byte in
-            (0x30...0x39).contains(byte) || (0x41...0x5A).contains(byte)
-                || (0x61...0x7A).contains(byte) || "/._-:@".utf8.contains(byte)
-        }
-        if isPlain, !text.isEmpty { return text }
-        return "'" + text.replacing("'", with: "'\\''") + "'"
     }
 }

@@ -1,5 +1,6 @@
 //  What was measured in a cluster or in a data directory: the input of all rules.
 
+import EtcdDataDirectory
 import EtcdProto
 import EtcdTLS
 import RuntimeCore
@@ -16,6 +17,10 @@ struct Measurements: Sendable {
         var endpoint = ""
         /// `nil` if it did not respond.
         var status: StatusResponse?
+        /// Whether the status is made from the metrics, because the call needs a login.
+        var isSeenWithoutLogin = false
+        /// Why it serves no clients, if it or a peer has told that.
+        var wait: MemberWait?
         /// Why there is no status.
         var failure = ""
         /// Whether it was not contacted, because none of its client URLs has TLS.
@@ -75,7 +80,11 @@ struct Measurements: Sendable {
     var now = 0
     /// All members of the cluster; empty if no member responded, and for a data directory.
     var members: [Member] = []
-    /// Why the endpoints of the command line did not respond, if none did.
+    /// False if `members` has only the endpoints that responded, because the list needs a login.
+    var hasAllMembers = true
+    /// The processes that wait and are not among `members`, by their endpoints or ids.
+    var waiting: [(title: String, wait: MemberWait)] = []
+    /// Why the endpoints of the command line did not respond, if no list of members is known.
     var unreachable: [(endpoint: String, reason: String)] = []
     /// The cluster ids of the endpoints of the command line that responded.
     var endpointClusters: [(endpoint: String, cluster: UInt64)] = []

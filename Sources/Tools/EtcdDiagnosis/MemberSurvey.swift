@@ -1,5 +1,6 @@
 //  What a running member knows of its cluster, as the input of the rules of `diagnose`.
 
+package import EtcdDataDirectory
 package import EtcdProto
 import RuntimeCore
 
@@ -11,18 +12,21 @@ package struct MemberSurvey: Sendable {
     /// The time between the two readings of the metrics.
     package static let windowSeconds: Int64 = 2
 
-    private let members: [(member: ClusterMember, status: StatusResponse?)]
+    /// A member has no status if it did not respond, or waits.
+    package typealias Condition = (
+        member: ClusterMember, status: StatusResponse?, wait: MemberWait?
+    )
+
+    private let members: [Condition]
     private let localID: UInt64
     private let alarms: [AlarmMember]
     private let metrics: (earlier: [UInt8], latest: [UInt8])
     private let certificateFiles: [String]
     private let unixSeconds: Int
 
-    /// - Parameters:
-    ///   - members: with `nil` for those that did not respond.
-    ///   - metrics: the local member's page, read twice.
+    /// - Parameter metrics: the local member's page, read twice.
     package init(
-        members: [(member: ClusterMember, status: StatusResponse?)], localID: UInt64,
+        members: [Condition], localID: UInt64,
         alarms: [AlarmMember], metrics: (earlier: [UInt8], latest: [UInt8]),
         certificateFiles: [String], unixSeconds: Int
     ) {
@@ -46,12 +50,13 @@ package struct MemberSurvey: Sendable {
         found.certificates = Measurements.Certificate.inFiles(certificateFiles)
         let own = members.first { $0.member.id == localID }?.status ?? StatusResponse()
         found.uncomparedBytes = max(1, own.dbSizeInUse)
-        found.members = members.map { listed, status in
+        found.members = members.map { listed, status, wait in
             var member = Measurements.Member(id: listed.id)
             member.name = listed.name
             member.isLearner = listed.isLearner
             member.clientURLs = listed.clientURLs
             member.peerURLs = listed.peerURLs
+            member.wait = wait
             member.failure = "no response at \(listed.peerURLs.joined(separator: ","))"
             member.healthError = status?.errors.joined(separator: "; ") ?? ""
             member.status = listed.id == localID ? status : status.map { Self.peer($0, own: own) }

@@ -1,5 +1,6 @@
 //  The samples of a member's `/metrics` page.
 
+import EtcdProto
 import RuntimeCore
 
 /// A page in Prometheus' text format. Samples are added up over their labels.
@@ -19,6 +20,9 @@ struct MetricsReading: Sendable {
     private(set) var ownVersion: String?
     /// Such as `3.5`; `nil` until it is decided.
     private(set) var clusterVersion: String?
+    private(set) var memberID: UInt64?
+    /// The release of etcd that the member is or emulates.
+    private(set) var serverVersion: String?
     /// The ids of the connected members; `nil` if the page names no peer.
     private(set) var activePeers: Set<UInt64>?
     /// The peers that have another history, and what each of them holds.
@@ -46,6 +50,12 @@ struct MetricsReading: Sendable {
             if name == "etcd_swift_other_history", let member = Self.label("member", in: line) {
                 otherHistories.append((member, Self.label("holds", in: line) ?? ""))
             }
+            if name == "etcd_server_id" {
+                memberID = Self.label("server_id", in: line).flatMap { UInt64($0, radix: 16) }
+            }
+            if name == "etcd_server_version" {
+                serverVersion = Self.label("server_version", in: line)
+            }
             if name == "etcd_swift_version" { ownVersion = Self.label("version", in: line) }
             if name == "etcd_cluster_version" {
                 clusterVersion = Self.label("cluster_version", in: line)
@@ -67,6 +77,22 @@ struct MetricsReading: Sendable {
 
     func histogram(_ name: String) -> Histogram {
         Histogram(count: values["\(name)_count"] ?? 0, buckets: bounds[name] ?? [:])
+    }
+
+    /// What the page tells of the call Status; `nil` if it is not that of a member. It does not
+    /// name the leader, so that is 1 if there is any.
+    var status: StatusResponse? {
+        guard let memberID, let hasLeader = values["etcd_server_has_leader"] else { return nil }
+        func number(_ name: String) -> Int64 { Int64(max(0, values["etcd_" + name] ?? 0)) }
+        var status = StatusResponse(version: serverVersion ?? "")
+        status.header = ResponseHeader(
+            memberID: memberID, revision: number("debugging_mvcc_current_revision"))
+        (status.leader, status.isLearner) = (hasLeader > 0 ? 1 : 0, number("server_is_learner") > 0)
+        status.dbSize = number("mvcc_db_total_size_in_bytes")
+        status.dbSizeInUse = number("mvcc_db_total_size_in_use_in_bytes")
+        status.raftIndex = UInt64(number("server_proposals_committed_total"))
+        status.raftAppliedIndex = UInt64(number("server_proposals_applied_total"))
+        return status
     }
 }
 

@@ -1,6 +1,7 @@
 //  Which prefixes of keys need the space.
 
 import EtcdClient
+import EtcdCommandLine
 import EtcdProto
 import RuntimeCore
 

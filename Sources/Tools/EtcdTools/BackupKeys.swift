@@ -6,8 +6,10 @@ import EtcdBackupPolicy
 package import EtcdCommandLine
 import EtcdConfig
 import EtcdMVCC
+import EtcdMembership
 import EtcdProto
 import EtcdStateMachine
+import Raft
 import RuntimeCore
 import RuntimePosix
 
@@ -109,11 +111,15 @@ package enum BackupKeys {
     ) throws -> BackupReader.Content {
         let backend = try DatabaseFile.open(path)
         defer { backend.close() }
+        let cluster = DatabaseRecords.membership(in: backend, otherwise: Cluster())
+        var origin = BackupReader.Origin(
+            members: Set(cluster.members.map(\.id.rawValue)),
+            history: HistoryRecord(in: backend).history.id.text)
         guard let range else {
             guard let pairs = try V2KeysRecords.keys(in: backend) else {
                 throw ToolError("\(name) has no v2 keys; the backups of etcd lack them")
             }
-            return BackupReader.Content(file: name, revision: 0, pairs: pairs)
+            return BackupReader.Content(file: name, revision: 0, pairs: pairs, origin: origin)
         }
         let store = try backend.openStore()
         let (oldest, newest) = (max(1, store.reader.compactRevision), store.reader.currentRevision)
@@ -122,6 +128,7 @@ package enum BackupKeys {
             throw ToolError("\(name) has the revisions \(oldest) to \(newest), but not \(revision)")
         }
         let pairs = Array(try store.reader.range(range).kvs)
-        return BackupReader.Content(file: name, revision: revision, pairs: pairs)
+        origin.revision = newest
+        return BackupReader.Content(file: name, revision: revision, pairs: pairs, origin: origin)
     }
 }

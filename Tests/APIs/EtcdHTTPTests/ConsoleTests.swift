@@ -1,6 +1,7 @@
 //  The console: how its files are sent, and who receives the status of the cluster.
 
 import EtcdAuth
+import EtcdDataDirectory
 import EtcdMembership
 import EtcdProto
 import HTTPTestSupport
@@ -29,6 +30,10 @@ private final class FakePeerStatus: PeerStatusSource {
         return member.id == 0xb
             ? loop.makeSucceededFuture(StatusResponse(version: "3.5.1", raftAppliedIndex: 4))
             : loop.makeFailedFuture(ServerError.timeout)
+    }
+
+    func wait(of member: Member, on loop: any EventLoop) -> EventLoopFuture<MemberWait?> {
+        loop.makeSucceededFuture(nil)
     }
 }
 

@@ -183,3 +183,5 @@ def test_certificates_of_the_manual(closing, tmp_path):
     page.wait("document.querySelector('textarea').value == 'new'")
     save(page)
     page.wait("document.querySelector('.detail pre').textContent == 'new'")
+    assert page.evaluate("""import('./api.js').then(api => new Promise(resolve =>
+        Object.assign(api.socket('watch'), { onopen: () => resolve(true), onerror: () => resolve(false) })))""")

@@ -6,6 +6,7 @@ import email.utils
 import json
 import re
 import select
+import shutil
 import socket
 import socketserver
 import threading
@@ -108,11 +109,59 @@ def test_users(cluster):
         token = done(client.call("Authenticate", name="root", password="secret")).token
         try:
             found = diagnose(*endpoints)
-            assert list(found) == ["not-measured"]
+            assert list(found) == ["not-measured", "repair-login-missing"]
             assert found["not-measured"]["next"][0].endswith("diagnose --user root")
             assert list(diagnose(*endpoints, "--user", "root:secret")) == ["repair-login-missing"]
         finally:
             done(client.call("AuthDisable", metadata=[("token", token)]))
+
+
+def test_without_a_login_or_a_leader():
+    """The lost member's volume is missing, so it waits; as does one that is to join."""
+    with harness.Cluster(3) as cluster:
+        survivor, lost, dead = cluster.members
+        with Client(survivor.client) as client:
+            done(client.call("UserAdd", name="root", password="secret"))
+            done(client.call("UserGrantRole", user="root", role="root"))
+            done(client.call("AuthEnable"))
+        lost.kill()
+        shutil.rmtree(lost.data_dir)
+        lost.state = "auto"
+        lost.start()
+
+        def waiting(*words):
+            found = diagnose(*words).get("member-waits")
+            return found if found and "no-login" in found["evidence"] else None
+        found = harness.eventually(lambda: waiting("--endpoints", survivor.client), 60, "the wait")
+        assert found["summary"].startswith("member ") and "--join-user" in found["step"]
+        found = diagnose("--endpoints", survivor.client, "--user", "root:secret")
+        assert found["member-waits"]["summary"].startswith(f"{lost.name} waits to ")
+        assert "member-down" not in found
+
+        dead.kill()
+        harness.eventually(lambda: b"etcd_server_has_leader 0" in survivor.request("GET", "/metrics").body,
+                           30, "the loss of the leader")
+        found = diagnose("--endpoints", ",".join(each.client for each in cluster.members),
+                         "--user", "root:secret")
+        assert found["no-leader"]["summary"].startswith(f"{survivor.client} has no leader")
+        assert found["member-down"]["summary"] == f"{dead.client} does not respond"
+        assert found["member-waits"]["summary"].startswith(f"{lost.client} waits to ")
+        assert "unreachable" not in found and "deadline" not in str(found)
+
+
+@pytest.mark.parametrize("state", ["auto", "new"])
+def test_member_that_waits_to_form_a_cluster(closing, state):
+    member = closing(harness.Cluster(3)).members[0]
+    member.state = state
+    member.start()
+
+    def waiting():
+        found = diagnose("--endpoints", member.client.replace("127.0.0.1", "localhost"), "--command-timeout", "1s")
+        return found if "no-majority" in found.get("member-waits", {}).get("evidence", "") else None
+    found = harness.eventually(waiting, 60, "the wait")
+    assert list(found) == ["member-waits"]
+    assert found["member-waits"]["summary"].endswith("waits to form a cluster")
+    assert found["member-waits"]["step"].startswith("start the other members")
 
 
 class Relay(socketserver.ThreadingTCPServer):

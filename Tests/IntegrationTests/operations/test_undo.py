@@ -1,4 +1,5 @@
-"""`ctl history` and `ctl undo`. ETCD_SWIFT_UNDO_KEYS=100000 runs the large undo in its full size."""
+"""`ctl history`, `undo`, `export` and `import`.
+ETCD_SWIFT_UNDO_KEYS=100000 runs the large undo in its full size."""
 
 import contextlib
 import json
@@ -15,9 +16,17 @@ import types
 import pytest
 
 import harness
-from v3_client import Client, prefix_end
+from v3_client import Client, done, prefix_end
 
 pytestmark = pytest.mark.skipif(harness.TESTING_REFERENCE, reason="etcd has neither command")
+
+
+@pytest.fixture(autouse=True)
+def saved(tmp_path, monkeypatch):
+    """The directory in which an undo saves the old keys."""
+    (tmp_path / "saved-keys").mkdir()
+    monkeypatch.setenv("TMPDIR", str(tmp_path / "saved-keys"))
+    return tmp_path / "saved-keys"
 
 
 def command(member, *words):
@@ -182,7 +191,7 @@ def test_undo(either):
         client.delete("/p/dead")
         last = client.put("/p/live", "service", lease=lease).header.revision
         assert undo(either, "/p/", "--to", old, "--dry-run").stdout.splitlines()[1:] == [
-            '~ "/p/changed" "new" -> "old"', '+ "/p/deleted" "old"', '- "/p/new" "new"',
+            '- "/p/new" "new"', '~ "/p/changed" "new" -> "old"', '+ "/p/deleted" "old"',
             '! "/p/dead" is skipped: it had or has a lease or a TTL',
             '! "/p/live" is skipped: it had or has a lease or a TTL',
             "1 to create, 1 to change, 1 to delete, 2 skipped"]
@@ -203,6 +212,158 @@ def test_undo(either):
             refused = undo(either, "", "--to", target, "-y", code=1).stderr
             assert "future" not in refused or "--from-backup" not in refused
         assert client.get("/q").header.revision == last + 1
+
+        # A key that was permanent becomes so again, whatever its value.
+        old = client.put("/p/deleted", "old").header.revision
+        client.put("/p/same", "old", lease=lease)
+        client.put("/p/changed", "other", lease=lease)
+        client.put("/p/live", "service")
+        assert undo(either, "/p/", "--to", old, "--yes").stdout.splitlines()[1:] == [
+            '~ "/p/changed" "other" -> "old", permanent', '~ "/p/same" "old" -> "old", permanent',
+            '! "/p/live" is skipped: it had or has a lease or a TTL',
+            "0 to create, 2 to change, 0 to delete, 1 skipped", "2 restored; 1 with leases still differ"]
+        done(client.call("LeaseRevoke", ID=lease))
+        assert (client.value("/p/same"), client.value("/p/changed")) == (b"old", b"old")
+
+        # One key, and a range.
+        old = client.put("/routes/1", "old").header.revision
+        for key in ("/routes/1", "/routes/10", "/routes/2"):
+            client.put(key, "new")
+        ctl(either, "undo", "/routes/1", "--to", old, "--yes")
+        assert state(client, "/routes/") == {"/routes/1": "old", "/routes/10": "new", "/routes/2": "new"}
+        ctl(either, "undo", "/routes/1", "/routes/2", "--to", old, "--yes")
+        assert state(client, "/routes/") == {"/routes/1": "old", "/routes/2": "new"}
+        for keys in ([], [""], ["a", "b", "c"]):
+            assert "--prefix" in ctl(either, "undo", *keys, "--to", old, "--yes", code=128).stderr
+
+
+def fill(client, prefix, count, value):
+    """Returns the last revision."""
+    for first in range(0, count, 100):
+        revision = client.txn(success=[{"request_put": {"key": f"{prefix}{number:05}", "value": value}}
+                                       for number in range(first, min(count, first + 100))]).header.revision
+    return revision
+
+
+@pytest.mark.parametrize("program", ["ours", "etcd"])
+def test_undo_that_does_not_fit(request, start, program, saved, tmp_path, monkeypatch):
+    """It writes nothing, and the steps that it names restore all keys."""
+    binary = request.getfixturevalue("reference") if program == "etcd" else None
+    member = start(binary=binary, flags=["--quota-backend-bytes", str(8 << 20)])
+    monkeypatch.chdir(tmp_path)
+    with Client(member.client) as client:
+        old = fill(client, "/big/", 450, "x" * 10_000)
+        last = client.delete("/big/", range_end="/big0").header.revision
+        harness.eventually(lambda: client.status().dbSizeInUse > 4_500_000, 30, "the commit")
+        assert "--from-backup" in undo(member, "/big/", "--to", old, "--dry-run", code=1).stderr
+        assert list(saved.iterdir()) == []
+        refusal = undo(member, "/big/", "--to", old, "--yes", code=1).stderr
+        assert client.put("/other").header.revision == last + 1
+        *steps, resumption = re.findall(rf"(?m)^  \S+ ctl (.*) --endpoints {member.client}$", refusal)
+        assert steps[0].startswith("snapshot save") and steps[1].startswith("compaction")
+        for step in steps:
+            ctl(member, *step.split())
+        assert resumption.split(maxsplit=1)[1] in undo(member, "/big/", "--to", old, "-y", code=1).stderr
+        ctl(member, *resumption.split(), "--yes")
+        assert client.prefix("/big/", count_only=True).count == 450
+        assert client.value("/big/00449") == b"x" * 10_000
+        assert not done(client.call("Alarm")).alarms and list(saved.iterdir()) == []
+
+
+def test_history_of_a_prefix(either):
+    with Client(either.client) as client:
+        client.put("/p/a", "one")
+        client.put("/p/a", "two")
+        client.put("/q")
+        fill(client, "/p/big/", 100, "")
+        for number in range(60):
+            client.put(f"/p/script/{number:02}")
+        mistake = client.delete("/p/", range_end="/p0").header.revision
+        client.put("/p/a", "three")
+        client.put("/q")
+
+        def listed(*flags):
+            result = ctl(either, "history", "--prefix", "/p/", *flags)
+            return [re.sub(r" \S+", "", line, count=1) for line in result.stdout.splitlines()], result.stderr
+        lines, hint = listed()
+        assert lines[:3] + lines[-2:] == [
+            '2 1 key created: "/p/a"', '3 1 key changed: "/p/a"',
+            '5 100 keys created: "/p/big/00000" ... "/p/big/00099"',
+            '66 161 keys deleted: "/p/a" ... "/p/script/59"', '67 1 key created: "/p/a"']
+        assert listed("--since", mistake)[0] == lines[-2:]
+        assert listed("--since", "100h ago")[0] == lines
+        assert len(history(either, "/p/", "--prefix", "--since", mistake)) == 162
+        assert len(history(either, "/p/a", "--since", 3)) == 3
+        ctl(either, *hint.split(" ctl ")[1].split(), "--yes")
+        assert len(state(client, "/p/")) == 161 and client.value("/p/a") == b"two"
+
+
+def test_history_that_etcd_sends_late(start, reference):
+    """etcd 3.4.23 reports progress while it still reads the many changes of other keys."""
+    member = start(binary=reference, flags=["--max-txn-ops", "10000"])
+    with Client(member.client) as client:
+        client.put("k", "v")
+        client.delete("k")
+        for _ in range(15):
+            client.txn(success=[{"request_put": {"key": f"other/{number}", "value": "x" * 100}}
+                                for number in range(10_000)])
+    assert [each["type"] for each in history(member, "k", "--command-timeout", "60s")] == ["PUT", "DELETE"]
+
+
+def test_export_and_import(start, tmp_path):
+    member, file = start(), tmp_path / "keys.json"
+    values = {b"/p/text": "a\r\n\"<你>\"\0".encode(), b"/p/\xff": b"\x80", b"/p/empty": b""}
+    with Client(member.client) as client:
+        for key, value in values.items():
+            client.put(key, value)
+        client.put("/p/service", "live", lease=client.grant(600).ID)
+        client.put("/q", "other")
+        file.write_text(ctl(member, "export", "--prefix", "/p/").stdout)
+        assert json.loads(file.read_text())["keys"] == [
+            {"key": "/p/empty", "value": ""}, {"key": "/p/service", "value": "live", "leased": True},
+            {"key": "/p/text", "value": values[b"/p/text"].decode()},
+            {"key_base64": "L3Av/w==", "value_base64": "gA=="}]
+        client.delete("/p/", range_end="/p0")
+        client.put("/p/text", "changed")
+        last = client.put("/p/new", "stays").header.revision
+        assert "2 to create, 1 to change, 0 to delete, 1 skipped" in ctl(member, "import", file, code=1).stdout
+        for content, error in [(b'{"keys":[{"key":"a","value":"b"},{"key":"c","value":1}]}', "entry 2"),
+                               (b'{"keys":[{"key":"a","value":""},{"key":"a","value":""}]}', "repeats"),
+                               (b'{"keys":[{"key":"a","value":"\xc4\xe3"}]}', "UTF-8"),
+                               (file.read_bytes()[:-5], "is not a file of export"), (b"[]", "no list")]:
+            (tmp_path / "bad").write_bytes(content)
+            assert error in ctl(member, "import", tmp_path / "bad", "--yes", code=1).stderr
+        assert client.get("/q").header.revision == last
+        ctl(member, "import", "-", "--yes", data=file.read_text())
+        assert {each.key: each.value for each in client.prefix("/p/").kvs} == values | {b"/p/new": b"stays"}
+
+
+def test_backup_of_another_history(start, reference, tmp_path):
+    """All three clusters have the same ids."""
+    first, backup = start(), tmp_path / "saved.db"
+    with Client(first.client) as client:
+        client.put("/p/k", "first")
+    first.put("/k", "first")
+    ctl(first, "snapshot", "save", backup)
+    for binary in (harness.OURS, reference):
+        first.kill()
+        shutil.rmtree(first.data_dir)
+        first.binary = binary
+        first.start().wait_ready()
+        with Client(first.client) as client:
+            def refusal(*flags):
+                return undo(first, "/", "--from-backup", backup, "--yes", *flags, code=1).stderr
+            assert "the cluster only 1" in refusal()
+            client.put("/p/k", "second")
+            assert "/p/k was different" in refusal()
+            ctl(first, "compaction", client.put("/q").header.revision)
+            assert "/p/k was different" in refusal()
+            if binary == harness.OURS:
+                client.delete("/p/k")
+                assert "history id" in refusal() and "history id" in refusal("--v2")
+            assert "Warning" in undo(first, "/p/", "--from-backup", backup, data="y\n").stderr
+            assert client.value("/p/k") == b"first"
+            undo(first, "/", "--from-backup", backup, "--yes", "--other-history")
 
 
 def test_values_near_the_request_limit(start):
@@ -274,8 +435,8 @@ def limited_relay(member, limit, closing):
 
 
 def test_large_undo_is_killed_and_resumed(start, closing):
-    """The first attempt stalls after a part of its writes. The member's limit of operations is lower
-    than the default."""
+    """The first attempt stalls after a part of its writes, and a compaction follows. The member's limit
+    of operations is lower than the default."""
     count = int(os.environ.get("ETCD_SWIFT_UNDO_KEYS", 4000))
     step = 100
     member = start(flags=["--max-txn-ops", str(step)])
@@ -297,8 +458,9 @@ def test_large_undo_is_killed_and_resumed(start, closing):
             process.wait()
             assert 0 < len(state(client, "/big/")) < count - 2 * step
             keys[names[-1]] = "meanwhile"
-            client.put(names[-1], "meanwhile")
-            resumed = undo(member, "/big/", *flags, "--yes", code=1)
+            ctl(member, "compaction", client.put(names[-1], "meanwhile").header.revision)
+            assert "other keys" in undo(member, "/other/", *flags, "--yes", code=128).stderr
+            resumed = undo(member, "/big/", "--to", old, *flags, "--yes", code=1)
             assert f'"{names[-1]}" has changed meanwhile' in resumed.stdout
             assert "not overwritten: 1\n" in resumed.stderr
             while len(events) < count:
@@ -442,9 +604,12 @@ def test_v2_keys_below_a_directory_with_a_ttl(start, tmp_path):
     keys = ["/top/dir/_hidden", "/top/dir/live"]
     for key in keys:
         member.put(key, "service")
-    for prefix in ("/top/dir/live", "/top/dir", "/"):
-        assert "0 restored" in undo(member, prefix, "--v2", "--from-backup", backup, "--yes").stdout
-    assert [member.value(key) for key in keys] == ["service"] * 2
+    source = ["--v2", "--from-backup", backup, "--yes"]
+    assert "0 restored" in undo(member, "/top/dir/live", *source).stdout
+    assert '"/top/dir/_hidden" still differs' in undo(member, "/top/dir", *source, code=1).stdout
+    undo(member, "/", *source, code=1)
+    assert "ttl" not in member.get("/top").json()["node"]
+    assert [member.value(key) for key in keys] == ["old", "service"]
 
 
 def test_v2_keys_from_a_backup(start, tmp_path):

@@ -1,5 +1,6 @@
 //  The rules of `diagnose`: measurements in, findings out.
 
+import EtcdDataDirectory
 import EtcdProto
 import EtcdTLS
 import RuntimeCore
@@ -91,6 +92,15 @@ private let faults: [Fault] = [
     Fault("member-down", .problem, "refused; 2 of 3 voters respond") {
         $0.members[2].status = nil
         $0.members[2].failure = "refused"
+    },
+    Fault("member-waits", .problem, "situation no-login in start.md: denied") {
+        $0.members[2].status = nil
+        $0.members[2].wait = MemberWait(.repairing, obstacle: .noLogin, reason: "denied")
+    },
+    Fault("member-down", .problem, "refused") {
+        $0.members.removeLast()
+        $0.hasAllMembers = false
+        $0.unreachable = [("c:2379", "refused")]
     },
     Fault("no-leader", .problem, "leader 0, term 2") {
         for place in 0..<3 { $0.members[place].status?.leader = 0 }
@@ -361,6 +371,25 @@ struct DiagnosisTests {
         #expect(
             report.json.hasPrefix("{\"healthy\":false,\"findings\":[{\"severity\":\"problem\","))
         #expect(report.json.contains("a \\\"quoted\\\" reason"))
+    }
+
+    @Test("of the members that wait, the one with the first row of the manual comes first")
+    func waits() {
+        var measured = Measurements.healthy()
+        for (place, obstacle) in [(1, Obstacle.noMajority), (2, .wrongSettings)] {
+            measured.members[place].status = nil
+            measured.members[place].wait = MemberWait(.repairing, obstacle: obstacle)
+        }
+        measured.members[0].status?.leader = 0
+        let findings = Diagnosis.findings(in: measured)
+        #expect(
+            findings.map(\.summary) == [
+                "c waits to be repaired: without a majority, writes fail",
+                "b waits to be repaired: without a majority, writes fail",
+                "a has no leader: writes fail",
+            ])
+        #expect(
+            findings.map(\.step) == [Obstacle.wrongSettings.step, Obstacle.noMajority.step, nil])
     }
 
     @Test("the majority decides who has the wrong keys, not the alarm")

@@ -15,12 +15,13 @@ function card(name, title) {
     };
 }
 
-function finding({ severity, summary, evidence, next }) {
+function finding({ severity, summary, evidence, step, next }) {
     const [level, word] = {
         problem: ['bad', t('problem')], warning: ['warn', t('warning')], note: ['', t('note')],
     }[severity];
     return h('li', { class: level }, h('span', { class: `badge ${level}` }, word),
         h('div', { lang: 'en' }, h('p', {}, summary), h('p', { class: 'soft' }, evidence),
+            step ? h('p', {}, step) : '',
             h('pre', {}, next.join('\n'))));
 }
 

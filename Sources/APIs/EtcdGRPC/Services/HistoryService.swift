@@ -1,9 +1,11 @@
 //  The History service, which etcd does not have: the times of revisions.
 
+import EtcdMembership
 import EtcdNet
 import EtcdProto
 package import EtcdRequests
 package import EtcdServer
+import EtcdStateMachine
 import NIOCore
 import RuntimeCore
 
@@ -15,7 +17,12 @@ package enum HistoryService {
         [
             .unary("etcdswift.History", "Times", gateway: "/v3/history/times") {
                 (request: RevisionTimes, call: ServerCall<RevisionTimes>) in
-                serve(request, call, timeline, now: handler.clock.now().wall)
+                guard request.entries.isEmpty else {
+                    return serve(request, call, timeline, now: handler.clock.now().wall)
+                }
+                var response = RevisionTimes()
+                response.history = handler.v3.historyID.text
+                call.respond(response)
             }
         ]
     }

@@ -1,5 +1,6 @@
 //  The status of all members in one JSON document, collected by the member that serves the console.
 
+package import EtcdDataDirectory
 package import EtcdMembership
 package import EtcdProto
 package import EtcdRequests
@@ -15,21 +16,61 @@ package protocol PeerStatusSource: Sendable {
     /// Fails if the member does not respond in time. For an etcd, the response contains its version
     /// alone.
     func status(of member: Member, on loop: any EventLoop) -> EventLoopFuture<StatusResponse>
+
+    /// Returns why a member serves no clients; `nil` if it does, or does not tell. Never fails.
+    func wait(of member: Member, on loop: any EventLoop) -> EventLoopFuture<MemberWait?>
+}
+
+/// What a member knows of another one, or of itself.
+package struct MemberCondition: Sendable {
+    package let member: Member
+    /// `nil` if it did not respond, or waits.
+    package let status: StatusResponse?
+    package let wait: MemberWait?
 }
 
 extension PeerStatusSource {
-    /// Returns all members, each with its status or with `nil` if it did not respond. Never fails.
-    package func statuses(
+    /// Never fails.
+    package func conditions(
         ofAllKnownTo handler: RequestHandler, on loop: any EventLoop
-    ) -> EventLoopFuture<[(Member, StatusResponse?)]> {
-        let members = handler.members.list
-        let statuses = members.map { member in
-            member.id == handler.members.localID
-                ? loop.makeSucceededFuture(handler.maintenance.statusResponse())
-                : status(of: member, on: loop)
+    ) -> EventLoopFuture<[MemberCondition]> {
+        let conditions = handler.members.list.map { member in
+            guard member.id != handler.members.localID else {
+                let status = handler.maintenance.statusResponse()
+                return loop.makeSucceededFuture(
+                    MemberCondition(member: member, status: status, wait: nil))
+            }
+            return status(of: member, on: loop).map(Optional.some).recover { _ in nil }
+                .and(wait(of: member, on: loop))
+                .map { MemberCondition(member: member, status: $1 == nil ? $0 : nil, wait: $1) }
         }
-        return EventLoopFuture.whenAllComplete(statuses, on: loop).map { statuses in
-            Array(zip(members, statuses.map { try? $0.get() }))
+        return EventLoopFuture.whenAllSucceed(conditions, on: loop)
+    }
+}
+
+/// Serves `MemberWait.relayPath`. Asks the peers at most once a second, for all clients together.
+struct WaitingPeers: Sendable {
+    let peers: any PeerStatusSource
+    let handler: RequestHandler
+    let latest = SharedDocument(lifetimeMilliseconds: 1_000)
+
+    func serve(_ exchange: Exchange) {
+        guard exchange.allows(["GET"]) else { return }
+        let loop = exchange.eventLoop
+        latest.json(at: handler.clock.monotonic(), on: loop) {
+            let others = handler.members.list.filter { $0.id != handler.members.localID }
+            let lines = others.map { member in
+                peers.wait(of: member, on: loop).map { wait in
+                    wait.map {
+                        "\(member.id) \(MemberWait($0.activity, obstacle: $0.obstacle).text)\n"
+                    }
+                }
+            }
+            return EventLoopFuture.whenAllSucceed(lines, on: loop).map {
+                Array($0.compactMap(\.self).joined().utf8)
+            }
+        }.assumeIsolated().whenSuccess {
+            exchange.respond(status: 200, contentType: ContentType.text, body: $0)
         }
     }
 }
@@ -58,7 +99,7 @@ final class ClusterStatus: Sendable {
     /// Never fails.
     func json(on loop: any EventLoop) -> EventLoopFuture<[UInt8]> {
         latestStatus.json(at: handler.clock.monotonic(), on: loop) {
-            settings.peers.statuses(ofAllKnownTo: handler, on: loop).map { self.write($0) }
+            settings.peers.conditions(ofAllKnownTo: handler, on: loop).map { self.write($0) }
         }
     }
 
@@ -69,7 +110,7 @@ final class ClusterStatus: Sendable {
         }
     }
 
-    private func write(_ members: some Sequence<(Member, StatusResponse?)>) -> [UInt8] {
+    private func write(_ members: [MemberCondition]) -> [UInt8] {
         var output = Array(
             "{\"member\":\"\(handler.members.localID)\",\"writable\":\(settings.allowsChanges)".utf8
         )
@@ -82,12 +123,17 @@ final class ClusterStatus: Sendable {
         output += Array(",\"alarms\":[".utf8)
         output += Array(alarms.joined(separator: ",").utf8)
         output += Array("],\"members\":[".utf8)
-        for (position, (member, status)) in members.enumerated() {
+        for (position, condition) in members.enumerated() {
+            let (member, status) = (condition.member, condition.status)
             if position > 0 { output.append(UInt8(ascii: ",")) }
             output += Array("{\"isLearner\":\(member.isLearner),\"member\":".utf8)
             member.writeV2JSON(into: &output)
             output += Array(",\"status\":".utf8)
             if let status { status.writeJSON(into: &output) } else { output += Array("null".utf8) }
+            if let wait = condition.wait {
+                output += Array(",\"waiting\":{\"state\":\"\(wait.activity.rawValue)\",".utf8)
+                output += Array("\"situation\":\"\(wait.obstacle?.rawValue ?? "")\"}".utf8)
+            }
             output.append(UInt8(ascii: "}"))
         }
         return output + Array("]}".utf8)

@@ -1,5 +1,6 @@
 //  The routes of client and metrics listeners.
 
+import EtcdDataDirectory
 import EtcdHTTPServer
 import NIOCore
 import RuntimeCore
@@ -105,6 +106,7 @@ extension HTTPRouter {
         switch path {
         case "/version": operations.serveVersion(exchange)
         case "/debug/vars": operations.serveVariables(exchange)
+        case MemberWait.relayPath where waitingPeers != nil: waitingPeers?.serve(exchange)
         case "/" where console != nil && isFromBrowser(exchange):
             exchange.respondEmpty(status: 302, extra: [("Location", "console/")])
         case "/console" where console != nil:

@@ -30,6 +30,8 @@ package struct HTTPServices: Sendable {
     package var limits: RequestLimits?
     /// `nil` if the member has no console.
     package var console: ConsoleSettings?
+    /// Asks which peers wait; `nil` if that is not served.
+    package var peers: (any PeerStatusSource)?
 
     package init(
         handler: RequestHandler, dispatchers: ReplyDispatchers,
@@ -94,6 +96,7 @@ package final class HTTPRouter: HTTPHandler {
     let operations: OperationsHandler
     let health: HealthHandler
     let console: ConsoleHandler?
+    let waitingPeers: WaitingPeers?
     package let grpcHandler: (any GRPCServerHandler)?
     private let gateway: (any HTTPHandler)?
     let admission: RequestAdmission
@@ -130,6 +133,7 @@ package final class HTTPRouter: HTTPHandler {
             logLevel: services.logLevel)
         health = HealthHandler(
             handler: handler, dispatchers: services.dispatchers, metrics: services.httpMetrics)
+        waitingPeers = services.peers.map { WaitingPeers(peers: $0, handler: handler) }
         console = services.console.map { console in
             ConsoleHandler(
                 cluster: ClusterStatus(
@@ -154,11 +158,19 @@ package final class HTTPRouter: HTTPHandler {
     }
 
     /// The gateway ignores the common name of a client certificate, although gRPC uses it as the
-    /// user name. Since the client may expect the latter, it gets an error.
+    /// user name. Since the client may expect the latter, it gets an error. The console expects
+    /// nothing of the certificate, and logs in with a password.
     private func hasIgnoredCommonName(_ head: HTTPRequestHead) -> Bool {
         gateway != nil && head.connection.commonName?.isEmpty == false
             && (head.target.hasPrefix("/v3/") || head.target.hasPrefix("/v3beta/"))
-            && v3AuthIsEnabled()
+            && !mayBeFromConsole(head) && v3AuthIsEnabled()
+    }
+
+    /// A WebSocket of a page cannot have the console's header field, and carries its token instead.
+    private func mayBeFromConsole(_ head: HTTPRequestHead) -> Bool {
+        head.headers.contains(name: CORSPolicy.consoleField)
+            || head.requestsWebSocket
+                && head.headers.first(name: "sec-websocket-protocol")?.hasPrefix("Bearer,") == true
     }
 
     private static let uselessNameText =

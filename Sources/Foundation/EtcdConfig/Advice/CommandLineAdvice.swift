@@ -6,7 +6,8 @@ package enum CommandLineAdvice {
     /// The commands of the client that this program does not have itself. A test compares them with
     /// those of `EtcdCtl`.
     package static let clientCommands: Set<String> = [
-        "alarm", "auth", "compaction", "del", "downgrade", "elect", "endpoint", "get", "history",
+        "alarm", "auth", "compaction", "del", "downgrade", "elect", "endpoint", "export", "get",
+        "history", "import",
         "lease", "lock", "make-mirror", "member", "move-leader", "options", "put", "role", "txn",
         "undo", "user", "watch",
     ]

@@ -7,6 +7,8 @@
 package struct ToolInvocation: Sendable {
     /// The program's name in help texts and messages.
     package let program: String
+    /// The words by which the user has called the program, if they are not its name.
+    package var calledAs: String?
     /// The names of the commands, without that of the program.
     package let words: [String]
     /// The command line as it was given, without the name of the program.

@@ -29,7 +29,7 @@ package struct CORSPolicy: Sendable {
     private static let fieldsForAll = fields(allowing: "*")
     /// Sent by the console, whose origin behind a reverse proxy may be unknown here. A page of
     /// another origin cannot send it, because its preflight request fails.
-    private static let consoleField = "x-etcd-console"
+    package static let consoleField = "x-etcd-console"
     /// Domains in which a stranger on the internet cannot have a name.
     private static let privateDomains = [".localhost", ".local", ".internal", ".svc"]
 

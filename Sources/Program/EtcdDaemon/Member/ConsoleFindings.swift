@@ -26,7 +26,7 @@ struct ConsoleFindings: FindingsSource {
         let earlier = metrics.metricsText()
         return loop.flatScheduleTask(in: .seconds(MemberSurvey.windowSeconds)) {
             let latest = metrics.metricsText()
-            return peers.statuses(ofAllKnownTo: handler, on: loop).flatMap { members in
+            return peers.conditions(ofAllKnownTo: handler, on: loop).flatMap { members in
                 let survey = makeSurvey(members, metrics: (earlier, latest))
                 return background.runIfActive(eventLoop: loop) { survey.json() }
             }
@@ -34,19 +34,20 @@ struct ConsoleFindings: FindingsSource {
     }
 
     private func makeSurvey(
-        _ members: [(Member, StatusResponse?)], metrics: ([UInt8], [UInt8])
+        _ members: [MemberCondition], metrics: ([UInt8], [UInt8])
     ) -> MemberSurvey {
         MemberSurvey(
-            members: members.map { member, status in
+            members: members.map { condition in
+                let member = condition.member
                 let listed = ClusterMember(
                     id: member.id.rawValue, name: member.name, peerURLs: member.peerURLs,
                     clientURLs: member.clientURLs, isLearner: member.isLearner)
-                var status = status
+                var status = condition.status
                 // A full disk raises no alarm, so the status would not show it.
                 if member.id == handler.members.localID, handler.status.isStorageFull {
                     status?.errors.append("the disk is full")
                 }
-                return (listed, status)
+                return (listed, status, condition.wait)
             },
             localID: handler.members.localID.rawValue, alarms: handler.v3.alarms.list(.none),
             metrics: metrics,

@@ -165,6 +165,7 @@ struct MemberComponents: Sendable {
             return info
         }
         services.limits = limits
+        services.peers = relay
         if config.console != .off {
             services.console = ConsoleSettings(
                 allowsChanges: config.console == .readWrite, peers: relay,

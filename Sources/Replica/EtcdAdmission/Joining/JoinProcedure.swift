@@ -236,7 +236,7 @@ package struct JoinProcedure: Procedure {
         if pauses > Self.pausesMax + Int(clamping: newcomer.electionMilliseconds / 1_000) {
             throw BootstrapError(description: reason, obstacle: obstacle)
         }
-        local.status.withLock { $0.obstacle = obstacle ?? $0.obstacle }
+        local.status.withLock { ($0.obstacle, $0.reason) = (obstacle ?? $0.obstacle, reason) }
         if reason != lastReason {
             var metadata = local.settings.platform.logFields(for: reason, obstacle)
             metadata["error"] = "\(reason)"

@@ -189,6 +189,7 @@ struct FirstStart: AdmissionState {
             try checkNotRunning(own, of: clusterID, round)
             return try enter(as: own, among: members, of: clusterID, round)
         case .join(let endpoints, let replaces, let clusterID):
+            round.local.status.withLock { $0.hasTriedJoin = true }
             var newcomer = round.settings.newcomer
             (newcomer.endpoints, newcomer.clusterID) = (endpoints, clusterID)
             // An earlier start may have removed the former member already.

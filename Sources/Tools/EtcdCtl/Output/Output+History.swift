@@ -1,4 +1,4 @@
-//  The history of a key.
+//  The history of keys.
 
 import EtcdCommandLine
 import EtcdProto
@@ -13,15 +13,27 @@ extension Output {
 
     /// Writes the events of a key. The format `protobuf` is that of `watch`, and has no times.
     ///
-    /// - Parameter times: one for each event.
-    func show(history: WatchResponse, times: [RevisionTime]) throws(ToolError) {
-        let versions = zip(history.events, times).map {
-            Version(type: $0.type.name, pair: $0.kv ?? KeyValue(), time: $1.timeText)
+    /// - Parameter times: by revision, as far as they are known.
+    func show(history: WatchResponse, times: [Int64: RevisionTime]) throws(ToolError) {
+        let versions = history.events.map {
+            Version(
+                type: $0.type.name, pair: $0.kv ?? KeyValue(), time: times[$0.revision]?.timeText)
         }
         try show(
             history, header: history.header, simple: { simple(versions: versions) },
             fields: { fields(versions: versions) }, json: { json(history, versions: versions) },
             table: { table(versions: versions) })
+    }
+
+    /// Writes the summary of a history, in the format `simple` or `table`.
+    func show(changes: [ChangeSummary], of history: WatchResponse) throws(ToolError) {
+        let rows = changes.map {
+            [$0.revisionText, $0.first.timeText ?? "-", Bytes($0.text.bytes).text]
+        }
+        try show(
+            history, header: history.header,
+            simple: { "\(rows.map { $0.joined(separator: " ") + "\n" }.joined())" }, fields: nil,
+            table: { Table(headings: ["revision", "time", "change"], rows: rows) })
     }
 
     private func simple(versions: [Version]) -> OutputText {

@@ -125,9 +125,28 @@ enum DeleteCommand {
 }
 
 /// The keys that arguments, `--prefix` and `--from-key` choose.
-struct KeyArguments {
+struct KeyArguments: Sendable, Equatable {
     let key: Bytes
     let end: Bytes
+
+    /// For the commands that etcdctl does not have.
+    static let flags: [ToolFlag] = [
+        .boolean("prefix", "Take all keys that begin with the key"),
+        .boolean("from-key", "Take the key and all that follow it in the order of bytes"),
+    ]
+
+    init(key: Bytes, end: Bytes) { (self.key, self.end) = (key, end) }
+
+    /// Checks the number of the arguments, too.
+    init(requiredBy invocation: ToolInvocation) throws(ToolError) {
+        if (1...2).contains(invocation.arguments.count) {
+            try self.init(invocation)
+            if !key.isEmpty { return }
+        }
+        throw .arguments(
+            "name a key, a key and the end of a range, or --prefix and a prefix; --prefix '' "
+                + "takes all keys")
+    }
 
     /// The invocation must have an argument.
     init(_ invocation: ToolInvocation) throws(ToolError) {

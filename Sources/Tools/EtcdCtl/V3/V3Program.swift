@@ -37,7 +37,10 @@ enum V3Program {
 
     /// The commands that etcdctl does not have.
     static func additions(_ backups: BackupReader) -> [ToolCommand] {
-        [HistoryCommand.command, UndoCommand.command(backups)]
+        [
+            HistoryCommand.command, UndoCommand.command(backups), ExportCommand.command,
+            ImportCommand.command,
+        ]
     }
 
     static let root: ToolCommand = {

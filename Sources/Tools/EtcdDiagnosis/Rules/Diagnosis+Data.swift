@@ -1,5 +1,6 @@
 //  Rules about the database: alarms, differing contents, damage and space.
 
+import EtcdCommandLine
 import EtcdMVCC
 import EtcdProto
 import RuntimeCore
@@ -12,7 +13,8 @@ extension Diagnosis {
             case .nospace:
                 return Finding(
                     .problem, "no-space", "writes fail: the database of \(member) was full",
-                    evidence: "alarm NOSPACE" + usage(measured), next: remedy(measured))
+                    evidence: "alarm NOSPACE" + usage(measured), step: compactionStep(measured),
+                    next: remedy(measured))
             case .corrupt:
                 return Finding(
                     .problem, "corrupt", suspicion(of: alarm.memberID, measured),
@@ -105,6 +107,7 @@ extension Diagnosis {
             Finding(
                 .warning, "space-low", "the database is almost full",
                 evidence: "it uses \(space.text)" + usage(measured, isBrief: true),
+                step: compactionStep(measured),
                 next: remedy(measured))
         ]
     }
@@ -118,7 +121,7 @@ extension Diagnosis {
                 .warning, "history", "old versions of keys fill the database",
                 evidence: "\(space.history) revisions since the last compaction, for "
                     + "\(space.keys) keys; the database uses \(space.text)",
-                next: .client("compact \(space.revision)"))
+                step: compactionStep(measured), next: .client("compact \(space.revision)"))
         ]
     }
 
@@ -141,6 +144,13 @@ extension Diagnosis {
         let space = isBrief ? "" : measured.space.map { "; the database uses \($0.text)" } ?? ""
         let prefixes = PrefixSize.text(measured.prefixes)
         return space + (prefixes.isEmpty ? "" : "; the largest prefixes: \(prefixes)")
+    }
+
+    /// A compaction may destroy the only copy of deleted keys.
+    private static func compactionStep(_ measured: Measurements) -> String? {
+        guard let space = measured.space, space.share >= Space.watchedShare else { return nil }
+        return "save a snapshot before a compaction, which drops all that `undo` could bring back "
+            + "(space.md)"
     }
 
     /// Returns the command that frees space.

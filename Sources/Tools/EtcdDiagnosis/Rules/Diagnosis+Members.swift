@@ -1,21 +1,31 @@
 //  Rules about the majority, the leader and single members.
 
+import EtcdDataDirectory
 import EtcdProto
 
 extension Diagnosis {
-    /// Reports that no endpoint of the command line responds.
+    /// Reports the endpoints of the command line that do not respond, if no list has their names.
     static let unreachable: Rule = { measured in
         guard !measured.unreachable.isEmpty else { return [] }
+        guard measured.members.isEmpty, measured.waiting.isEmpty else {
+            return measured.unreachable.map { endpoint, reason in
+                Finding(
+                    .problem, "member-down", "\(endpoint) does not respond", evidence: reason,
+                    next: .status(member: nil))
+            }
+        }
         return [
             Finding(
                 .problem, "unreachable", "no member can be reached",
                 evidence: measured.unreachable.map { "\($0.endpoint): \($0.reason)" }
-                    .joined(separator: "; "),
+                    .joined(separator: "; ")
+                    + ". A member that waits for others tells that only on its own machine",
                 next: .status(member: nil))
         ]
     }
 
-    static let membersDown: Rule = { measured in
+    /// Returns what the absent voters mean for writes, and how many are present.
+    static func quorum(_ measured: Measurements) -> (consequence: String, count: String) {
         let voters = measured.members.filter { !$0.isLearner }
         let present = voters.count { $0.status != nil || $0.isSkipped }
         let spare = present - (voters.count / 2 + 1)
@@ -25,13 +35,20 @@ extension Diagnosis {
             case 0: "the next failure stops all writes"
             default: "after \(spare) more failure\(spare == 1 ? "" : "s"), writes still work"
             }
-        let down = measured.members.filter { $0.hasStarted && $0.status == nil && !$0.isSkipped }
+        return (consequence, "\(present) of \(voters.count) voters respond")
+    }
+
+    static let membersDown: Rule = { measured in
+        let (consequence, count) = quorum(measured)
+        let down = measured.members.filter {
+            $0.hasStarted && $0.status == nil && !$0.isSkipped && $0.wait == nil
+        }
         return down.map { member in
             Finding(
                 .problem, "member-down",
                 "\(member.title) does not respond"
                     + (member.isLearner ? "" : ": \(consequence)"),
-                evidence: "\(member.failure); \(present) of \(voters.count) voters respond",
+                evidence: "\(member.failure); \(count)",
                 next: .status(member: member.title))
         }
     }
@@ -39,11 +56,20 @@ extension Diagnosis {
     static let leaderMissing: Rule = { measured in
         let affected = measured.responding.filter { $0.status?.leader == 0 }
         guard let first = affected.first else { return [] }
+        var evidence = "Status reports leader 0, term \(first.status?.raftTerm ?? 0)"
+        if first.isSeenWithoutLogin {
+            evidence = "etcd_server_has_leader is 0, and without a leader nobody can log in"
+        }
+        if let peers = first.metrics?.latest.activePeers {
+            evidence += "; \(first.title) is connected to \(peers.count) of its peers"
+        }
+        // A member that waits knows better what it needs.
+        let needsOthers = affected.count == measured.responding.count && waits(measured).isEmpty
         return [
             Finding(
                 .problem, "no-leader",
                 "\(names(affected)) \(affected.count == 1 ? "has" : "have") no leader: writes fail",
-                evidence: "Status reports leader 0, term \(first.status?.raftTerm ?? 0)",
+                evidence: evidence, step: needsOthers ? Obstacle.noMajority.step : nil,
                 next: .log(member: first.title))
         ]
     }
@@ -84,7 +110,7 @@ extension Diagnosis {
 
     static let evenVoters: Rule = { measured in
         let count = measured.members.count { !$0.isLearner }
-        guard count > 0, count.isMultiple(of: 2) else { return [] }
+        guard measured.hasAllMembers, count > 0, count.isMultiple(of: 2) else { return [] }
         return [
             Finding(
                 .warning, "even-voters",
@@ -95,7 +121,7 @@ extension Diagnosis {
     }
 
     static let unstarted: Rule = { measured in
-        measured.members.filter { !$0.hasStarted }.map { member in
+        measured.members.filter { !$0.hasStarted && $0.wait == nil }.map { member in
             Finding(
                 member.isLearner ? .warning : .problem, "member-not-started",
                 "a member was added, but has never started"

@@ -5,7 +5,8 @@ typealias Rule = @Sendable (Measurements) -> [Finding]
 
 enum Diagnosis {
     static let rules: [Rule] = [
-        unreachable, membersDown, leaderMissing, unhealthy, leaderChanges, evenVoters, unstarted,
+        waits, unreachable, membersDown, leaderMissing, unhealthy, leaderChanges, evenVoters,
+        unstarted,
         learners, lag, alarms, contents, damages, fullDatabase, history, freePages, slowDisk,
         clocks, peerPort,
         certificates, versions, downgrade, polling, watches, leases, failedProposals, slowRequests,

@@ -1,10 +1,11 @@
-//  What `history` and `undo` ask about the past: the oldest revision, and the times of revisions.
+//  What `history` and `undo` ask about the past: the oldest revision, times, and events.
 
 import EtcdClient
 import EtcdNet
 import EtcdProto
 import NIOCore
 import RuntimeCore
+import Synchronization
 
 extension CommandContext {
     /// Returns the oldest revision that has not been compacted.
@@ -35,6 +36,44 @@ extension CommandContext {
             })
     }
 
+    /// Returns the revision that was the newest one at this point.
+    ///
+    /// - Throws: `outOfRange` if no member knows the time, and `unimplemented` with etcd.
+    func revision(at point: PastPoint) async throws(GRPCStatus) -> Int64 {
+        let time: Int64
+        switch point {
+        case .revision(let revision): return revision
+        case .time(let wall): time = max(1, wall.unixNanoseconds / 1_000_000)
+        // The member subtracts the age from its own time, so the client's clock does not matter.
+        case .age(let nanoseconds): time = -(nanoseconds / 1_000_000)
+        }
+        let start = NIODeadline.now()
+        func ask(_ client: Client) async throws(GRPCStatus) -> Int64 {
+            // An age counts from the first question.
+            let delay = time > 0 ? 0 : (NIODeadline.now() - start).nanoseconds / 1_000_000
+            let response = try await client.call(
+                RevisionTimes(entries: [RevisionTime(revision: 0, time: time - delay)]),
+                until: settings.newDeadline)
+            guard let revision = response.entries.first?.revision, revision > 0 else {
+                throw GRPCStatus(.internal, "the member has responded without a revision")
+            }
+            return revision
+        }
+        do throws(GRPCStatus) {
+            return try await ask(cluster)
+        } catch {
+            // Each member has its own times.
+            let endpoints = settings.client.endpoints
+            for endpoint in endpoints where endpoints.count > 1 {
+                guard let member = try? await settings.connect(to: [endpoint]) else { continue }
+                defer { member.close() }
+                if let revision = try? await ask(member) { return revision }
+            }
+            guard error.code == .unimplemented else { throw error }
+            throw GRPCStatus(.unimplemented, "etcd records no times")
+        }
+    }
+
     /// Returns the revisions with their times, as far as these are known. etcd knows none.
     func times(of revisions: [Int64]) async -> [RevisionTime] {
         let all = revisions.map { RevisionTime(revision: $0, time: 0) }
@@ -48,4 +87,77 @@ extension CommandContext {
         }
         return found + all[found.count...]
     }
+
+    /// Returns all events of some keys in a range of past revisions. It takes a watch, because no
+    /// range finds a deletion. Fails after `--command-timeout` without a response.
+    ///
+    /// - Parameter keepsValues: false saves memory.
+    func events(of keys: KeyArguments, in revisions: ClosedRange<Int64>, keepsValues: Bool)
+        async throws(GRPCStatus) -> [Event]
+    {
+        let watch = cluster.watch(
+            WatchCreateRequest(
+                key: keys.key, rangeEnd: keys.end, startRevision: revisions.lowerBound))
+        let deadline = Mutex(settings.newDeadline)
+        return try await firstToFinish(
+            { () async throws(GRPCStatus) -> [Event] in
+                var events: [Event] = []
+                var isQuiet = true
+                while let response = try await watch.next() {
+                    if let cancellation = response.cancellation { throw cancellation }
+                    deadline.withLock { $0 = settings.newDeadline }
+                    for var event in response.events {
+                        if event.revision > revisions.upperBound { return events }
+                        if !keepsValues { event.kv = event.kv.map(Self.name) }
+                        events.append(event)
+                    }
+                    if events.last?.revision == revisions.upperBound { return events }
+                    // Only a response to a request for progress has a negative id.
+                    if response.watchID < 0, isQuiet,
+                        response.header?.revision ?? 0 >= revisions.upperBound
+                    {
+                        return events
+                    }
+                    isQuiet = response.events.isEmpty
+                }
+                throw GRPCStatus.canceled
+            },
+            or: { () async throws(GRPCStatus) -> [Event] in
+                try await firstToFinish(
+                    { () async throws(GRPCStatus) -> [Event] in
+                        while true { try await requestProgress(afterCatchUpOf: keys) }
+                    },
+                    or: { () async throws(GRPCStatus) -> [Event] in
+                        while case let end = deadline.withLock({ $0 }), NIODeadline.now() < end {
+                            try await end.wait()
+                        }
+                        throw GRPCStatus.deadlineExceeded
+                    })
+            })
+    }
+
+    /// Copies the key, which would otherwise keep the whole response in memory.
+    private static func name(of pair: KeyValue) -> KeyValue {
+        KeyValue(key: Bytes(pair.key.array), modRevision: pair.modRevision, version: pair.version)
+    }
+
+    /// Requests a progress notification after the member has served all watches that lag once more.
+    ///
+    /// Before 3.4.25 and 3.5.8, etcd reports progress at once, although events are still to come.
+    /// But it serves the watches that lag in passes, and begins each by cancelling those that start
+    /// before the compaction, as a negative revision always does. So a whole pass lies between two
+    /// such cancellations, and a watch that gets no event from it has caught up.
+    private func requestProgress(afterCatchUpOf keys: KeyArguments) async throws(GRPCStatus) {
+        try await (NIODeadline.now() + .milliseconds(50)).wait()
+        for _ in 0..<2 {
+            let marker = cluster.watch(
+                WatchCreateRequest(key: keys.key, rangeEnd: keys.end, startRevision: -2))
+            while let response = try await marker.next(), !response.canceled {}
+        }
+        cluster.requestProgress()
+    }
+}
+
+extension Event {
+    var revision: Int64 { kv?.modRevision ?? 0 }
 }

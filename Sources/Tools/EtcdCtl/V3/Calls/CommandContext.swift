@@ -9,6 +9,7 @@ import EtcdProto
 import EtcdTLS
 import NIOCore
 import NIOPosix
+import RuntimeCore
 
 /// The settings of a command, from its flags and the environment variables.
 struct CommandSettings: Sendable {
@@ -76,7 +77,11 @@ struct CommandContext: Sendable {
     var output: Output { settings.output }
 
     init(_ invocation: ToolInvocation) async throws(ToolError) {
-        settings = try await CommandSettings(invocation)
+        try await self.init(try await CommandSettings(invocation))
+    }
+
+    init(_ settings: CommandSettings) async throws(ToolError) {
+        self.settings = settings
         cluster = try await settings.connect()
     }
 
@@ -105,6 +110,18 @@ struct CommandContext: Sendable {
 extension ClientSettings {
     /// What `ProgressLine` shows during a request.
     var waiting: String { "waiting for \(endpoints.joined(separator: ", "))" }
+}
+
+extension ToolInvocation {
+    /// Returns a command to paste, which reaches the same cluster as this one. It has no password.
+    func suggestion(_ words: String) -> String {
+        let names = ["endpoints", "discovery-srv", "cacert", "cert", "key", "user"]
+        let flags = names.filter(isGiven).map { name in
+            let value = name == "user" ? String(text(name).prefix { $0 != ":" }) : text(name)
+            return "--\(name) \(Bytes(Secrets.hidden(in: value)).shellText)"
+        }
+        return ([calledAs ?? program, words] + flags).joined(separator: " ")
+    }
 }
 
 extension ToolError {

@@ -1,4 +1,4 @@
-//  `undo`: writes an earlier state of a prefix as new revisions. etcdctl does not have it.
+//  `undo`: writes an earlier state of keys as new revisions. etcdctl does not have it.
 
 import EtcdCommandLine
 import EtcdConfig
@@ -8,156 +8,146 @@ import RuntimePosix
 
 enum UndoCommand {
     private static let flags: [ToolFlag] = [
-        .text("prefix", "The prefix of the keys; \"\" for all keys", isRequired: true),
-        .text("to", "A revision, a time such as 2026-12-22T07:00Z, or an age such as \"10m ago\""),
+        .text("to", "Go back to \(PastPoint.forms)"),
         .text("from-backup", "Take the old state from this file, or from the backups at this URL"),
+        .boolean("other-history", "With --yes, accept a backup that is not of this cluster's past"),
         .boolean("v2", "Restore a key or a directory of the v2 API; needs --from-backup"),
-        .boolean("dry-run", "Show the whole difference, and change nothing"),
-        .boolean("yes", "Do not ask", shorthand: "y"),
-        .signed("resume", "Continue an undo that began at this revision, sparing newer changes"),
+        .text("resume", "Continue the undo that has saved this file, sparing newer changes"),
     ]
 
     static func command(_ backups: BackupReader) -> ToolCommand {
         ToolCommand(
-            use: "undo --prefix <prefix> --to <revision|time> [options]",
-            short: "Gives the keys of a prefix an earlier state, as new revisions",
-            group: V3Program.keys, flags: flags + backups.flags, argumentCount: 0,
-            body: { try await run($0, backups) })
+            use: "undo [options] <key> [range_end] --to <revision|time>",
+            short: "Gives a key or a prefix an earlier state, as new revisions",
+            group: V3Program.keys,
+            flags: KeyArguments.flags + flags + Restoration.flags + backups.flags,
+            body: { invocation in
+                let output = try Output(invocation)
+                guard output.format == .simple else { throw output.unsupported }
+                try await restoration(invocation, backups).run()
+                return 0
+            })
     }
 
-    private static func run(
-        _ invocation: ToolInvocation, _ backups: BackupReader
-    ) async throws -> Int32 {
-        if invocation.isGiven("resume"), invocation.signed("resume") < 1 {
-            throw ToolError.arguments(
-                "--resume takes the revision that the first attempt has printed")
-        }
-        let output = try Output(invocation)
-        guard output.format == .simple else { throw output.unsupported }
-        let prefix = ArgumentText.bytes(invocation.text("prefix"))
+    private static func restoration(_ invocation: ToolInvocation, _ backups: BackupReader)
+        async throws -> Restoration
+    {
+        if invocation.isGiven("resume") { return try await resumption(invocation) }
+        let range = try range(invocation)
         if invocation.isGiven("from-backup") {
-            return try await undo(prefix, from: backups, invocation)
+            return try await restoration(of: range, from: backups, invocation)
         }
         if invocation.isOn("v2") {
             throw ToolError.arguments("v2 keys have no history; name a backup by --from-backup")
         }
-        let target = try UndoTarget(invocation.text("to"))
+        let point = try PastPoint("to", of: invocation)
         let context = try await CommandContext(invocation)
-        let keys = V3UndoKeys(context, prefix: prefix)
-        let old = try await keys.old(target)
+        let keys = V3UndoKeys(context, range)
+        let old = try await keys.old(point)
         let known = await context.times(of: [old.revision]).first
         ToolOutput.write("Back to \(known?.text ?? ""):\n")
-        return try await undo(keys, to: old, source: "--to \(old.revision)", invocation)
+        if range.end.isEmpty, old.pairs.isEmpty {
+            ToolOutput.writeError("The key did not exist then. For a prefix, give --prefix.\n")
+        }
+        return Restoration(
+            keys: keys, wanted: old, purpose: .undo(range, isV2: false), invocation: invocation)
     }
 
-    private static func undo(
-        _ prefix: Bytes, from backups: BackupReader, _ invocation: ToolInvocation
-    ) async throws -> Int32 {
+    /// With `--v2`, the key is a path, which includes all below it.
+    private static func range(_ invocation: ToolInvocation) throws(ToolError) -> KeyArguments {
+        guard invocation.isOn("v2") else { return try KeyArguments(requiredBy: invocation) }
+        guard invocation.arguments.count == 1, !invocation.isOn("from-key") else {
+            throw .arguments("--v2 takes one key or directory")
+        }
+        return KeyArguments(key: ArgumentText.bytes(invocation.arguments[0]), end: .empty)
+    }
+
+    private static func keys(_ range: KeyArguments, isV2: Bool, _ invocation: ToolInvocation)
+        async throws(ToolError) -> any UndoKeys
+    {
+        if isV2 { return try V2UndoKeys(try await CommandSettings(invocation), path: range.key) }
+        return V3UndoKeys(try await CommandContext(invocation), range)
+    }
+
+    /// The file replaces `--to` and `--from-backup`, so the first command can be repeated with it.
+    private static func resumption(_ invocation: ToolInvocation) async throws(ToolError)
+        -> Restoration
+    {
+        let path = invocation.text("resume")
+        guard (try? PosixFileSystem().info(path)) != nil else {
+            throw .arguments(
+                "--resume takes the file that the first attempt has named, and there is no "
+                    + "\"\(path)\". An undo that succeeds removes its file.")
+        }
+        let file = try KeyFile(path: path)
+        guard let attempt = file.attempt else {
+            throw .arguments("no undo has saved \(path); `import` writes the keys of an export")
+        }
+        if !invocation.arguments.isEmpty, try range(invocation) != attempt.range {
+            throw .arguments("\(path) is the undo of other keys; give --resume without a key")
+        }
+        let keys = try await keys(attempt.range, isV2: attempt.isV2, invocation)
+        let cluster = try await keys.clusterID()
+        guard cluster == attempt.cluster else {
+            throw ToolError("\(path) is for cluster \(attempt.cluster), but this is \(cluster)")
+        }
+        ToolOutput.write("Back to the keys in \(path):\n")
+        return Restoration(
+            keys: keys, wanted: file.keys, purpose: .resumption(path: path, attempt.start),
+            invocation: invocation)
+    }
+
+    // MARK: Backups
+
+    private static func restoration(
+        of range: KeyArguments, from backups: BackupReader, _ invocation: ToolInvocation
+    ) async throws -> Restoration {
+        let isV2 = invocation.isOn("v2")
         var query = BackupReader.Query(
-            source: invocation.text("from-backup"), range: nil, time: nil)
-        var revision: Int64 = 0
-        if invocation.isGiven("to") {
-            switch try UndoTarget(invocation.text("to")) {
-            case .revision(let given): revision = given
-            case .time(let time): query.time = time
-            case .age(let nanoseconds):
-                let now = SystemClock().now().wall
-                query.time = WallTime(unixNanoseconds: now.unixNanoseconds - nanoseconds)
-            }
+            source: invocation.text("from-backup"),
+            range: isV2 ? nil : RangeRequest(key: range.key, rangeEnd: range.end), time: nil)
+        switch invocation.isGiven("to") ? try PastPoint("to", of: invocation) : nil {
+        case nil: break
+        case .revision? where isV2:
+            throw ToolError.arguments("v2 keys have no revisions; give a time, or omit --to")
+        case .revision(let revision)?: query.range?.revision = revision
+        case .time(let time)?: query.time = time
+        case .age(let nanoseconds)?:
+            let now = SystemClock().now().wall
+            query.time = WallTime(unixNanoseconds: now.unixNanoseconds - nanoseconds)
         }
-        if invocation.isOn("v2") {
-            guard revision == 0 else {
-                throw ToolError.arguments("v2 keys have no revisions; give a time, or omit --to")
-            }
-            let settings = try await CommandSettings(invocation)
-            let keys = try V2UndoKeys(settings, path: prefix)
-            query.cluster = try await keys.clusterID()
-            let backup = try await backups.read(query, invocation)
-            ToolOutput.write("Back to the v2 keys of \(backup.file):\n")
-            return try await undo(
-                keys, to: keys.select(backup.pairs),
-                source: "--from-backup \(backup.file), without --to, and", invocation)
-        }
-        let context = try await CommandContext(invocation)
-        let keys = V3UndoKeys(context, prefix: prefix)
-        query.range = keys.range
-        query.range?.revision = revision
+        let keys = try await keys(range, isV2: isV2, invocation)
         query.cluster = try await keys.clusterID()
         let backup = try await backups.read(query, invocation)
         var old = KeySet(revision: backup.revision)
-        for pair in backup.pairs { old.pairs[pair.key] = pair }
-        ToolOutput.write("Back to revision \(backup.revision) of \(backup.file):\n")
-        return try await undo(
-            keys, to: old, source: "--from-backup \(backup.file) --to \(backup.revision)",
-            invocation)
+        let doubt: String?
+        if let keys = keys as? V2UndoKeys {
+            old = keys.select(backup.pairs)
+            ToolOutput.write("Back to the v2 keys of \(backup.file):\n")
+            // The v3 API may have other users.
+            let context = try? await CommandContext(keys.settings)
+            doubt = await context?.difference(from: backup.origin)
+        } else {
+            for pair in backup.pairs { old.pairs[pair.key] = pair }
+            ToolOutput.write("Back to revision \(backup.revision) of \(backup.file):\n")
+            doubt = try await (keys as? V3UndoKeys)?.difference(from: old, of: backup.origin)
+        }
+        if let doubt { try warn(ofOtherHistory: doubt, invocation) }
+        return Restoration(
+            keys: keys, wanted: old, purpose: .undo(range, isV2: isV2), invocation: invocation)
     }
 
-    /// - Parameter source: the flags that select the same old state at any later time.
-    private static func undo(
-        _ keys: some UndoKeys, to old: KeySet, source: String, _ invocation: ToolInvocation
-    ) async throws(ToolError) -> Int32 {
-        var start: KeySet?
-        if invocation.isGiven("resume") {
-            start = try await keys.names(at: invocation.signed("resume"))
-        }
-        let present = try await keys.present(comparedWith: old)
-        let plan = UndoPlan(old: old, present: present, start: start)
-        plan.show(isWhole: invocation.isOn("dry-run"))
-        for key in plan.conflicts { reportConflict(key) }
-        if invocation.isOn("dry-run") { return 0 }
-        let resumption = "\(source) --resume \(start?.revision ?? max(1, present.revision))"
-        if !plan.changes.isEmpty {
-            if !invocation.isOn("yes") { try confirm() }
-            ToolOutput.writeError("If this is interrupted, repeat it with \(resumption)\n")
-        }
-        var (written, refused, denied, impossible) = (0, 0, 0, 0)
-        let progress = ProgressLine("writing", of: plan.changes.count, unit: "keys")
-        defer { progress.finish() }
-        do throws(ToolError) {
-            try await keys.write(plan.changes) { change, outcome in
-                switch outcome {
-                case .restored: written += 1
-                case .conflict:
-                    refused += 1
-                    reportConflict(change.key)
-                case .denied:
-                    denied += 1
-                    OutputText.line("! \(quoted: change.key) is not written: permission denied")
-                        .print()
-                case .impossible(let reason):
-                    impossible += 1
-                    OutputText.line("! \(quoted: change.key) is not restored: \(reason)").print()
-                }
-                progress.advance(
-                    to: written + refused + denied + impossible, of: plan.changes.count)
-            }
-        } catch {
+    /// Throws unless somebody will read the warning before the writes, or has expected it.
+    private static func warn(ofOtherHistory reason: String, _ invocation: ToolInvocation)
+        throws(ToolError)
+    {
+        let text = "is of another cluster, or from before a restore: \(reason)"
+        let isExpected = invocation.isOn("other-history") || invocation.isGiven("line")
+        guard isExpected || !invocation.isOn("yes") || invocation.isOn("dry-run") else {
             throw ToolError(
-                "\(error.message); \(written) of \(plan.changes.count) keys are restored; to "
-                    + "continue, repeat the command with \(resumption)")
+                "the backup \(text). Nothing was changed. To use it, omit --yes and read the "
+                    + "difference, or add --other-history.")
         }
-        ToolOutput.write("\(written) restored\n")
-        let conflicts = plan.conflicts.count + refused
-        var problems: [String] = []
-        if denied > 0 { problems.append("keys with permission denied: \(denied)") }
-        if impossible > 0 { problems.append("keys that cannot be restored: \(impossible)") }
-        if conflicts > 0 {
-            problems.append(
-                "keys that have changed meanwhile, and were not overwritten: \(conflicts)")
-        }
-        if problems.isEmpty { return 0 }
-        throw ToolError(problems.joined(separator: "; "))
-    }
-
-    private static func reportConflict(_ key: Bytes) {
-        OutputText.line("! \(quoted: key) has changed meanwhile, and is not overwritten").print()
-    }
-
-    private static func confirm() throws(ToolError) {
-        ToolOutput.writeError("Write these changes? [y/N] ")
-        let answer = String(decoding: ToolInput.line() ?? [], as: UTF8.self)
-        guard ["y", "yes"].contains(answer.trimmingBlanks.lowercased()) else {
-            throw ToolError("nothing was changed; answer y, or give --yes")
-        }
+        ToolOutput.writeError("Warning: the backup \(text).\n")
     }
 }

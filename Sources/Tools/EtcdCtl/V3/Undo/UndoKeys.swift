@@ -1,14 +1,13 @@
-//  Reads and writes the keys of a prefix for `undo`.
+//  Reads and writes the keys for `undo` and `import`.
 
 import EtcdClient
 import EtcdCommandLine
 import EtcdConfig
 import EtcdNet
 import EtcdProto
-import NIOCore
 import RuntimeCore
 
-enum UndoOutcome: Sendable {
+enum UndoOutcome: Sendable, Equatable {
     /// The key has the wanted state.
     case restored
     /// The key has changed since it was read.
@@ -19,7 +18,7 @@ enum UndoOutcome: Sendable {
     case impossible(reason: String)
 }
 
-/// The keys of a prefix in a cluster.
+/// Some keys of a cluster.
 protocol UndoKeys: Sendable {
     /// Returns the id of the cluster, in hexadecimal.
     func clusterID() async throws(ToolError) -> String
@@ -27,8 +26,8 @@ protocol UndoKeys: Sendable {
     /// Returns the present keys.
     func present(comparedWith old: KeySet) async throws(ToolError) -> KeySet
 
-    /// Returns at least the names of the keys that existed at a revision, as far as they are known.
-    func names(at revision: Int64) async throws(ToolError) -> KeySet
+    /// Returns the member with the least free space; `nil` if no quota is known to apply.
+    func room() async -> Room?
 
     /// Makes each change unless its key has changed since it was read.
     ///
@@ -43,13 +42,13 @@ struct V3UndoKeys: UndoKeys {
     private static let batchBytes = 512 << 10
 
     let context: CommandContext
-    /// All keys of the prefix.
     let range: RangeRequest
+    /// Whether the keys that the old state lacks are left alone.
+    let sparesOthers: Bool
 
-    init(_ context: CommandContext, prefix: Bytes) {
-        self.context = context
-        range = RangeRequest(
-            key: prefix.isEmpty ? [0] : prefix, rangeEnd: RangeEnd.of(prefix: prefix))
+    init(_ context: CommandContext, _ keys: KeyArguments, sparesOthers: Bool = false) {
+        (self.context, self.sparesOthers) = (context, sparesOthers)
+        range = RangeRequest(key: keys.key, rangeEnd: keys.end)
     }
 
     // MARK: Reading
@@ -64,58 +63,21 @@ struct V3UndoKeys: UndoKeys {
         }
     }
 
-    /// Returns the keys as of the target.
+    func room() async -> Room? { await Room.smallest(context) }
+
+    /// Returns the keys as of a point in the past.
     ///
-    /// - Throws: with the oldest revision that is available, if the target is not.
-    func old(_ target: UndoTarget) async throws(ToolError) -> KeySet {
-        let revision = try await resolve(target)
+    /// - Throws: with the oldest revision that is available, if that point is not.
+    func old(_ point: PastPoint) async throws(ToolError) -> KeySet {
+        var target = "this time"
         do throws(GRPCStatus) {
+            let revision = try await context.revision(at: point)
+            target = "revision \(revision)"
             return try await read(at: revision)
         } catch {
-            guard error.code == .outOfRange else { throw ToolError(error) }
-            throw await unavailable("revision \(revision)", error.message)
+            guard [.outOfRange, .unimplemented].contains(error.code) else { throw ToolError(error) }
+            throw await unavailable(target, error.message)
         }
-    }
-
-    private func resolve(_ target: UndoTarget) async throws(ToolError) -> Int64 {
-        let time: Int64
-        switch target {
-        case .revision(let revision): return revision
-        case .time(let wall): time = max(1, wall.unixNanoseconds / 1_000_000)
-        // The member subtracts the age from its own time, so the client's clock does not matter.
-        case .age(let nanoseconds): time = -(nanoseconds / 1_000_000)
-        }
-        let start = NIODeadline.now()
-        func question() -> RevisionTimes {
-            // An age counts from the first question.
-            let delay = time > 0 ? 0 : (NIODeadline.now() - start).nanoseconds / 1_000_000
-            return RevisionTimes(entries: [RevisionTime(revision: 0, time: time - delay)])
-        }
-        let response: RevisionTimes
-        do throws(GRPCStatus) {
-            response = try await context.cluster.call(
-                question(), until: context.settings.newDeadline)
-        } catch {
-            // Each member has its own times.
-            let endpoints = context.settings.client.endpoints
-            for endpoint in endpoints where endpoints.count > 1 {
-                guard let member = try? await context.settings.connect(to: [endpoint]) else {
-                    continue
-                }
-                defer { member.close() }
-                let answer = try? await member.call(question(), until: context.settings.newDeadline)
-                if let revision = answer?.entries.first?.revision, revision > 0 { return revision }
-            }
-            switch error.code {
-            case .outOfRange: throw await unavailable("this time", error.message)
-            case .unimplemented: throw await unavailable("a time", "etcd records no times")
-            default: throw ToolError(error)
-            }
-        }
-        guard let revision = response.entries.first?.revision, revision > 0 else {
-            throw ToolError("the member has responded without a revision")
-        }
-        return revision
     }
 
     private func unavailable(_ target: String, _ reason: String) async -> ToolError {
@@ -126,31 +88,28 @@ struct V3UndoKeys: UndoKeys {
             message += " The oldest state that is available is \(known.text)."
             if oldest > 1, !reason.contains("future") {
                 message += " For an older one, use --from-backup."
+                for path in KeyFile.saved(for: (try? await clusterID()) ?? "") {
+                    message += " To finish an earlier undo, give --resume \(path)."
+                }
             }
         }
         return ToolError(message)
     }
 
     func present(comparedWith old: KeySet) async throws(ToolError) -> KeySet {
-        do throws(GRPCStatus) { return try await read(at: 0) } catch { throw ToolError(error) }
-    }
-
-    func names(at revision: Int64) async throws(ToolError) -> KeySet {
         do throws(GRPCStatus) {
-            return try await read(at: revision, keysOnly: true)
+            return try await read(at: 0) { !sparesOthers || old.pairs[$0] != nil }
         } catch {
-            guard error.code == .outOfRange else { throw ToolError(error) }
-            throw ToolError(
-                "--resume \(revision): \(error.message); without the flag, the difference includes "
-                    + "the keys that have changed meanwhile")
+            throw ToolError(error)
         }
     }
 
     /// - Parameter revision: 0 for the newest one.
-    private func read(at revision: Int64, keysOnly: Bool = false) async throws(GRPCStatus) -> KeySet
+    func read(at revision: Int64, where isWanted: (Bytes) -> Bool = { _ in true })
+        async throws(GRPCStatus) -> KeySet
     {
         var request = range
-        (request.limit, request.revision, request.keysOnly) = (Self.pageLimit, revision, keysOnly)
+        (request.limit, request.revision) = (Self.pageLimit, revision)
         let progress = ProgressLine("reading", unit: "keys")
         defer { progress.finish() }
         var pairs: [Bytes: KeyValue] = [:]
@@ -158,7 +117,7 @@ struct V3UndoKeys: UndoKeys {
             let page = try await context.cluster.call(request, until: context.settings.newDeadline)
             if request.revision == 0 { request.revision = page.header?.revision ?? 0 }
             progress.advance(to: pairs.count, of: pairs.count + Int(page.count))
-            for pair in page.kvs { pairs[pair.key] = pair }
+            for pair in page.kvs where isWanted(pair.key) { pairs[pair.key] = pair }
             guard page.more, let last = page.kvs.last else {
                 return KeySet(revision: request.revision, pairs: pairs)
             }
@@ -226,7 +185,7 @@ struct V3UndoKeys: UndoKeys {
                 if (pair?.modRevision ?? 0) == change.expectedRevision {
                     unchanged.append(change)
                 } else {
-                    results.append((change, pair?.value == change.value))
+                    results.append((change, change.isMet(by: pair)))
                 }
             }
             guard unchanged.count < open.count, results.count + unchanged.count == batch.count
@@ -244,7 +203,7 @@ struct V3UndoKeys: UndoKeys {
         let response = try await context.cluster.call(request, until: deadline, isIdempotent: true)
         if response.succeeded { return true }
         let found = try await context.cluster.call(RangeRequest(key: change.key), until: deadline)
-        return found.kvs.first?.value == change.value
+        return change.isMet(by: found.kvs.first)
     }
 
     private static func transaction(_ changes: [UndoChange]) -> TxnRequest {

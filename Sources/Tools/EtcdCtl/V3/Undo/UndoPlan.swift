@@ -4,13 +4,13 @@ import EtcdCommandLine
 import EtcdProto
 import RuntimeCore
 
-/// The keys of a prefix at one revision.
+/// Some keys at one revision.
 struct KeySet: Sendable {
     var revision: Int64 = 0
     var pairs: [Bytes: KeyValue] = [:]
 }
 
-/// A write that gives a key its earlier state.
+/// A write that gives a key its earlier state, without a lease.
 struct UndoChange: Sendable {
     let key: Bytes
     /// `nil` deletes the key.
@@ -20,67 +20,95 @@ struct UndoChange: Sendable {
 
     /// The revision that the key must still have; 0 if it must not exist.
     var expectedRevision: Int64 { present?.modRevision ?? 0 }
+
+    /// Whether a key, or its absence, is what this change makes it.
+    func isMet(by pair: KeyValue?) -> Bool { pair?.value == value && pair?.lease ?? 0 == 0 }
 }
 
 struct UndoPlan: Sendable {
-    /// In the order of the keys.
+    /// What the first attempt of an undo has found.
+    struct Start: Sendable {
+        let revision: Int64
+        /// The keys that existed and could not expire.
+        let permanent: Set<Bytes>
+    }
+
+    /// The most keys of one kind in a preview that is not whole.
+    static let linesMax = 50
+
+    /// The deletions, and then the other changes, each in the order of the keys.
     private(set) var changes: [UndoChange] = []
-    /// Keys that differ, but had or have a lease. They belong to the holder of that.
+    /// Keys that differ, and belong to the holder of a lease: they had one, or are new and have
+    /// one.
     private(set) var leased: [Bytes] = []
     /// Keys that differ, but have changed since the first attempt.
     private(set) var conflicts: [Bytes] = []
 
-    /// - Parameter start: the keys at the first attempt, if this one resumes it.
-    init(old: KeySet, present: KeySet, start: KeySet?) {
+    /// - Parameter start: `nil` unless this attempt resumes another one.
+    init(old: KeySet, present: KeySet, start: Start? = nil) {
+        var writes: [UndoChange] = []
         for key in Set(old.pairs.keys).union(present.pairs.keys).sorted() {
             let (earlier, now) = (old.pairs[key], present.pairs[key])
-            if earlier?.value == now?.value { continue }
-            if (earlier?.lease ?? 0) != 0 || (now?.lease ?? 0) != 0 {
+            let (hadLease, hasLease) = (earlier?.lease ?? 0 != 0, now?.lease ?? 0 != 0)
+            if earlier?.value == now?.value, hadLease == hasLease { continue }
+            if hadLease || earlier == nil && hasLease {
                 leased.append(key)
             } else if let start,
-                now.map({ $0.modRevision > start.revision }) ?? (start.pairs[key] != nil)
+                now.map({ $0.modRevision > start.revision }) ?? start.permanent.contains(key)
             {
                 conflicts.append(key)
+            } else if let earlier {
+                writes.append(UndoChange(key: key, value: earlier.value, present: now))
             } else {
-                changes.append(UndoChange(key: key, value: earlier?.value, present: now))
+                changes.append(UndoChange(key: key, value: nil, present: now))
             }
         }
+        changes += writes
     }
 
     /// Writes the difference, with a line for each key and one with the sums.
     ///
-    /// - Parameter isWhole: whether all keys and whole values are shown, or only the first ones.
+    /// - Parameter isWhole: whether all keys and whole values are shown, or only the first ones of
+    ///   each kind.
     func show(isWhole: Bool) {
-        let (linesMax, bytesMax) = isWhole ? (Int.max, Int.max) : (50, 200)
-        var isCut = max(changes.count, leased.count) > linesMax
-        for change in changes.prefix(linesMax) {
-            let sign: String = change.present == nil ? "+" : change.value == nil ? "-" : "~"
-            let whole: [Bytes] = [change.present?.value, change.value].compactMap { $0 }
-            var start = 0
-            if whole.contains(where: { $0.count > bytesMax }) {
-                isCut = true
-                if whole.count == 2 {
-                    // The excerpts begin shortly before the first difference.
-                    let common = min(whole[0].count, whole[1].count)
-                    let first = (0..<common).first { whole[0][$0] != whole[1][$0] } ?? common
-                    start = max(0, first - 40)
-                }
+        let (linesMax, bytesMax) = isWhole ? (Int.max, Int.max) : (Self.linesMax, 200)
+        let deleted = changes.filter { $0.value == nil }
+        let changed = changes.filter { $0.value != nil && $0.present != nil }
+        let created = changes.filter { $0.present == nil }
+        var isCut = max(deleted.count, changed.count, created.count, leased.count) > linesMax
+        for (sign, part) in [("-", deleted), ("~", changed), ("+", created)] {
+            for change in part.prefix(linesMax) {
+                let whole: [Bytes] = [change.present?.value, change.value].compactMap { $0 }
+                if whole.contains(where: { $0.count > bytesMax }) { isCut = true }
+                let values = Self.excerpts(of: whole, bytesMax: bytesMax)
+                let note: String = change.present?.lease ?? 0 == 0 ? "" : ", permanent"
+                OutputText.line(
+                    "\(sign) \(quoted: change.key) \(values, separator: " -> ")\(note)"
+                ).print()
             }
-            let values = whole.map { value -> OutputText in
-                let before: String = start > 0 ? "..." : ""
-                let after: String = value.count - start > bytesMax ? "..." : ""
-                return "\(before)\(quoted: value.dropFirst(start).prefix(bytesMax))\(after)"
-            }
-            OutputText.line("\(sign) \(quoted: change.key) \(values, separator: " -> ")").print()
         }
-        for key in leased.prefix(linesMax) {
-            OutputText.line("! \(quoted: key) is skipped: it had or has a lease or a TTL").print()
-        }
+        for key in leased.prefix(linesMax) { Self.showLeased(key) }
         if isCut { ToolOutput.write("... (--dry-run shows all)\n") }
-        let created = changes.count { $0.present == nil }
-        let deleted = changes.count { $0.value == nil }
         ToolOutput.write(
-            "\(created) to create, \(changes.count - created - deleted) to change, "
-                + "\(deleted) to delete, \(leased.count) skipped\n")
+            "\(created.count) to create, \(changed.count) to change, "
+                + "\(deleted.count) to delete, \(leased.count) skipped\n")
+    }
+
+    static func showLeased(_ key: Bytes) {
+        OutputText.line("! \(quoted: key) is skipped: it had or has a lease or a TTL").print()
+    }
+
+    /// Returns one or two values in quotes. Long ones begin shortly before their first difference.
+    private static func excerpts(of values: [Bytes], bytesMax: Int) -> [OutputText] {
+        var start = 0
+        if values.count == 2, values.contains(where: { $0.count > bytesMax }) {
+            let common = min(values[0].count, values[1].count)
+            start = max(0, ((0..<common).first { values[0][$0] != values[1][$0] } ?? common) - 40)
+        }
+        return values.map { value in
+            let before: String = start > 0 ? "..." : ""
+            let after: String = value.count - start > bytesMax ? "..." : ""
+            return "\(before)\(quoted: value.dropFirst(start).prefix(bytesMax))\(after)"
+        }
     }
 }

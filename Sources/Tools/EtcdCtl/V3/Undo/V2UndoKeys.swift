@@ -14,6 +14,8 @@ struct V2UndoKeys: UndoKeys {
     private static let conflicts: Set<UInt64> = [100, 101, 102, 104, 105, 108]
     private static let notEmpty: UInt64 = 108
     private static let unauthorized: UInt64 = 110
+    /// The lease of a permanent directory that contains a node with a TTL.
+    private static let leaseOfContent: Int64 = 2
 
     private struct Reply {
         /// `nil` after one of `conflicts`, or without permission.
@@ -25,11 +27,13 @@ struct V2UndoKeys: UndoKeys {
         var isDenied: Bool { errorCode == V2UndoKeys.unauthorized }
     }
 
+    let settings: CommandSettings
     private let cluster: V2Cluster
     /// Without a slash at its end, so the root is empty.
     private let path: [UInt8]
 
     init(_ settings: CommandSettings, path: Bytes) throws(ToolError) {
+        self.settings = settings
         cluster = try V2Cluster(v3: settings)
         self.path = path.array.split(separator: Self.slash).flatMap { [Self.slash] + Array($0) }
     }
@@ -74,12 +78,16 @@ struct V2UndoKeys: UndoKeys {
             }
         }
         var keys = select(pairs)
+        // A directory that is to stay anyway does not differ by the TTLs of its content.
+        for (key, pair) in keys.pairs where pair.lease == Self.leaseOfContent {
+            if old.pairs[key] != nil { keys.pairs[key]?.lease = 0 }
+        }
         keys.revision = index
         return keys
     }
 
-    /// The v2 API has no earlier states.
-    func names(at revision: Int64) async throws(ToolError) -> KeySet { KeySet(revision: revision) }
+    /// v2 keys do not count against the quota.
+    func room() async -> Room? { nil }
 
     /// Appends a key, or a directory with all that it contains. Returns the index of the store.
     ///
@@ -117,7 +125,7 @@ struct V2UndoKeys: UndoKeys {
             KeyValue(
                 key: node.isDirectory ? Bytes(node.key.array + [slash]) : node.key,
                 modRevision: Int64(clamping: node.modifiedIndex), value: node.value,
-                lease: stays ? 1 : 0))
+                lease: expires ? 1 : stays ? leaseOfContent : 0))
         return stays
     }
 
@@ -145,6 +153,8 @@ struct V2UndoKeys: UndoKeys {
                     ended(change, found.isDenied ? .denied : .conflict)
                     continue
                 }
+                // This removes its TTL.
+                if change.value != nil { query.append(("prevExist", "true")) }
             }
             let reply = try await send(
                 change.value == nil ? "DELETE" : "PUT", change.key, query: query,

@@ -1,16 +1,21 @@
-//  The value of `undo --to`.
+//  The value of `undo --to` and `history --since`.
 
 import EtcdCommandLine
 import EtcdConfig
 import RuntimeCore
 
-enum UndoTarget: Sendable, Equatable {
+enum PastPoint: Sendable, Equatable {
     case revision(Int64)
     case time(WallTime)
     /// A time before now.
     case age(nanoseconds: Int64)
 
-    init(_ text: String) throws(ToolError) {
+    /// For help texts.
+    static let forms = "a revision, a time such as 2026-12-22T07:00Z, or an age such as \"10m ago\""
+
+    /// - Parameter flag: its name, without dashes.
+    init(_ flag: String, of invocation: ToolInvocation) throws(ToolError) {
+        let text = invocation.text(flag)
         // The colon of the zone and the seconds may be omitted.
         var time = text
         if let sign = text.dropLast(4).last, sign == "+" || sign == "-" {
@@ -25,7 +30,7 @@ enum UndoTarget: Sendable, Equatable {
             self = .age(nanoseconds: age)
         } else {
             throw ToolError.arguments(
-                "--to \"\(text)\" is not a revision such as 42, a time with its zone such as "
+                "--\(flag) \"\(text)\" is not a revision such as 42, a time with its zone such as "
                     + "2026-12-22T07:00Z, or an age in d, h, m and s such as \"10m ago\"")
         }
     }

@@ -1,0 +1,37 @@
+//  The HTTP pages of a client port, such as `/metrics` and `/health`. They need no login.
+
+package import EtcdClient
+package import EtcdHTTPClient
+package import EtcdTLS
+package import NIOCore
+import NIOPosix
+
+/// Reads pages with the certificates and proxies of a client. Callable from any task.
+package struct ClientPages: Sendable {
+    private static let bytesMax = 16 << 20
+
+    private let settings: ClientSettings
+    private let timeout: TimeAmount
+    private let loop = MultiThreadedEventLoopGroup.singleton.next()
+    private let http: HTTPClient
+
+    /// - Parameter timeout: for each page.
+    package init(_ settings: ClientSettings, timeout: TimeAmount) throws(TLSError) {
+        (self.settings, self.timeout) = (settings, timeout)
+        var options = settings.tls
+        options.dials = true
+        http = HTTPClient(loops: loop, tls: try TLSContext(options))
+    }
+
+    /// Returns the response, whatever its status; `nil` if there is none.
+    package func get(_ target: String, at endpoint: String) async -> HTTPClientResponse? {
+        let origin = settings.origin(endpoint)
+        var request = HTTPClientRequest(origin: origin, target: target)
+        request.proxy = try? settings.connection.proxies.proxy(for: origin)
+        return try? await http.execute(
+            request, on: loop, timeout: timeout, maximumBody: Self.bytesMax
+        ).get()
+    }
+
+    package func close() { http.shutdown() }
+}

@@ -1,0 +1,139 @@
+//  `history`: lists the versions of a key, or the changes of many. etcdctl does not have it.
+
+import EtcdClient
+import EtcdCommandLine
+import EtcdConfig
+import EtcdNet
+import EtcdProto
+import NIOCore
+import RuntimeCore
+
+enum HistoryCommand {
+    static let command = ToolCommand(
+        use: "history [options] <key> [range_end]",
+        short: "Lists the versions of a key, or the changes of a prefix, the oldest first",
+        group: V3Program.keys,
+        flags: KeyArguments.flags + [
+            .text("since", "Begin at \(PastPoint.forms)")
+        ],
+        body: { try await run($0) })
+
+    private static func run(_ invocation: ToolInvocation) async throws(ToolError) -> Int32 {
+        let keys = try KeyArguments(requiredBy: invocation)
+        let since = invocation.isGiven("since") ? try PastPoint("since", of: invocation) : nil
+        let context = try await CommandContext(invocation)
+        let isSummary = !keys.end.isEmpty && [.simple, .table].contains(context.output.format)
+        let history: WatchResponse
+        do throws(GRPCStatus) {
+            let start = try await firstRevision(since: since, context)
+            history = try await read(keys, from: start, keepsValues: !isSummary, context)
+        } catch {
+            throw ToolError(error)
+        }
+        var revisions: [Int64] = []
+        for event in history.events where event.revision != revisions.last {
+            revisions.append(event.revision)
+        }
+        let known = await context.times(of: revisions)
+        let times = Dictionary(known.map { ($0.revision, $0) }) { first, _ in first }
+        if isSummary {
+            let changes = ChangeSummary.all(of: history.events, times: times)
+            try context.output.show(changes: changes, of: history)
+            suggestUndo(changes, after: history.compactRevision, invocation)
+        } else {
+            try context.output.show(history: history, times: times)
+        }
+        if history.events.isEmpty {
+            let isWhole = since == nil && history.compactRevision == 0
+            ToolOutput.writeError(
+                keys.end.isEmpty && isWhole
+                    ? "The key has no versions.\n" : "There are no changes in this period.\n")
+        }
+        if history.compactRevision > 0 {
+            ToolOutput.writeError(
+                "The history before revision \(history.compactRevision) has been compacted.\n")
+        }
+        return 0
+    }
+
+    /// Returns 0 for the whole history, which also replaces a time that is not known.
+    private static func firstRevision(since: PastPoint?, _ context: CommandContext)
+        async throws(GRPCStatus) -> Int64
+    {
+        guard let since else { return 0 }
+        if case .revision(let revision) = since { return revision }
+        do throws(GRPCStatus) {
+            return try await context.revision(at: since) + 1
+        } catch {
+            guard [.outOfRange, .unimplemented].contains(error.code),
+                !error.message.contains("future")
+            else { throw error }
+            ToolOutput.writeError("All changes are listed, because of --since: \(error.message).\n")
+            return 0
+        }
+    }
+
+    /// Begins again if a compaction overtakes it, until `--command-timeout` has passed.
+    ///
+    /// - Returns: the events, with the revision of the compaction if that has cut them short.
+    private static func read(
+        _ keys: KeyArguments, from start: Int64, keepsValues: Bool, _ context: CommandContext
+    ) async throws(GRPCStatus) -> WatchResponse {
+        let deadline = context.settings.newDeadline
+        while true {
+            do throws(GRPCStatus) {
+                return try await readOnce(keys, from: start, keepsValues: keepsValues, context)
+            } catch {
+                guard error.code == .outOfRange, NIODeadline.now() < deadline else { throw error }
+            }
+        }
+    }
+
+    private static func readOnce(
+        _ keys: KeyArguments, from wanted: Int64, keepsValues: Bool, _ context: CommandContext
+    ) async throws(GRPCStatus) -> WatchResponse {
+        let present = try await context.cluster.call(
+            RangeRequest(key: keys.key, rangeEnd: keys.end, limit: 1, keysOnly: true),
+            until: context.settings.newDeadline)
+        let oldest = try await context.oldestRevision(asking: keys.key)
+        var history = WatchResponse(
+            header: present.header, compactRevision: oldest > max(1, wanted) ? oldest : 0)
+        // A compaction keeps the events of its own revision.
+        var start = max(2, oldest, wanted)
+        var end = present.header?.revision ?? 0
+        if keys.end.isEmpty {
+            end = present.kvs.first?.modRevision ?? end
+            if wanted <= oldest {
+                // It also keeps the version that the key had then, however old that is.
+                let first = try await context.cluster.call(
+                    RangeRequest(key: keys.key, revision: oldest),
+                    until: context.settings.newDeadline)
+                history.events = first.kvs.filter { $0.modRevision >= wanted }.map { Event(kv: $0) }
+                if !first.kvs.isEmpty { start = oldest + 1 }
+            }
+        }
+        if end >= start {
+            history.events += try await context.events(
+                of: keys, in: start...end, keepsValues: keepsValues)
+        }
+        return history
+    }
+
+    /// Shows the next command, with the change that is most likely a mistake as its example: the
+    /// largest one that has deleted or overwritten keys, and the last one among equals.
+    private static func suggestUndo(
+        _ changes: [ChangeSummary], after compacted: Int64, _ invocation: ToolInvocation
+    ) {
+        let candidates = changes.filter { $0.kind != .created && $0.first.revision > compacted }
+        let largest = candidates.reversed().max { $0.keys.count < $1.keys.count }
+        guard let revision = largest?.first.revision else { return }
+        let words =
+            ["prefix", "from-key"].filter(invocation.isOn).map { "--\($0)" }
+            + invocation.arguments.map { ArgumentText.bytes($0).shellText }
+        let command = invocation.suggestion(
+            "undo \(words.joined(separator: " ")) --to \(revision - 1)")
+        ToolOutput.writeError(
+            "To undo revision \(revision), for example, and all later changes of these keys:\n"
+                + "  \(command)\n")
+    }
+}

@@ -1,0 +1,145 @@
+//  Keys in a file: for `export` and `import`, and for an undo that may have to be resumed.
+
+import EtcdCommandLine
+import EtcdProto
+import Glibc
+import JSON
+import Protobuf
+import RuntimeCore
+import RuntimePosix
+
+/// JSON with one key to a line, as undo.md describes it. The console reads and writes it, too.
+struct KeyFile: Sendable {
+    /// What an undo needs beside the old keys, to continue after their revision was compacted.
+    struct Attempt: Sendable {
+        /// In hexadecimal.
+        let cluster: String
+        let range: KeyArguments
+        let isV2: Bool
+        let start: UndoPlan.Start
+    }
+
+    /// A key that had a lease has one with an arbitrary id.
+    var keys = KeySet()
+    var attempt: Attempt?
+
+    // MARK: Writing
+
+    var bytes: [UInt8] {
+        var text = Array("{\"revision\":\(keys.revision),".utf8)
+        if let attempt {
+            text += "\"undo\":{\"cluster\":\"\(attempt.cluster)\",\"v2\":\(attempt.isV2),".utf8
+            text += Self.field("key", attempt.range.key) + ",".utf8
+            text += Self.field("range_end", attempt.range.end)
+            text += ",\"began\":\(attempt.start.revision)},".utf8
+        }
+        text += "\"keys\":[".utf8
+        for (place, (key, pair)) in keys.pairs.sorted(by: { $0.key < $1.key }).enumerated() {
+            text += (place == 0 ? "\n{" : ",\n{").utf8
+            text += Self.field("key", key) + ",".utf8
+            text += Self.field("value", pair.value)
+            if pair.lease != 0 { text += ",\"leased\":true".utf8 }
+            if attempt?.start.permanent.contains(key) == true { text += ",\"found\":true".utf8 }
+            text += "}".utf8
+        }
+        return text + "\n]}\n".utf8
+    }
+
+    private static func field(_ name: String, _ bytes: Bytes) -> [UInt8] {
+        let isText = Bytes(bytes.text) == bytes
+        var text = Array("\"\(name)\(isText ? "" : "_base64")\":".utf8)
+        if isText {
+            JSONValue.writeString(bytes, into: &text)
+        } else {
+            text += ("\(base64: bytes)" as OutputText).bytes
+        }
+        return text
+    }
+
+    // MARK: Reading
+
+    /// - Parameter name: of the file, for errors.
+    init(_ content: [UInt8], name: String) throws(ToolError) {
+        func invalid(_ reason: String) -> ToolError {
+            ToolError("\(name) is not a file of export or undo: \(reason). Nothing was changed.")
+        }
+        let byteOrderMark: [UInt8] = [0xEF, 0xBB, 0xBF]
+        let text = Bytes(content).dropFirst(content.starts(with: byteOrderMark) ? 3 : 0)
+        guard Bytes(text.text) == text else { throw invalid("it is not in UTF-8") }
+        let json: JSONValue
+        do throws(JSONError) { json = try JSONValue.parse(text) } catch {
+            throw invalid("\(error)")
+        }
+        guard let entries = json["keys"]?.elements else { throw invalid("it has no list \"keys\"") }
+        keys.revision = Int64(clamping: json["revision"]?.unsigned ?? 0)
+        var permanent: Set<Bytes> = []
+        for (place, entry) in entries.enumerated() {
+            guard let key = Self.field("key", of: entry), !key.isEmpty,
+                let value = Self.field("value", of: entry)
+            else { throw invalid("entry \(place + 1) needs one key and one value, as strings") }
+            let pair = KeyValue(
+                key: key, value: value, lease: entry["leased"]?.bool == true ? 1 : 0)
+            guard keys.pairs.updateValue(pair, forKey: key) == nil else {
+                throw invalid("entry \(place + 1) repeats the key \(key.shellText)")
+            }
+            if entry["found"]?.bool == true { permanent.insert(key) }
+        }
+        guard let undo = json["undo"], let cluster = undo["cluster"]?.text,
+            let key = Self.field("key", of: undo), let end = Self.field("range_end", of: undo),
+            let began = undo["began"]?.unsigned
+        else { return }
+        attempt = Attempt(
+            cluster: cluster, range: KeyArguments(key: key, end: end),
+            isV2: undo["v2"]?.bool == true,
+            start: UndoPlan.Start(revision: Int64(clamping: began), permanent: permanent))
+    }
+
+    private static func field(_ name: String, of object: JSONValue) -> Bytes? {
+        guard let encoded = object["\(name)_base64"] else { return object[name]?.bytes }
+        return object[name] == nil ? encoded.bytes.flatMap(ProtobufJSON.readBase64) : nil
+    }
+}
+
+// MARK: On disk
+
+extension KeyFile {
+    init(keys: KeySet, attempt: Attempt? = nil) { (self.keys, self.attempt) = (keys, attempt) }
+
+    /// - Parameter path: `-` for standard input.
+    init(path: String) throws(ToolError) {
+        let content: [UInt8]
+        do throws(FileError) {
+            content = path == "-" ? ToolInput.all() : try PosixFileSystem().contents(of: path)
+        } catch {
+            throw ToolError(error.description)
+        }
+        try self.init(content, name: path)
+    }
+
+    /// Where an undo keeps its file. `/var/tmp` outlasts a reboot.
+    private static var folder: String {
+        if let given = getenv("TMPDIR"), given.pointee != 0 { return String(cString: given) }
+        return access("/var/tmp", W_OK) == 0 ? "/var/tmp" : "/tmp"
+    }
+
+    /// Returns the paths of the files that unfinished undos have left for this cluster.
+    static func saved(for cluster: String) -> [String] {
+        let names = (try? PosixFileSystem().list(folder)) ?? []
+        return names.filter { $0.hasPrefix("etcd-undo-\(cluster)-") }.map { "\(folder)/\($0)" }
+    }
+
+    /// Stores a new file durably, which only its owner can read, and returns its path.
+    func save(for cluster: String) throws(FileError) -> String {
+        // Nobody can guess the name, and so put a link there.
+        let name = "etcd-undo-\(cluster)-\(String(SystemEntropy.seed() | 1 << 63, radix: 16)).json"
+        let (files, path) = (PosixFileSystem(), "\(Self.folder)/\(name)")
+        do throws(FileError) {
+            try files.replaceAtomically(
+                path, temporary: "\(path).part", with: bytes, permissions: 0o600)
+        } catch {
+            try? files.remove("\(path).part")
+            throw error
+        }
+        return path
+    }
+}

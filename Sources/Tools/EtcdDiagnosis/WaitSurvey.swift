@@ -1,0 +1,101 @@
+//  Finds out why processes that do not respond at their client URLs serve nobody.
+
+import EtcdClient
+import EtcdCommandLine
+import EtcdConfig
+import EtcdDataDirectory
+import EtcdHTTPClient
+import NIOCore
+import NIOPosix
+import RuntimeCore
+
+/// Asks, without any login: the local socket of a process on this machine, its peer port if that
+/// needs no certificate of a member, and the members that run. Only the first two tell the reason.
+struct WaitSurvey: Sendable {
+    /// A member that is down has already cost a whole timeout.
+    private static let timeout = TimeAmount.seconds(1)
+
+    private let settings: ClientSettings
+    private let pages: ClientPages
+
+    init(_ settings: ClientSettings, pages: ClientPages) {
+        (self.settings, self.pages) = (settings, pages)
+    }
+
+    /// - Parameter silent: the endpoints of the command line that have not responded.
+    /// - Returns: those of them at which a process waits.
+    func measure(silent: [String], _ found: inout Measurements) async -> [String] {
+        let absent = found.members.filter { $0.status == nil }
+        if absent.isEmpty, silent.isEmpty, found.hasAllMembers { return [] }
+        var relayed = await relayed(by: found.responding.map(\.endpoint))
+        let direct = await concurrently(absent) { member in
+            await ask(member.clientURLs.compactMap(Self.localSocket) + member.peerURLs)
+        }
+        for (member, wait) in zip(absent, direct) {
+            guard let place = found.members.firstIndex(where: { $0.id == member.id }) else {
+                continue
+            }
+            found.members[place].wait = wait ?? relayed[member.id]
+        }
+        for member in found.members { relayed[member.id] = nil }
+        let listed = absent.flatMap(\.clientURLs)
+        let unlisted = silent.filter { !listed.contains(settings.origin($0)) }
+        let local = await concurrently(unlisted) {
+            await ask([Self.localSocket(of: settings.origin($0))].compactMap(\.self))
+        }
+        for case (let endpoint, let wait?) in zip(unlisted, local) {
+            // Its peers know no client URL of it, or may not tell that, but report the same wait.
+            func isSame(_ other: MemberWait?) -> Bool {
+                other?.activity == wait.activity && other?.obstacle == wait.obstacle
+            }
+            if let place = found.members.firstIndex(where: { !$0.hasStarted && isSame($0.wait) }) {
+                found.members[place].name = endpoint
+                found.members[place].wait = wait
+                continue
+            }
+            if let id = relayed.first(where: { isSame($0.value) })?.key { relayed[id] = nil }
+            found.waiting.append((endpoint, wait))
+        }
+        found.waiting += relayed.sorted { $0.key < $1.key }.map {
+            ("member \(String($0.key, radix: 16))", $0.value)
+        }
+        return zip(unlisted, local).filter { $1 != nil }.map(\.0)
+    }
+
+    private static func localSocket(of origin: String) -> String? {
+        guard let url = try? ConfigURL(origin), !url.scheme.isUnix else { return nil }
+        return "unix://" + MemberWait.socketPath(host: url.host, port: Int(url.port))
+    }
+
+    /// Returns the first response. Shows no certificate, so a peer port with TLS is not tried.
+    private func ask(_ origins: [String]) async -> MemberWait? {
+        let loop = MultiThreadedEventLoopGroup.singleton.next()
+        let client = HTTPClient(loops: loop, tls: nil)
+        defer { client.shutdown() }
+        for origin in origins where !TLSRequirement.isSecure(origin) {
+            let response = try? await client.execute(
+                HTTPClientRequest(origin: origin, target: MemberWait.path), on: loop,
+                timeout: Self.timeout, maximumBody: 16 << 10
+            ).get()
+            guard let response, response.status == 200 else { continue }
+            return MemberWait(text: String(buffer: response.body)[...])
+        }
+        return nil
+    }
+
+    /// Returns what these members say about their peers, by id.
+    private func relayed(by endpoints: [String]) async -> [UInt64: MemberWait] {
+        var waits: [UInt64: MemberWait] = [:]
+        let responses = await concurrently(endpoints) {
+            await pages.get(MemberWait.relayPath, at: $0)
+        }
+        for case let response? in responses where response.status == 200 {
+            for line in String(buffer: response.body).split(separator: "\n") {
+                let words = line.split(separator: " ", maxSplits: 1)
+                guard words.count == 2, let id = UInt64(words[0], radix: 16) else { continue }
+                waits[id] = MemberWait(text: words[1])
+            }
+        }
+        return waits
+    }
+}

@@ -1,0 +1,62 @@
+//  The parts of `history` and `undo` that need no cluster.
+
+import EtcdProto
+import RuntimeCore
+import TestSupport
+import Testing
+
+@testable import EtcdCtl
+
+@Suite("History and undo", .oneAtATime)
+struct UndoTests {
+    private func put(_ key: String, at revision: Int64) -> Event {
+        Event(kv: KeyValue(key: Bytes(key), modRevision: revision, version: 2))
+    }
+
+    private func summary(_ events: [Event], milliseconds: (Int64) -> Int64) -> [String] {
+        let times = events.map {
+            RevisionTime(revision: $0.revision, time: milliseconds($0.revision))
+        }
+        let known = Dictionary(times.map { ($0.revision, $0) }) { first, _ in first }
+        return ChangeSummary.all(of: events, times: known).map {
+            "\($0.revisionText) \(Bytes($0.text.bytes).text)"
+        }
+    }
+
+    @Test("a long series is summed up, but hides no larger change, and ends at a pause")
+    func series() {
+        let events =
+            (100..<200).map { put("k\($0)", at: $0) } + ["a", "b"].map { put($0, at: 200) }
+            + (201..<302).map { put("beat", at: $0) }
+        #expect(
+            summary(events) { $0 < 301 ? $0 : 9_000 } == [
+                #"100-199 100 keys changed: "k100" ... "k199""#, #"200 2 keys changed: "a", "b""#,
+                #"201-300 1 key changed: "beat""#, #"301 1 key changed: "beat""#,
+            ])
+        #expect(summary(Array(events.prefix(50))) { $0 }.count == 50)
+    }
+
+    @Test("a resumed undo spares what has changed or was deleted, but not what has expired")
+    func resumption() throws {
+        var old = KeySet(revision: 5)
+        for key in ["changed", "deleted", "expired", "open", "\u{0}"].map({ Bytes($0) }) + [[0xFF]]
+        {
+            old.pairs[key] = KeyValue(key: key, value: key)
+        }
+        let attempt = KeyFile.Attempt(
+            cluster: "c", range: KeyArguments(key: [0], end: [0xFF, 0]), isV2: false,
+            start: UndoPlan.Start(revision: 9, permanent: [Bytes("changed"), Bytes("deleted")]))
+        let file = try KeyFile(KeyFile(keys: old, attempt: attempt).bytes, name: "file")
+        #expect(file.keys.pairs == old.pairs && file.attempt?.range == attempt.range)
+        var present = KeySet(revision: 12)
+        for (key, revision) in [("changed", 10), ("new", 11), ("open", 9), ("unwanted", 7)] {
+            present.pairs[Bytes(key)] = KeyValue(key: Bytes(key), modRevision: Int64(revision))
+        }
+        let plan = UndoPlan(old: file.keys, present: present, start: file.attempt?.start)
+        #expect(plan.conflicts.map(\.text) == ["changed", "deleted", "new"])
+        #expect(
+            plan.changes.map(\.key) == [
+                Bytes("unwanted"), [0], Bytes("expired"), Bytes("open"), [0xFF],
+            ])
+    }
+}
