@@ -593,10 +593,10 @@ folder(
         tests(
             "EtcdHTTPTests",
             [
-                "EtcdAuth", "EtcdFrontEnd", "EtcdHTTP", "EtcdHTTPServer", "EtcdMembership",
-                "EtcdProto", "EtcdRequests", "EtcdServer", "EtcdStateMachine", "EtcdV2Store",
-                "HTTPTestSupport", "JSON", "Protobuf", "Raft", "RuntimeCore", "Simulator",
-                nioTesting,
+                "EtcdAuth", "EtcdDataDirectory", "EtcdFrontEnd", "EtcdHTTP", "EtcdHTTPServer",
+                "EtcdMembership", "EtcdProto", "EtcdRequests", "EtcdServer", "EtcdStateMachine",
+                "EtcdV2Store", "HTTPTestSupport", "JSON", "Protobuf", "Raft", "RuntimeCore",
+                "Simulator", nioTesting,
             ] + nio),
         tests(
             "EtcdPeerServicesTests",
@@ -660,7 +660,7 @@ folder(
             ]),
         tests(
             "EtcdDiagnosisTests",
-            ["EtcdDiagnosis", "EtcdProto", "EtcdTLS", "RuntimeCore"]),
+            ["EtcdDataDirectory", "EtcdDiagnosis", "EtcdProto", "EtcdTLS", "RuntimeCore"]),
         tests("EtcdHelmHookTests", ["EtcdHelmHook", "EtcdProto"]),
     ])
 

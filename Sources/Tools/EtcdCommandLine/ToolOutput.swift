@@ -17,6 +17,13 @@ package enum ToolOutput {
 
     package static func write(_ bytes: [UInt8]) { write(bytes, to: STDOUT_FILENO) }
 
+    /// For output whose loss must not go unnoticed, as on a full disk.
+    package static func writeWhole(_ bytes: [UInt8]) throws(ToolError) {
+        showProgress(nil)
+        if send(bytes, to: STDOUT_FILENO) { return }
+        throw ToolError("cannot write the output: \(String(cString: strerror(errno)))")
+    }
+
     /// Masks the user and password of every URL.
     package static func writeError(_ text: String) {
         write(Array(Secrets.hidden(in: text).utf8), to: STDERR_FILENO)
@@ -70,9 +77,10 @@ package enum ToolOutput {
         send(bytes, to: descriptor)
     }
 
-    /// Ignores errors such as a full disk. Ends this process, like other programs, if the reader of
-    /// its output has ended.
-    private static func send(_ bytes: [UInt8], to descriptor: Int32) {
+    /// Returns false after an error such as a full disk. Ends this process, like other programs, if
+    /// the reader of its output has ended.
+    @discardableResult
+    private static func send(_ bytes: [UInt8], to descriptor: Int32) -> Bool {
         var bytes = bytes[...]
         while !bytes.isEmpty {
             let count = bytes.withUnsafeBytes { Glibc.write(descriptor, $0.baseAddress, $0.count) }
@@ -82,9 +90,10 @@ package enum ToolOutput {
                     signal(SIGPIPE, SIG_DFL)
                     raise(SIGPIPE)
                 }
-                return
+                return false
             }
             bytes = bytes.dropFirst(count)
         }
+        return true
     }
 }

@@ -8,6 +8,7 @@ import EtcdHTTPClient
 import NIOCore
 import NIOPosix
 import RuntimeCore
+import RuntimePosix
 
 /// Asks, without any login: the local socket of a process on this machine, its peer port if that
 /// needs no certificate of a member, and the members that run. Only the first two tell the reason.
@@ -28,8 +29,11 @@ struct WaitSurvey: Sendable {
         let absent = found.members.filter { $0.status == nil }
         if absent.isEmpty, silent.isEmpty, found.hasAllMembers { return [] }
         var relayed = await relayed(by: found.responding.map(\.endpoint))
-        let direct = await concurrently(absent) { member in
-            await ask(member.clientURLs.compactMap(Self.localSocket) + member.peerURLs)
+        let direct = await concurrently(absent) { member -> MemberWait? in
+            for url in member.clientURLs {
+                if let wait = await askLocally(url) { return wait }
+            }
+            return await ask(member.peerURLs)
         }
         for (member, wait) in zip(absent, direct) {
             guard let place = found.members.firstIndex(where: { $0.id == member.id }) else {
@@ -41,7 +45,7 @@ struct WaitSurvey: Sendable {
         let listed = absent.flatMap(\.clientURLs)
         let unlisted = silent.filter { !listed.contains(settings.origin($0)) }
         let local = await concurrently(unlisted) {
-            await ask([Self.localSocket(of: settings.origin($0))].compactMap(\.self))
+            await askLocally(settings.origin($0))
         }
         for case (let endpoint, let wait?) in zip(unlisted, local) {
             // Its peers know no client URL of it, or may not tell that, but report the same wait.
@@ -62,9 +66,19 @@ struct WaitSurvey: Sendable {
         return zip(unlisted, local).filter { $1 != nil }.map(\.0)
     }
 
-    private static func localSocket(of origin: String) -> String? {
-        guard let url = try? ConfigURL(origin), !url.scheme.isUnix else { return nil }
-        return "unix://" + MemberWait.socketPath(host: url.host, port: Int(url.port))
+    /// Any local user can take the name of the socket, as of a free port. So it speaks only for an
+    /// address of this machine, which is one that can be bound.
+    private func askLocally(_ origin: String) async -> MemberWait? {
+        guard let url = try? ConfigURL(origin), !url.scheme.isUnix,
+            let wait = await ask([
+                "unix://" + MemberWait.socketPath(host: url.host, port: Int(url.port))
+            ]),
+            let address = HostAddresses.resolve(url.host).first,
+            let bound = try? await DatagramBootstrap(group: MultiThreadedEventLoopGroup.singleton)
+                .bind(to: SocketAddress(ipAddress: address, port: 0)).get()
+        else { return nil }
+        bound.close(promise: nil)
+        return wait
     }
 
     /// Returns the first response. Shows no certificate, so a peer port with TLS is not tried.

@@ -269,10 +269,12 @@ def test_lost_response(visit, member):
     page = visit(member, "#v3:/lost/")
     choose(page, entries)
     intercept(page, "request_put", "if (count == 2) throw new TypeError('lost');")
+    page.evaluate("{ const real = URL.createObjectURL; URL.createObjectURL = blob => real(window.file = blob); }")
     confirm(page)
     page.wait_text("Begin again to see what still differs")
     assert groups(page) == [
         "Not known whether written: 128", "Not written, because stopped before: 44", "Written: 128"]
+    assert json.loads(page.evaluate("window.file.text()"))["keys"] == entries[128:]
     close(page)
     choose(page, entries)
     page.wait_text("To create: 44")

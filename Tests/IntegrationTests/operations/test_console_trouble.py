@@ -53,6 +53,7 @@ def test_frozen_member(visit, member):
         member.resume()
     page.skip(3)
     page.wait("!document.body.innerText.includes('What you see is from')")
+    poll_until(page, HEALTHY)
 
 
 def test_killed_member(visit, member):
@@ -60,6 +61,7 @@ def test_killed_member(visit, member):
     page = visit(member, "#v3:/killed/")
     page.click("Watch")
     page.wait_text("Waiting for changes")
+    poll_until(page, HEALTHY)
     member.kill()
     try:
         poll_until(page, "What you see is from")

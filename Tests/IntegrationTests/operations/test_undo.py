@@ -257,14 +257,15 @@ def test_undo_that_does_not_fit(request, start, program, saved, tmp_path, monkey
         harness.eventually(lambda: client.status().dbSizeInUse > 4_500_000, 30, "the commit")
         assert "--from-backup" in undo(member, "/big/", "--to", old, "--dry-run", code=1).stderr
         assert list(saved.iterdir()) == []
-        refusal = undo(member, "/big/", "--to", old, "--yes", code=1).stderr
+        twice = types.SimpleNamespace(client=f"{member.client},{member.client}")
+        refusal = undo(twice, "/big/", "--to", old, "--yes", code=1).stderr
         assert client.put("/other").header.revision == last + 1
-        *steps, resumption = re.findall(rf"(?m)^  \S+ ctl (.*) --endpoints {member.client}$", refusal)
+        *steps, resumption = re.findall(r"(?m)^  \S+ ctl (.*?)(?: &&)?$", refusal)
         assert steps[0].startswith("snapshot save") and steps[1].startswith("compaction")
         for step in steps:
-            ctl(member, *step.split())
-        assert resumption.split(maxsplit=1)[1] in undo(member, "/big/", "--to", old, "-y", code=1).stderr
-        ctl(member, *resumption.split(), "--yes")
+            harness.run([harness.OURS, "ctl", *step.split()], check=True)
+        assert resumption.split()[2] in undo(member, "/big/", "--to", old, "-y", code=1).stderr
+        harness.run([harness.OURS, "ctl", *resumption.split(), "--yes"], check=True)
         assert client.prefix("/big/", count_only=True).count == 450
         assert client.value("/big/00449") == b"x" * 10_000
         assert not done(client.call("Alarm")).alarms and list(saved.iterdir()) == []
@@ -294,7 +295,7 @@ def test_history_of_a_prefix(either):
         assert listed("--since", "100h ago")[0] == lines
         assert len(history(either, "/p/", "--prefix", "--since", mistake)) == 162
         assert len(history(either, "/p/a", "--since", 3)) == 3
-        ctl(either, *hint.split(" ctl ")[1].split(), "--yes")
+        harness.run([harness.OURS, "ctl", *hint.split(" ctl ")[1].split(), "--yes"], check=True)
         assert len(state(client, "/p/")) == 161 and client.value("/p/a") == b"two"
 
 
@@ -318,6 +319,8 @@ def test_export_and_import(start, tmp_path):
             client.put(key, value)
         client.put("/p/service", "live", lease=client.grant(600).ID)
         client.put("/q", "other")
+        with open("/dev/full", "w") as full:
+            assert subprocess.run(command(member, "export", "/q"), stdout=full).returncode == 1
         file.write_text(ctl(member, "export", "--prefix", "/p/").stdout)
         assert json.loads(file.read_text())["keys"] == [
             {"key": "/p/empty", "value": ""}, {"key": "/p/service", "value": "live", "leased": True},
@@ -607,9 +610,10 @@ def test_v2_keys_below_a_directory_with_a_ttl(start, tmp_path):
     source = ["--v2", "--from-backup", backup, "--yes"]
     assert "0 restored" in undo(member, "/top/dir/live", *source).stdout
     assert '"/top/dir/_hidden" still differs' in undo(member, "/top/dir", *source, code=1).stdout
-    undo(member, "/", *source, code=1)
-    assert "ttl" not in member.get("/top").json()["node"]
     assert [member.value(key) for key in keys] == ["old", "service"]
+    undo(member, "/", *source)
+    assert "ttl" not in member.get("/top").json()["node"]
+    assert member.value(keys[0]) == "old" and member.get(keys[1]).status == 404
 
 
 def test_v2_keys_from_a_backup(start, tmp_path):

@@ -4,7 +4,7 @@ import { user } from './api.js';
 import { difference } from './difference.js';
 import { h, number, readable } from './dom.js';
 import { t } from './texts.js';
-import { checkRoom, isUnchanged, write } from './writer.js';
+import { checkRoom, isUnchanged, line, write } from './writer.js';
 
 const pageMax = 100;
 
@@ -63,13 +63,20 @@ function sorted(items) {
     return plan;
 }
 
+/** A compaction may drop the values that were to be written, so that nobody could begin again. */
+function asFile(items) {
+    const file = new Blob([`{"keys":[\n${items.map(({ key, value }) => line({ key, value })).join(',\n')}\n]}\n`]);
+    return h('a', { href: URL.createObjectURL(file), download: 'etcd-rest.json' }, t('Save the rest as a file for import'));
+}
+
 function report({ written, overtaken, refused, unknown, left, failure }, { skipped }, total) {
     const isWhole = written.length === total && !skipped.length;
     return [
         h('p', { class: isWhole ? 'note' : 'note warn' },
             t('Keys written: {0} of {1}.', number(written.length), number(total + skipped.length))),
         failure && h('p', { class: 'bad' }, failure.message),
-        unknown.length + left.length > 0 && h('p', {}, t('Begin again to see what still differs, and to write that.')),
+        unknown.length + left.length > 0 && h('p', {}, t('Begin again to see what still differs, and to write that.'),
+            ' ', asFile([...unknown, ...left])),
         group(t('Not known whether written'), unknown),
         group(t('Not written, because changed since the preview'), overtaken),
         group(t('Not written, because refused'), refused),

@@ -6,6 +6,7 @@ const chinese = {
     'Entries behind': '落后条目数',
     'Entry {0}: {1} Nothing was written.': '第 {0} 项：{1}未写入任何内容。',
     'Backups': '备份',
+    'Save the rest as a file for import': '把其余的键保存为可导入的文件',
     'Begin again': '重新开始',
     'Begin again to see what still differs, and to write that.': '请重新操作一次，以查看仍有差异的键并写入它们。',
     'Cancel': '取消',

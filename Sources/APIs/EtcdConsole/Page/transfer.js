@@ -1,23 +1,15 @@
 // The export of a folder to a file, and the import of one. `ctl export` and `ctl import` have the same
 // format, which the manual describes.
 
-import { toBytes, toText } from './api.js';
+import { toBytes } from './api.js';
 import { h, number, readable, size } from './dom.js';
 import { newestRevision } from './history.js';
 import { preview } from './preview.js';
 import { below, record, v3 } from './stores.js';
 import { t } from './texts.js';
-import { bytesOf, heldBytesMax, nextCount, records, tooLarge } from './writer.js';
+import { bytesOf, heldBytesMax, line, nextCount, records, tooLarge } from './writer.js';
 
 // MARK: export
-
-function field(name, bytes) {
-    const text = toText(bytes);
-    return text === undefined ? { [`${name}_base64`]: btoa(bytes) } : { [name]: text };
-}
-
-const line = ({ key, value, lease }) =>
-    JSON.stringify({ ...field('key', key), ...field('value', value), ...(lease !== '0' && { leased: true }) });
 
 /** The file of all keys below a prefix at one revision, and their number. */
 async function exported(prefix, revision, signal, progress) {

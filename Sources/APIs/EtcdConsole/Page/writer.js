@@ -1,7 +1,7 @@
 // Writes many v3 keys for a restoration or an import. It deletes nothing, and overwrites only what the
 // preview has shown. An item is `{key, value, now}`, where `now` is the record that it replaces.
 
-import { call, metrics, status } from './api.js';
+import { call, metrics, status, toText } from './api.js';
 import { size } from './dom.js';
 import { record, v3 } from './stores.js';
 import { t } from './texts.js';
@@ -36,6 +36,15 @@ export async function records(keys, revision, command, signal) {
     }
     return all;
 }
+
+function field(name, bytes) {
+    const text = toText(bytes);
+    return text === undefined ? { [`${name}_base64`]: btoa(bytes) } : { [name]: text };
+}
+
+/** The entry of a record in a file of the export. */
+export const line = ({ key, value, lease = '0' }) =>
+    JSON.stringify({ ...field('key', key), ...field('value', value), ...(lease !== '0' && { leased: true }) });
 
 export const isUnchanged = ({ value, now }) => now !== undefined && now.value === value && now.lease === '0';
 

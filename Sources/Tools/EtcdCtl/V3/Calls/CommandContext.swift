@@ -114,13 +114,23 @@ extension ClientSettings {
 
 extension ToolInvocation {
     /// Returns a command to paste, which reaches the same cluster as this one. It has no password.
-    func suggestion(_ words: String) -> String {
-        let names = ["endpoints", "discovery-srv", "cacert", "cert", "key", "user"]
-        let flags = names.filter(isGiven).map { name in
-            let value = name == "user" ? String(text(name).prefix { $0 != ":" }) : text(name)
-            return "--\(name) \(Bytes(Secrets.hidden(in: value)).shellText)"
+    ///
+    /// - Parameter endpoints: those in use, for a command that takes only one.
+    func suggestion(_ words: String, among endpoints: [String] = []) -> String {
+        var line = [calledAs ?? program, words]
+        let single = endpoints.count > 1 ? endpoints[0] : nil
+        // A flag must not be given beside its variable.
+        if let single, !isGiven("endpoints") {
+            line.insert("ETCDCTL_ENDPOINTS=\(Bytes(single).shellText)", at: 0)
         }
-        return ([calledAs ?? program, words] + flags).joined(separator: " ")
+        for name in ["endpoints", "discovery-srv", "cacert", "cert", "key", "user"].filter(isGiven)
+        {
+            var value = Secrets.hidden(in: text(name))
+            if name == "user" { value = String(text(name).prefix { $0 != ":" }) }
+            if name == "endpoints", let single { value = single }
+            line.append("--\(name) \(Bytes(value).shellText)")
+        }
+        return line.joined(separator: " ")
     }
 }
 

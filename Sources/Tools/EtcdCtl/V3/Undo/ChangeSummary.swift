@@ -60,6 +60,9 @@ struct ChangeSummary: Sendable {
             && (first.time == 0 || next.first.time - first.time <= Self.pauseMillisecondsMax)
     }
 
+    /// How many keys were affected at once. Without times, a series may have taken weeks.
+    var weight: Int { first.time == 0 && lastRevision > first.revision ? 1 : keys.count }
+
     /// Such as `5` or `5-1804`.
     var revisionText: String {
         "\(first.revision)" + (lastRevision > first.revision ? "-\(lastRevision)" : "")

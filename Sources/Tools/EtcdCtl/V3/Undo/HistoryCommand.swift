@@ -125,7 +125,7 @@ enum HistoryCommand {
         _ changes: [ChangeSummary], after compacted: Int64, _ invocation: ToolInvocation
     ) {
         let candidates = changes.filter { $0.kind != .created && $0.first.revision > compacted }
-        let largest = candidates.reversed().max { $0.keys.count < $1.keys.count }
+        let largest = candidates.reversed().max { $0.weight < $1.weight }
         guard let revision = largest?.first.revision else { return }
         let words =
             ["prefix", "from-key"].filter(invocation.isOn).map { "--\($0)" }

@@ -125,7 +125,14 @@ extension KeyFile {
     /// Returns the paths of the files that unfinished undos have left for this cluster.
     static func saved(for cluster: String) -> [String] {
         let names = (try? PosixFileSystem().list(folder)) ?? []
-        return names.filter { $0.hasPrefix("etcd-undo-\(cluster)-") }.map { "\(folder)/\($0)" }
+        return names.filter { $0.hasPrefix("etcd-undo-\(cluster)-") && $0.hasSuffix(".json") }
+            .map { "\(folder)/\($0)" }.filter(isOwn)
+    }
+
+    /// Whether a file exists and belongs to this user. Anybody can put one into the folder.
+    static func isOwn(_ path: String) -> Bool {
+        var info = stat()
+        return lstat(path, &info) == 0 && info.st_uid == geteuid()
     }
 
     /// Stores a new file durably, which only its owner can read, and returns its path.

@@ -1,5 +1,6 @@
 //  Gives keys a wanted state, for `undo` and `import`: preview, question, writes and check.
 
+import EtcdClient
 import EtcdCommandLine
 import EtcdConfig
 import EtcdProto
@@ -45,19 +46,13 @@ struct Restoration {
         plan.show(isWhole: invocation.isOn("dry-run"))
         for key in plan.conflicts { Self.report(.conflict, of: key) }
         let needed = Room.needed(for: plan.changes)
-        let room = plan.changes.isEmpty ? nil : await keys.room()
-        if let room, room.free < needed {
-            if !invocation.isOn("dry-run"), saved == nil { saved = try? await save(present) }
-            let sizes = [needed, room.free, room.quota].map { SizeText.text($0) }
-            throw ToolError(
-                "the changes need up to \(sizes[0]), but \(room.endpoint) has only \(sizes[1]) "
-                    + "left of its quota of \(sizes[2]), beyond which all writes of the cluster "
-                    + "fail. Nothing was changed. "
-                    + wayToRoom(at: present.revision, shrinks: room.shrinks, saved: saved))
-        }
+        try await checkRoom(for: needed, present, saved: saved)
         if invocation.isOn("dry-run") { return }
         if !plan.changes.isEmpty {
-            if !invocation.isOn("yes") { try Self.confirm() }
+            if !invocation.isOn("yes") {
+                try Self.confirm()
+                try await checkRoom(for: needed, present, saved: saved)
+            }
             do throws(ToolError) {
                 if saved == nil { saved = try await save(present) }
             } catch {
@@ -82,6 +77,28 @@ struct Restoration {
         }
     }
 
+    /// Saves the old keys before it throws, because an automatic compaction is then likely.
+    private func checkRoom(for needed: Int, _ present: KeySet, saved: String?)
+        async throws(ToolError)
+    {
+        guard needed > 0 else { return }
+        guard let room = await keys.room() else {
+            if needed <= Self.smallBytes { return }
+            return ToolOutput.writeError(
+                "Warning: no member tells a quota, and this needs \(SizeText.text(needed)).\n"
+            )
+        }
+        if needed <= room.free { return }
+        var path = saved
+        if path == nil, !invocation.isOn("dry-run") { path = try? await save(present) }
+        let sizes = [needed, room.free, room.quota].map { SizeText.text($0) }
+        throw ToolError(
+            "the changes need up to \(sizes[0]), but \(room.endpoint) has only \(sizes[1]) left of "
+                + "its quota of \(sizes[2]), beyond which all writes of the cluster fail. Nothing "
+                + "was changed. "
+                + wayToRoom(at: present.revision, shrinks: room.shrinks, saved: path))
+    }
+
     /// Returns the path of the file for `--resume`; `nil` if the purpose needs none.
     private func save(_ present: KeySet) async throws(ToolError) -> String? {
         guard case .undo(let range, let isV2) = purpose else { return nil }
@@ -100,19 +117,23 @@ struct Restoration {
 
     /// Returns the steps that free space without losing the old keys.
     private func wayToRoom(at revision: Int64, shrinks: Bool, saved: String?) -> String {
-        var last = "and repeat this command"
-        if let saved {
-            last = invocation.suggestion("undo --resume \(Bytes(saved).shellText)")
-        } else if case .undo = purpose, !invocation.isGiven("from-backup") {
-            last += " with --from-backup history.db --to \(wanted.revision)"
-        }
-        let commands =
-            ["snapshot save history.db", "compaction --physical \(revision)"]
+        // `snapshot save` replaces a file, and so must not get the name of an earlier advice.
+        let file = "history-\(CivilDate(SystemClock().now().wall).unixSeconds).db"
+        var next = "Then repeat this command"
+        var commands =
+            ["compaction --physical \(revision)"]
             + (shrinks ? [] : ["defrag --cluster", "alarm disarm"])
+        if let saved {
+            commands.append("undo --resume \(Bytes(saved).shellText)")
+        } else if case .undo = purpose, !invocation.isGiven("from-backup") {
+            next += " with --from-backup \(file) --to \(wanted.revision)"
+        }
+        let snapshot = invocation.suggestion(
+            "snapshot save \(file)", among: keys.settings.client.endpoints)
         return (saved.map { "The old keys are safe in \($0). " } ?? "")
-            + "Raise --quota-backend-bytes, or save the history and then drop it:\n"
-            + (commands.map(invocation.suggestion) + [last]).map { "  " + $0 }
-            .joined(separator: "\n")
+            + "Raise --quota-backend-bytes, or save the history and then drop it:\n  "
+            + ([snapshot] + commands.map { invocation.suggestion($0) }).joined(separator: " &&\n  ")
+            + (saved == nil ? "\n\(next)." : "")
     }
 
     // MARK: The writes
@@ -139,7 +160,8 @@ struct Restoration {
                 next = wayToRoom(at: revision, shrinks: shrinks, saved: saved)
             }
             throw ToolError(
-                "\(error.message); at least \(written) of \(changes.count) keys are \(done). \(next)"
+                "\(error.message); at least \(written) of \(changes.count) keys are \(done). "
+                    + next
             )
         }
     }

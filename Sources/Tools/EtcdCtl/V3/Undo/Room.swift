@@ -26,10 +26,12 @@ struct Room: Sendable {
 
     var free: Int { max(0, quota - used) }
 
-    /// Returns by how much the changes may enlarge a database, with a reserve of a tenth.
+    /// Returns by how much the changes may enlarge a database, with a reserve of a tenth. No
+    /// quota refuses a deletion.
     static func needed(for changes: [UndoChange]) -> Int {
         let bytes = changes.reduce(0) { sum, change in
-            let record = change.key.count + (change.value?.count ?? 0) + recordOverhead
+            guard let value = change.value else { return sum }
+            let record = change.key.count + value.count + recordOverhead
             // A leaf has at least two records, in whole pages.
             let records = max(2, filledBytes / record)
             return sum + (records * record + pageBytes - 1) / pageBytes * pageBytes / records
@@ -37,22 +39,28 @@ struct Room: Sendable {
         return bytes + bytes / 10
     }
 
-    /// Returns the member with the least free space; `nil` if none tells its quota, or has one.
-    static func smallest(_ context: CommandContext) async -> Room? {
+    /// Returns the members that tell their quota, and have one.
+    static func all(_ context: CommandContext) async -> [Room] {
         let client = context.settings.client
-        guard let pages = try? ClientPages(client, timeout: timeout) else { return nil }
+        guard let pages = try? ClientPages(client, timeout: timeout) else { return [] }
         defer { pages.close() }
         let list = try? await context.cluster.call(MemberListRequest(), until: .now() + timeout)
         let listed = (list?.members ?? []).compactMap { $0.clientURLs.first(where: client.permits) }
         let endpoints = Set((client.endpoints + listed).map(client.origin))
-        return await withTaskGroup(of: Room?.self) { group in
-            for endpoint in endpoints {
-                group.addTask { await read(at: endpoint, pages) }
-            }
-            var all: [Room] = []
-            for await room in group { if let room, room.quota > 0 { all.append(room) } }
-            return all.min { $0.free < $1.free }
+        var all = await withTaskGroup(of: Room?.self) { group in
+            for endpoint in endpoints { group.addTask { await read(at: endpoint, pages) } }
+            return await group.reduce(into: [Room]()) { if let room = $1 { $0.append(room) } }
         }
+        // The port may serve only gRPC.
+        if all.isEmpty,
+            let status = try? await context.cluster.call(StatusRequest(), until: .now() + timeout)
+        {
+            all.append(
+                Room(
+                    endpoint: "a member", used: Int(status.dbSize), quota: Int(status.dbSizeQuota),
+                    shrinks: false))
+        }
+        return all.filter { $0.quota > 0 }
     }
 
     /// Unlike the call Status, the metrics need no permission, and have the quota before etcd 3.6.

@@ -1,8 +1,10 @@
 //  `export` and `import`: keys as a file that people can read and edit. etcdctl has neither.
 
+import EtcdClient
 import EtcdCommandLine
 import EtcdConfig
 import EtcdNet
+import EtcdProto
 import RuntimeCore
 
 enum ExportCommand {
@@ -19,7 +21,7 @@ enum ExportCommand {
             } catch {
                 throw ToolError(error)
             }
-            ToolOutput.write(KeyFile(keys: found).bytes)
+            try ToolOutput.writeWhole(KeyFile(keys: found).bytes)
             ToolOutput.writeError("\(found.pairs.count) exported at revision \(found.revision)\n")
             return 0
         })
@@ -36,14 +38,56 @@ enum ImportCommand {
                 throw ToolError.arguments("a file on standard input needs --yes or --dry-run")
             }
             let wanted = try KeyFile(path: path).keys
-            guard let first = wanted.pairs.keys.min(), let last = wanted.pairs.keys.max() else {
-                throw ToolError("\(path) has no keys")
-            }
-            let range = KeyArguments(key: first, end: Bytes(last.array + [0]))
-            let keys = V3UndoKeys(try await CommandContext(invocation), range, sparesOthers: true)
+            if wanted.pairs.isEmpty { throw ToolError("\(path) has no keys") }
+            let all = KeyArguments(key: [0], end: RangeEnd.unbounded)
+            let keys = ImportedKeys(V3UndoKeys(try await CommandContext(invocation), all))
             try await Restoration(
                 keys: keys, wanted: wanted, purpose: .fileImport, invocation: invocation
             ).run()
             return 0
         })
+}
+
+/// Only the keys that a file names. The user need not be permitted to read those between them.
+private struct ImportedKeys: UndoKeys {
+    private let all: V3UndoKeys
+
+    init(_ all: V3UndoKeys) { self.all = all }
+
+    var settings: CommandSettings { all.settings }
+
+    func clusterID() async throws(ToolError) -> String { try await all.clusterID() }
+    func room() async -> Room? { await all.room() }
+
+    func write(_ changes: [UndoChange], ended: (UndoChange, UndoOutcome) -> Void)
+        async throws(ToolError)
+    {
+        try await all.write(changes, ended: ended)
+    }
+
+    func present(comparedWith old: KeySet) async throws(ToolError) -> KeySet {
+        var found = KeySet()
+        var rest = Array(old.pairs.keys)[...]
+        // The default of `--max-txn-ops`.
+        var count = 128
+        while !rest.isEmpty {
+            var request = TxnRequest()
+            request.success = rest.prefix(count).map {
+                RequestOp(request: .range(RangeRequest(key: $0)))
+            }
+            do throws(GRPCStatus) {
+                let response = try await all.context.cluster.call(
+                    request, until: settings.newDeadline, isIdempotent: true)
+                for case .range(let range)? in response.responses.map(\.response) {
+                    for pair in range.kvs { found.pairs[pair.key] = pair }
+                }
+                found.revision = response.header?.revision ?? 0
+                rest = rest.dropFirst(count)
+            } catch {
+                guard error.code == .invalidArgument, count > 1 else { throw ToolError(error) }
+                count /= 2
+            }
+        }
+        return found
+    }
 }

@@ -74,10 +74,10 @@ enum UndoCommand {
         -> Restoration
     {
         let path = invocation.text("resume")
-        guard (try? PosixFileSystem().info(path)) != nil else {
+        guard KeyFile.isOwn(path) else {
             throw .arguments(
-                "--resume takes the file that the first attempt has named, and there is no "
-                    + "\"\(path)\". An undo that succeeds removes its file.")
+                "--resume takes the file that the first attempt has named, but \"\(path)\" does "
+                    + "not exist, or is another user's. An undo that succeeds removes its file.")
         }
         let file = try KeyFile(path: path)
         guard let attempt = file.attempt else {
@@ -142,7 +142,7 @@ enum UndoCommand {
         throws(ToolError)
     {
         let text = "is of another cluster, or from before a restore: \(reason)"
-        let isExpected = invocation.isOn("other-history") || invocation.isGiven("line")
+        let isExpected = invocation.isOn("other-history")
         guard isExpected || !invocation.isOn("yes") || invocation.isOn("dry-run") else {
             throw ToolError(
                 "the backup \(text). Nothing was changed. To use it, omit --yes and read the "

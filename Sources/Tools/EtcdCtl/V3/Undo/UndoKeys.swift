@@ -20,6 +20,8 @@ enum UndoOutcome: Sendable, Equatable {
 
 /// Some keys of a cluster.
 protocol UndoKeys: Sendable {
+    var settings: CommandSettings { get }
+
     /// Returns the id of the cluster, in hexadecimal.
     func clusterID() async throws(ToolError) -> String
 
@@ -43,13 +45,13 @@ struct V3UndoKeys: UndoKeys {
 
     let context: CommandContext
     let range: RangeRequest
-    /// Whether the keys that the old state lacks are left alone.
-    let sparesOthers: Bool
 
-    init(_ context: CommandContext, _ keys: KeyArguments, sparesOthers: Bool = false) {
-        (self.context, self.sparesOthers) = (context, sparesOthers)
+    init(_ context: CommandContext, _ keys: KeyArguments) {
+        self.context = context
         range = RangeRequest(key: keys.key, rangeEnd: keys.end)
     }
+
+    var settings: CommandSettings { context.settings }
 
     // MARK: Reading
 
@@ -63,7 +65,7 @@ struct V3UndoKeys: UndoKeys {
         }
     }
 
-    func room() async -> Room? { await Room.smallest(context) }
+    func room() async -> Room? { await Room.all(context).min { $0.free < $1.free } }
 
     /// Returns the keys as of a point in the past.
     ///
@@ -97,15 +99,11 @@ struct V3UndoKeys: UndoKeys {
     }
 
     func present(comparedWith old: KeySet) async throws(ToolError) -> KeySet {
-        do throws(GRPCStatus) {
-            return try await read(at: 0) { !sparesOthers || old.pairs[$0] != nil }
-        } catch {
-            throw ToolError(error)
-        }
+        do throws(GRPCStatus) { return try await read(at: 0) } catch { throw ToolError(error) }
     }
 
     /// - Parameter revision: 0 for the newest one.
-    func read(at revision: Int64, where isWanted: (Bytes) -> Bool = { _ in true })
+    func read(at revision: Int64)
         async throws(GRPCStatus) -> KeySet
     {
         var request = range
@@ -117,7 +115,7 @@ struct V3UndoKeys: UndoKeys {
             let page = try await context.cluster.call(request, until: context.settings.newDeadline)
             if request.revision == 0 { request.revision = page.header?.revision ?? 0 }
             progress.advance(to: pairs.count, of: pairs.count + Int(page.count))
-            for pair in page.kvs where isWanted(pair.key) { pairs[pair.key] = pair }
+            for pair in page.kvs { pairs[pair.key] = pair }
             guard page.more, let last = page.kvs.last else {
                 return KeySet(revision: request.revision, pairs: pairs)
             }

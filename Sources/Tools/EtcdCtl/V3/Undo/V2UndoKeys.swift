@@ -1,5 +1,6 @@
 //  Reads and writes the keys of a v2 directory for `undo`.
 
+import EtcdClient
 import EtcdCommandLine
 import EtcdHTTPClient
 import EtcdProto
@@ -14,8 +15,6 @@ struct V2UndoKeys: UndoKeys {
     private static let conflicts: Set<UInt64> = [100, 101, 102, 104, 105, 108]
     private static let notEmpty: UInt64 = 108
     private static let unauthorized: UInt64 = 110
-    /// The lease of a permanent directory that contains a node with a TTL.
-    private static let leaseOfContent: Int64 = 2
 
     private struct Reply {
         /// `nil` after one of `conflicts`, or without permission.
@@ -70,30 +69,31 @@ struct V2UndoKeys: UndoKeys {
     func present(comparedWith old: KeySet) async throws(ToolError) -> KeySet {
         var pairs: [KeyValue] = []
         var hasTTL: [[UInt8]: Bool] = [:]
-        let index = try await list(Bytes(path), into: &pairs, &hasTTL)
+        let index = try await list(Bytes(path), into: &pairs, &hasTTL, old)
         // Lists omit the names that begin with an underscore.
         for key in old.pairs.keys where key.array != path {
             if key.array.split(separator: Self.slash).last?.first == UInt8(ascii: "_") {
-                _ = try await list(key, into: &pairs, &hasTTL)
+                _ = try await list(key, into: &pairs, &hasTTL, old)
             }
         }
         var keys = select(pairs)
-        // A directory that is to stay anyway does not differ by the TTLs of its content.
-        for (key, pair) in keys.pairs where pair.lease == Self.leaseOfContent {
-            if old.pairs[key] != nil { keys.pairs[key]?.lease = 0 }
-        }
         keys.revision = index
         return keys
     }
 
-    /// v2 keys do not count against the quota.
-    func room() async -> Room? { nil }
+    /// etcd does not count v2 keys against its quota.
+    func room() async -> Room? {
+        // The v3 API may have other users.
+        guard let context = try? await CommandContext(settings) else { return nil }
+        defer { context.cluster.close() }
+        return await Room.all(context).filter(\.shrinks).min { $0.free < $1.free }
+    }
 
     /// Appends a key, or a directory with all that it contains. Returns the index of the store.
     ///
     /// - Parameter hasTTL: the directories above that have been read so far.
     private func list(
-        _ key: Bytes, into pairs: inout [KeyValue], _ hasTTL: inout [[UInt8]: Bool]
+        _ key: Bytes, into pairs: inout [KeyValue], _ hasTTL: inout [[UInt8]: Bool], _ old: KeySet
     ) async throws(ToolError) -> Int64 {
         var expires = false
         var above: [UInt8] = []
@@ -103,29 +103,34 @@ struct V2UndoKeys: UndoKeys {
                 let directory = try await send("GET", Bytes(above), query: [("quorum", "true")])
                 hasTTL[above] = directory.node?.expiration != nil
             }
-            if hasTTL[above] == true { expires = true }
+            if hasTTL[above] == true, old.pairs[Bytes(above + [Self.slash])]?.lease != 0 {
+                expires = true
+            }
         }
         let reply = try await send("GET", key, query: [("quorum", "true"), ("recursive", "true")])
         if reply.isDenied { throw ToolError("permission denied: the user may not read the prefix") }
-        if let node = reply.node { _ = Self.add(node, expires: expires, to: &pairs) }
+        if let node = reply.node { _ = Self.add(node, expires: expires, to: &pairs, old) }
         return Int64(clamping: reply.index)
     }
 
-    /// - Parameter expires: whether a directory above has a TTL.
+    /// - Parameter expires: whether a directory above has a TTL, and keeps it.
     /// - Returns: whether the node has a TTL, or contains one that has. Such a directory stays.
-    private static func add(_ node: V2ResponseNode, expires: Bool, to pairs: inout [KeyValue])
-        -> Bool
-    {
-        let expires = expires || node.expiration != nil
-        var stays = expires
+    private static func add(
+        _ node: V2ResponseNode, expires: Bool, to pairs: inout [KeyValue], _ old: KeySet
+    ) -> Bool {
+        let key = node.isDirectory ? Bytes(node.key.array + [slash]) : node.key
+        let hasTTL = expires || node.expiration != nil
+        // The undo removes the TTL of a directory that was permanent.
+        let passesTTL = expires || hasTTL && old.pairs[key]?.lease != 0
+        var stays = hasTTL
         for child in node.nodes ?? [] {
-            if add(child, expires: expires, to: &pairs) { stays = true }
+            if add(child, expires: passesTTL, to: &pairs, old) { stays = true }
         }
+        let isLeased = old.pairs[key] == nil ? stays : hasTTL
         pairs.append(
             KeyValue(
-                key: node.isDirectory ? Bytes(node.key.array + [slash]) : node.key,
-                modRevision: Int64(clamping: node.modifiedIndex), value: node.value,
-                lease: expires ? 1 : stays ? leaseOfContent : 0))
+                key: key, modRevision: Int64(clamping: node.modifiedIndex), value: node.value,
+                lease: isLeased ? 1 : 0))
         return stays
     }
 
