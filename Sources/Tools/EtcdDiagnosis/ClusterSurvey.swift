@@ -93,9 +93,13 @@ struct ClusterSurvey: Sendable {
         found.now = Int(wallSeconds())
         let results = await concurrently(settings.endpoints) { await contact($0) }
         let contacts = results.compactMap { try? $0.get() }
-        if !contacts.isEmpty { await measureMembers(contacts, loginFailure, &found) }
         let silent = zip(settings.endpoints, results).compactMap { endpoint, result in
             if case .failure(let status) = result { (endpoint, status) } else { nil }
+        }
+        if !contacts.isEmpty {
+            let failures = Dictionary(silent.map { (settings.origin($0), $1) }) { first, _ in first
+            }
+            await measureMembers(contacts, failures, loginFailure, &found)
         }
         let explained = await WaitSurvey(settings, pages: pages).measure(
             silent: silent.map(\.0), &found)
@@ -158,8 +162,10 @@ struct ClusterSurvey: Sendable {
             }
     }
 
+    /// - Parameter failures: by origin, for the endpoints that need not be tried again.
     private func measureMembers(
-        _ contacts: [Contact], _ loginFailure: GRPCStatus?, _ found: inout Measurements
+        _ contacts: [Contact], _ failures: [String: GRPCStatus], _ loginFailure: GRPCStatus?,
+        _ found: inout Measurements
     ) async {
         // The client uses only members that have responded, and if possible have a leader, so that
         // its calls succeed while others are down or cut off.
@@ -188,7 +194,7 @@ struct ClusterSurvey: Sendable {
                         id: id, name: url, clientURLs: [url], isLearner: contact.status.isLearner))
             }
         }
-        found.members = await concurrently(listed) { await measureMember($0, contacts) }
+        found.members = await concurrently(listed) { await measureMember($0, contacts, failures) }
         let start = ContinuousClock.now
         let before = await readings(found.members)
         // Without a leader, these calls would only wait for their timeouts.
@@ -245,7 +251,7 @@ struct ClusterSurvey: Sendable {
     }
 
     private func measureMember(
-        _ listed: ClusterMember, _ contacts: [Contact]
+        _ listed: ClusterMember, _ contacts: [Contact], _ failures: [String: GRPCStatus]
     ) async -> Measurements.Member {
         var member = Measurements.Member(id: listed.id)
         member.name = listed.name
@@ -260,6 +266,10 @@ struct ClusterSurvey: Sendable {
         let urls = listed.clientURLs.filter(settings.permits)
         member.isSkipped = member.status == nil && urls.isEmpty && !listed.clientURLs.isEmpty
         for url in urls where member.status == nil {
+            if let failure = failures[url] {
+                member.failure = failure.message
+                continue
+            }
             switch await contact(url) {
             case .failure(let status): member.failure = status.message
             case .success(let reached) where reached.status.header?.memberID == listed.id:

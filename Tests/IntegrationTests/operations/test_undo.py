@@ -218,6 +218,8 @@ def test_undo(either):
         client.put("/p/same", "old", lease=lease)
         client.put("/p/changed", "other", lease=lease)
         client.put("/p/live", "service")
+        assert f"PUT with lease {lease:x}\n" in ctl(either, "history", "/p/same").stdout
+        assert 'with a lease: "/p/same"' in ctl(either, "history", "--prefix", "/p/").stdout
         assert undo(either, "/p/", "--to", old, "--yes").stdout.splitlines()[1:] == [
             '~ "/p/changed" "other" -> "old", permanent', '~ "/p/same" "old" -> "old", permanent',
             '! "/p/live" is skipped: it had or has a lease or a TTL',
@@ -230,6 +232,9 @@ def test_undo(either):
         for key in ("/routes/1", "/routes/10", "/routes/2"):
             client.put(key, "new")
         ctl(either, "undo", "/routes/1", "--to", old, "--yes")
+        assert state(client, "/routes/") == {"/routes/1": "old", "/routes/10": "new", "/routes/2": "new"}
+        client.put("/routes/1", "new")
+        undo(either, "/routes/", "--to", old, "--keep-new", "--yes")
         assert state(client, "/routes/") == {"/routes/1": "old", "/routes/10": "new", "/routes/2": "new"}
         ctl(either, "undo", "/routes/1", "/routes/2", "--to", old, "--yes")
         assert state(client, "/routes/") == {"/routes/1": "old", "/routes/2": "new"}
@@ -299,13 +304,14 @@ def test_history_of_a_prefix(either):
         assert len(state(client, "/p/")) == 161 and client.value("/p/a") == b"two"
 
 
+@pytest.mark.long
 def test_history_that_etcd_sends_late(start, reference):
     """etcd 3.4.23 reports progress while it still reads the many changes of other keys."""
     member = start(binary=reference, flags=["--max-txn-ops", "10000"])
     with Client(member.client) as client:
         client.put("k", "v")
         client.delete("k")
-        for _ in range(15):
+        for _ in range(60):
             client.txn(success=[{"request_put": {"key": f"other/{number}", "value": "x" * 100}}
                                 for number in range(10_000)])
     assert [each["type"] for each in history(member, "k", "--command-timeout", "60s")] == ["PUT", "DELETE"]

@@ -390,6 +390,8 @@ struct DiagnosisTests {
             ])
         #expect(
             findings.map(\.step) == [Obstacle.wrongSettings.step, Obstacle.noMajority.step, nil])
+        measured.members[1].wait?.reason = "remote error: tls: bad certificate"
+        #expect(Diagnosis.findings(in: measured)[1].step?.contains("tls.md") == true)
     }
 
     @Test("the majority decides who has the wrong keys, not the alarm")

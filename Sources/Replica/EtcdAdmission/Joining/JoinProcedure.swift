@@ -236,7 +236,12 @@ package struct JoinProcedure: Procedure {
         if pauses > Self.pausesMax + Int(clamping: newcomer.electionMilliseconds / 1_000) {
             throw BootstrapError(description: reason, obstacle: obstacle)
         }
-        local.status.withLock { ($0.obstacle, $0.reason) = (obstacle ?? $0.obstacle, reason) }
+        local.status.withLock { status in
+            // An ordinary pause does not replace the reason of an obstacle.
+            if obstacle != nil || status.obstacle == nil {
+                (status.obstacle, status.reason) = (obstacle, reason)
+            }
+        }
         if reason != lastReason {
             var metadata = local.settings.platform.logFields(for: reason, obstacle)
             metadata["error"] = "\(reason)"

@@ -9,6 +9,13 @@ extension Output {
         let type: String
         let pair: KeyValue
         let time: String?
+
+        /// The type, with the lease that may explain a later deletion.
+        var title: String {
+            type
+                + (pair.lease == 0
+                    ? "" : " with lease \(String(UInt64(bitPattern: pair.lease), radix: 16))")
+        }
     }
 
     /// Writes the events of a key. The format `protobuf` is that of `watch`, and has no times.
@@ -41,7 +48,7 @@ extension Output {
         values.showsValuesOnly = true
         var text = OutputText()
         for each in versions {
-            text.add(line: "\(each.pair.modRevision) \(each.time ?? "-") \(each.type)")
+            text.add(line: "\(each.pair.modRevision) \(each.time ?? "-") \(each.title)")
             if each.type == Event.EventType.put.name { text.add(values.simple(each.pair)) }
         }
         return text
@@ -72,7 +79,7 @@ extension Output {
             let value: OutputText = "\(quoted: each.pair.value)"
             let isPut = each.type == Event.EventType.put.name
             return [
-                "\(each.pair.modRevision)", each.time ?? "", each.type,
+                "\(each.pair.modRevision)", each.time ?? "", each.title,
                 isPut ? Bytes(value.bytes).text : "",
             ]
         }

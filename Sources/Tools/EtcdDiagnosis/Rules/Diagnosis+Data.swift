@@ -149,8 +149,9 @@ extension Diagnosis {
     /// A compaction may destroy the only copy of deleted keys.
     private static func compactionStep(_ measured: Measurements) -> String? {
         guard let space = measured.space, space.share >= Space.watchedShare else { return nil }
-        return "save a snapshot before a compaction, which drops all that `undo` could bring back "
-            + "(space.md)"
+        return "the old versions of \(space.history) revisions count, too. "
+            + "`compact \(space.revision)` drops them and all that `undo` could bring back, so "
+            + "save a snapshot first (space.md)"
     }
 
     /// Returns the command that frees space.

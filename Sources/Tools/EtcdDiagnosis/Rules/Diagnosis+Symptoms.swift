@@ -78,7 +78,8 @@ extension Diagnosis {
         return [
             Finding(
                 .note, "repair-login-missing",
-                "\(members.map(\.title).joined(separator: ", ")) could not return after damage to "
+                "\(members.map(\.title).joined(separator: ", ")) "
+                    + "would not be able to return after damage to "
                     + "the log, nor take a database from etcd",
                 evidence: "\(name) is 1: there are users and --join-user is not set, or the "
                     + "certificate does not permit client authentication",

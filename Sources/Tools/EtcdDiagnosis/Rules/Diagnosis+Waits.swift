@@ -19,9 +19,20 @@ extension Diagnosis {
             let known = [situation ?? "it names no obstacle", wait.reason].filter { !$0.isEmpty }
             return Finding(
                 .problem, "member-waits", "\(title) \(wait.activity.summary)\(effect)",
-                evidence: known.joined(separator: ": "), step: wait.obstacle?.step,
+                evidence: known.joined(separator: ": "), step: wait.step,
                 next: .log(member: title))
         }
+    }
+}
+
+extension MemberWait {
+    /// Members that reject each other's certificates seem to be down, although they run.
+    fileprivate var step: String? {
+        guard obstacle == .noMajority, reason.contains("tls: ") || reason.contains("x509: ") else {
+            return obstacle?.step
+        }
+        return "check the issuer, names and dates of its certificates, and of those of the members "
+            + "that it names (tls.md#if-a-certificate-is-rejected)"
     }
 }
 
@@ -41,7 +52,8 @@ extension Obstacle {
     /// What the operator does, as in start.md.
     var step: String {
         switch self {
-        case .noLogin: "give it a login by --join-user and --join-password-file (repair.md#logins)"
+        case .noLogin:
+            "set ETCD_JOIN_USER and ETCD_JOIN_PASSWORD_FILE, or --join-user (repair.md#logins)"
         case .wrongSettings:
             "do what its log says; usually set --initial-cluster-state auto, and list all present "
                 + "members in --initial-cluster"

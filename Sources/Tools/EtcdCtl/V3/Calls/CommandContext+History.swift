@@ -138,7 +138,9 @@ extension CommandContext {
 
     /// Copies the key, which would otherwise keep the whole response in memory.
     private static func name(of pair: KeyValue) -> KeyValue {
-        KeyValue(key: Bytes(pair.key.array), modRevision: pair.modRevision, version: pair.version)
+        KeyValue(
+            key: Bytes(pair.key.array), modRevision: pair.modRevision, version: pair.version,
+            lease: pair.lease)
     }
 
     /// Requests a progress notification after the member has served all watches that lag once more.

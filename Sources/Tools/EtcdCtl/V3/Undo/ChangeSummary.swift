@@ -20,6 +20,8 @@ struct ChangeSummary: Sendable {
     private static let namesMax = 3
 
     let kind: Kind
+    /// Whether all keys have got a lease, which may explain a later deletion.
+    let hasLeases: Bool
     let first: RevisionTime
     private(set) var lastRevision: Int64
     /// In their order, without repetitions.
@@ -37,10 +39,12 @@ struct ChangeSummary: Sendable {
             let part = rest.prefix { $0.revision == revision }
             rest = rest.dropFirst(part.count)
             for kind in Kind.allCases {
-                let keys = part.filter { Kind($0) == kind }.compactMap(\.kv?.key).sorted()
+                let pairs = part.filter { Kind($0) == kind }.compactMap(\.kv)
+                let keys = pairs.map(\.key).sorted()
                 if keys.isEmpty { continue }
                 let change = ChangeSummary(
-                    kind: kind, first: times[revision] ?? RevisionTime(revision: revision, time: 0),
+                    kind: kind, hasLeases: pairs.allSatisfy { $0.lease != 0 },
+                    first: times[revision] ?? RevisionTime(revision: revision, time: 0),
                     lastRevision: revision, keys: keys)
                 if series.last?.last?.isContinued(by: change) != true { series.append([]) }
                 series[series.count - 1].append(change)
@@ -56,7 +60,7 @@ struct ChangeSummary: Sendable {
 
     /// A change of another size ends a series, so that a large one is never hidden in small ones.
     private func isContinued(by next: ChangeSummary) -> Bool {
-        kind == next.kind && keys.count == next.keys.count
+        kind == next.kind && hasLeases == next.hasLeases && keys.count == next.keys.count
             && (first.time == 0 || next.first.time - first.time <= Self.pauseMillisecondsMax)
     }
 
@@ -74,6 +78,7 @@ struct ChangeSummary: Sendable {
         let names = shown.map { key -> OutputText in "\(quoted: key)" }
         let separator: String = keys.count > Self.namesMax ? " ... " : ", "
         let noun: String = keys.count == 1 ? "key" : "keys"
-        return "\(keys.count) \(noun) \(kind.rawValue): \(names, separator: separator)"
+        let verb: String = kind.rawValue + (hasLeases ? " with a lease" : "")
+        return "\(keys.count) \(noun) \(verb): \(names, separator: separator)"
     }
 }

@@ -131,9 +131,9 @@ enum HistoryCommand {
             ["prefix", "from-key"].filter(invocation.isOn).map { "--\($0)" }
             + invocation.arguments.map { ArgumentText.bytes($0).shellText }
         let command = invocation.suggestion(
-            "undo \(words.joined(separator: " ")) --to \(revision - 1)")
+            "undo \(words.joined(separator: " ")) --to \(revision - 1) --keep-new")
         ToolOutput.writeError(
-            "To undo revision \(revision), for example, and all later changes of these keys:\n"
+            "To undo revision \(revision), for example, and the later changes of these keys:\n"
                 + "  \(command)\n")
     }
 }

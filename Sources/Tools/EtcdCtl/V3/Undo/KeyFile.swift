@@ -16,6 +16,7 @@ struct KeyFile: Sendable {
         let cluster: String
         let range: KeyArguments
         let isV2: Bool
+        var keepsNew = false
         let start: UndoPlan.Start
     }
 
@@ -31,7 +32,7 @@ struct KeyFile: Sendable {
             text += "\"undo\":{\"cluster\":\"\(attempt.cluster)\",\"v2\":\(attempt.isV2),".utf8
             text += Self.field("key", attempt.range.key) + ",".utf8
             text += Self.field("range_end", attempt.range.end)
-            text += ",\"began\":\(attempt.start.revision)},".utf8
+            text += ",\"keep_new\":\(attempt.keepsNew),\"began\":\(attempt.start.revision)},".utf8
         }
         text += "\"keys\":[".utf8
         for (place, (key, pair)) in keys.pairs.sorted(by: { $0.key < $1.key }).enumerated() {
@@ -90,7 +91,7 @@ struct KeyFile: Sendable {
         else { return }
         attempt = Attempt(
             cluster: cluster, range: KeyArguments(key: key, end: end),
-            isV2: undo["v2"]?.bool == true,
+            isV2: undo["v2"]?.bool == true, keepsNew: undo["keep_new"]?.bool == true,
             start: UndoPlan.Start(revision: Int64(clamping: began), permanent: permanent))
     }
 

@@ -27,6 +27,8 @@ struct Restoration {
     let keys: any UndoKeys
     let wanted: KeySet
     let purpose: Purpose
+    /// Whether the keys that `wanted` lacks are left alone.
+    let keepsNew: Bool
     let invocation: ToolInvocation
 
     /// - Throws: unless all keys have the wanted state in the end, except those that belong to
@@ -42,8 +44,12 @@ struct Restoration {
                     + "\(present.revision), as after a restore. Nothing was changed; `import` can "
                     + "write the old keys of the file.")
         }
-        let plan = UndoPlan(old: wanted, present: present, start: start)
+        let plan = UndoPlan(old: wanted, present: present, start: start, keepsNew: keepsNew)
         plan.show(isWhole: invocation.isOn("dry-run"))
+        if plan.changes.contains(where: { $0.value == nil }) {
+            ToolOutput.writeError(
+                "Keys that were created since are deleted, unless you give --keep-new.\n")
+        }
         for key in plan.conflicts { Self.report(.conflict, of: key) }
         let needed = Room.needed(for: plan.changes)
         try await checkRoom(for: needed, present, saved: saved)
@@ -104,7 +110,7 @@ struct Restoration {
         guard case .undo(let range, let isV2) = purpose else { return nil }
         let permanent = Set(present.pairs.values.filter { $0.lease == 0 }.map(\.key))
         let attempt = KeyFile.Attempt(
-            cluster: try await keys.clusterID(), range: range, isV2: isV2,
+            cluster: try await keys.clusterID(), range: range, isV2: isV2, keepsNew: keepsNew,
             start: UndoPlan.Start(revision: present.revision, permanent: permanent))
         do throws(FileError) {
             return try KeyFile(keys: wanted, attempt: attempt).save(for: attempt.cluster)
@@ -188,7 +194,8 @@ struct Restoration {
         var rest = plan
         if !outcomes.isEmpty {
             do throws(ToolError) {
-                rest = UndoPlan(old: wanted, present: try await keys.present(comparedWith: wanted))
+                let now = try await keys.present(comparedWith: wanted)
+                rest = UndoPlan(old: wanted, present: now, keepsNew: keepsNew)
             } catch {
                 throw ToolError(
                     "the writes have ended, but their result could not be read: \(error.message)"

@@ -42,7 +42,8 @@ enum ImportCommand {
             let all = KeyArguments(key: [0], end: RangeEnd.unbounded)
             let keys = ImportedKeys(V3UndoKeys(try await CommandContext(invocation), all))
             try await Restoration(
-                keys: keys, wanted: wanted, purpose: .fileImport, invocation: invocation
+                keys: keys, wanted: wanted, purpose: .fileImport, keepsNew: true,
+                invocation: invocation
             ).run()
             return 0
         })

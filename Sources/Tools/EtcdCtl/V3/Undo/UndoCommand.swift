@@ -9,6 +9,7 @@ import RuntimePosix
 enum UndoCommand {
     private static let flags: [ToolFlag] = [
         .text("to", "Go back to \(PastPoint.forms)"),
+        .boolean("keep-new", "Do not delete the keys that were created since"),
         .text("from-backup", "Take the old state from this file, or from the backups at this URL"),
         .boolean("other-history", "With --yes, accept a backup that is not of this cluster's past"),
         .boolean("v2", "Restore a key or a directory of the v2 API; needs --from-backup"),
@@ -50,7 +51,8 @@ enum UndoCommand {
             ToolOutput.writeError("The key did not exist then. For a prefix, give --prefix.\n")
         }
         return Restoration(
-            keys: keys, wanted: old, purpose: .undo(range, isV2: false), invocation: invocation)
+            keys: keys, wanted: old, purpose: .undo(range, isV2: false),
+            keepsNew: invocation.isOn("keep-new"), invocation: invocation)
     }
 
     /// With `--v2`, the key is a path, which includes all below it.
@@ -94,6 +96,7 @@ enum UndoCommand {
         ToolOutput.write("Back to the keys in \(path):\n")
         return Restoration(
             keys: keys, wanted: file.keys, purpose: .resumption(path: path, attempt.start),
+            keepsNew: attempt.keepsNew || invocation.isOn("keep-new"),
             invocation: invocation)
     }
 
@@ -134,7 +137,8 @@ enum UndoCommand {
         }
         if let doubt { try warn(ofOtherHistory: doubt, invocation) }
         return Restoration(
-            keys: keys, wanted: old, purpose: .undo(range, isV2: isV2), invocation: invocation)
+            keys: keys, wanted: old, purpose: .undo(range, isV2: isV2),
+            keepsNew: invocation.isOn("keep-new"), invocation: invocation)
     }
 
     /// Throws unless somebody will read the warning before the writes, or has expected it.

@@ -44,11 +44,14 @@ struct UndoPlan: Sendable {
     /// Keys that differ, but have changed since the first attempt.
     private(set) var conflicts: [Bytes] = []
 
-    /// - Parameter start: `nil` unless this attempt resumes another one.
-    init(old: KeySet, present: KeySet, start: Start? = nil) {
+    /// - Parameters:
+    ///   - start: `nil` unless this attempt resumes another one.
+    ///   - keepsNew: whether the keys that `old` lacks are left alone.
+    init(old: KeySet, present: KeySet, start: Start? = nil, keepsNew: Bool = false) {
         var writes: [UndoChange] = []
         for key in Set(old.pairs.keys).union(present.pairs.keys).sorted() {
             let (earlier, now) = (old.pairs[key], present.pairs[key])
+            if keepsNew, earlier == nil { continue }
             let (hadLease, hasLease) = (earlier?.lease ?? 0 != 0, now?.lease ?? 0 != 0)
             if earlier?.value == now?.value, hadLease == hasLease { continue }
             if hadLease || earlier == nil && hasLease {
