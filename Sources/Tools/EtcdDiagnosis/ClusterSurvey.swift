@@ -37,11 +37,11 @@ struct ClusterSurvey: Sendable {
 
     /// The settings without the user. The survey logs in only once and reuses the token, because
     /// checking a password is slow.
-    private var settings: ClientSettings
+    private(set) var settings: ClientSettings
     private let user: ClientSettings.User?
-    private let timeout: TimeAmount
+    let timeout: TimeAmount
     private let comparesAll: Bool
-    private let loop = MultiThreadedEventLoopGroup.singleton.next()
+    let loop = MultiThreadedEventLoopGroup.singleton.next()
     private let tls: TLSContext
     private let pages: ClientPages
 
@@ -193,6 +193,14 @@ struct ClusterSurvey: Sendable {
                     ClusterMember(
                         id: id, name: url, clientURLs: [url], isLearner: contact.status.isLearner))
             }
+        }
+        if listed.allSatisfy({ $0.id == 0 }) {
+            found.gaps.append(
+                Measurements.Gap(
+                    subject: "the cluster",
+                    reason: "the endpoint is a gRPC proxy, which hides the members",
+                    next: .program("diagnose --endpoints URLS-OF-MEMBERS")))
+            return client.close()
         }
         found.members = await concurrently(listed) { await measureMember($0, contacts, failures) }
         let start = ContinuousClock.now
@@ -396,72 +404,9 @@ struct ClusterSurvey: Sendable {
         }
     }
 
-    // MARK: Certificates
+    // MARK: Calls
 
-    /// Returns the certificates that clients and members are shown, and those in the files of this
-    /// client.
-    private func certificates(
-        _ members: [Measurements.Member]
-    ) async -> [Measurements.Certificate] {
-        let urls = members.flatMap { $0.clientURLs + $0.peerURLs }
-        let origins = Set(urls + settings.endpoints.map { settings.origin($0) }).filter {
-            $0.hasPrefix("https://") || $0.hasPrefix("unixs://")
-        }.sorted()
-        let presented = await concurrently(origins) { origin in
-            let found = try? await CertificateSummary.presented(
-                by: origin, settings.tls, timeout: timeout, on: loop
-            ).get()
-            return (found ?? []).map { Measurements.Certificate(place: origin, summary: $0) }
-        }
-        return presented.flatMap(\.self)
-            + Measurements.Certificate.inFiles([
-                settings.tls.clientCertificateFile, settings.tls.trustedCAFile,
-            ])
-    }
-
-    /// Tries the peer ports as a client would: with the certificate of this command, and without
-    /// any. Loopback addresses may be open, because the machine is trusted.
-    private func peerPortAccess(_ found: Measurements) async -> [String] {
-        let hasCertificate = !settings.tls.clientCertificateFile.isEmpty
-        let hasUsers =
-            !settings.token.isEmpty || found.gaps.contains { $0.next == Self.loginCommand }
-        guard hasCertificate || hasUsers else { return [] }
-        let ports = found.responding.flatMap { member in
-            member.peerURLs.compactMap { try? ConfigURL($0) }.filter { !$0.scheme.isUnix }
-                .map { (url: $0, client: settings.origin(member.endpoint)) }
-        }
-        return await concurrently(ports) { port -> String? in
-            let url = port.url
-            guard url.scheme.isSecure || !url.hostIsLoopback,
-                await serves(url.text, showingCertificate: true)
-            else { return nil }
-            if hasCertificate, await !serves(url.text, showingCertificate: false) {
-                return "\(url) accepts the client certificate \(settings.tls.clientCertificateFile)"
-            }
-            if url.hostIsLoopback { return nil }
-            if !hasUsers, await serves(port.client, showingCertificate: false) { return nil }
-            return "\(url) needs no certificate, while clients need "
-                + (hasUsers ? "a user" : "one")
-        }.compactMap(\.self)
-    }
-
-    /// Whether the server responds to `/version`. Its own certificate is not verified, because the
-    /// authority of members is unknown to clients.
-    private func serves(_ origin: String, showingCertificate: Bool) async -> Bool {
-        var options = showingCertificate ? settings.tls : TLSOptions()
-        options.dials = true
-        options.trustsAnyServer = true
-        guard let tls = try? TLSContext(options) else { return false }
-        let client = HTTPClient(loops: loop, tls: tls)
-        defer { client.shutdown() }
-        let response = try? await client.execute(
-            HTTPClientRequest(origin: origin, target: "/version"), on: loop, timeout: timeout,
-            maximumBody: 64 << 10
-        ).get()
-        return response?.status == 200
-    }
-
-    private static let loginCommand = Finding.Command.program("diagnose --user root")
+    static let loginCommand = Finding.Command.program("diagnose --user root")
 
     private func gap(_ subject: String, _ status: GRPCStatus) -> Measurements.Gap {
         let endpoints = settings.endpoints.map { settings.origin($0) }.joined(separator: ",")
@@ -470,8 +415,6 @@ struct ClusterSurvey: Sendable {
             next: status.isDenied
                 ? Self.loginCommand : .program("healthcheck --endpoints \(endpoints)"))
     }
-
-    // MARK: Calls
 
     private func connect(_ endpoints: [String]) -> Client {
         Client(settings.with(endpoints: endpoints), tls: tls, loop: loop)

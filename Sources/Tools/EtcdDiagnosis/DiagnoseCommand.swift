@@ -62,7 +62,8 @@ package enum DiagnoseCommand {
                 throw ToolError(error.description, exitCode: ToolExit.badArguments)
             }
         }
-        let report = DiagnosisReport(measured, program: invocation.program)
+        var report = DiagnosisReport(measured, program: invocation.program)
+        report.connectionFlags = given.connectionFlags()
         ToolOutput.write(format == "json" ? report.json : report.text)
         return report.isHealthy ? 0 : ToolExit.failure
     }

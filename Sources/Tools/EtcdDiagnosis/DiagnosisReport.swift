@@ -9,6 +9,8 @@ struct DiagnosisReport {
     private let program: String
     private let platform: Platform
     private let findings: [Finding]
+    /// What the commands of the client need to reach the same cluster. Only the text has it.
+    var connectionFlags = ""
 
     /// - Parameters:
     ///   - program: the name by which the user called this program.
@@ -26,8 +28,9 @@ struct DiagnosisReport {
     var text: String {
         if findings.isEmpty { return summary + "\n" }
         return findings.map { finding in
-            let commands = finding.next.map {
-                "  next:  \($0.text(program: program, on: platform))\n"
+            let commands = finding.next.map { command in
+                let flags = if case .client = command { connectionFlags } else { "" }
+                return "  next:  \(command.text(program: program, on: platform))\(flags)\n"
             }
             return "\(finding.severity.rawValue): \(finding.summary)\n"
                 + "  known: \(finding.evidence)\n" + (finding.step.map { "  step:  \($0)\n" } ?? "")

@@ -280,6 +280,7 @@ def test_lost_response(visit, member):
     page.wait_text("To create: 44")
 
 
+@pytest.mark.long
 def test_limits(start, visit):
     """A small member, and a user who may read one folder and write a part of it."""
     member = start(flags=["--console", "read-write", "--quota-backend-bytes", str(2 << 20), "--max-txn-ops", "10"])

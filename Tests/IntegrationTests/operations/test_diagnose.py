@@ -149,6 +149,7 @@ def test_without_a_login_or_a_leader():
         assert "unreachable" not in found and "deadline" not in str(found)
 
 
+@pytest.mark.long_except("auto")
 @pytest.mark.parametrize("state", ["auto", "new"])
 def test_member_that_waits_to_form_a_cluster(closing, state):
     member = closing(harness.Cluster(3)).members[0]

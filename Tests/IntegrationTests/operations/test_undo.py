@@ -2,6 +2,7 @@
 ETCD_SWIFT_UNDO_KEYS=100000 runs the large undo in its full size."""
 
 import contextlib
+import itertools
 import json
 import os
 import re
@@ -112,6 +113,7 @@ def test_times_survive_a_restart_but_no_restore(start, tmp_path):
     assert "time" not in history(member, "k")[-1]
 
 
+@pytest.mark.long
 def test_follower_has_no_times_while_it_is_paused():
     with harness.Cluster() as cluster:
         follower, other = cluster.followers()
@@ -238,6 +240,7 @@ def test_undo(either):
         assert state(client, "/routes/") == {"/routes/1": "old", "/routes/10": "new", "/routes/2": "new"}
         ctl(either, "undo", "/routes/1", "/routes/2", "--to", old, "--yes")
         assert state(client, "/routes/") == {"/routes/1": "old", "/routes/2": "new"}
+        assert "no such key" in ctl(either, "undo", "/routes/", "--to", old, "--yes", code=1).stderr
         for keys in ([], [""], ["a", "b", "c"]):
             assert "--prefix" in ctl(either, "undo", *keys, "--to", old, "--yes", code=128).stderr
 
@@ -250,6 +253,7 @@ def fill(client, prefix, count, value):
     return revision
 
 
+@pytest.mark.long_except("ours")
 @pytest.mark.parametrize("program", ["ours", "etcd"])
 def test_undo_that_does_not_fit(request, start, program, saved, tmp_path, monkeypatch):
     """It writes nothing, and the steps that it names restore all keys."""
@@ -274,6 +278,28 @@ def test_undo_that_does_not_fit(request, start, program, saved, tmp_path, monkey
         assert client.prefix("/big/", count_only=True).count == 450
         assert client.value("/big/00449") == b"x" * 10_000
         assert not done(client.call("Alarm")).alarms and list(saved.iterdir()) == []
+
+
+def test_undo_of_keys_that_fill_the_quota(start, tmp_path, monkeypatch):
+    """Their deletion must come first. The saved file is of no use for a cluster that is formed again."""
+    member = start(flags=["--quota-backend-bytes", str(4 << 20)])
+    monkeypatch.chdir(tmp_path)
+    with Client(member.client) as client:
+        old = client.put("/n/k", "good" * 50_000).header.revision
+        client.put("/n/k", "bad")
+        names = (f"/n/junk{number}" for number in itertools.count())
+        harness.eventually(lambda: not client.call("Put", key=next(names), value="x" * 300_000).ok
+                           and done(client.call("Alarm")).alarms, 60, "NOSPACE")
+        advice = undo(member, "/n/", "--to", old, "--yes", code=1).stderr
+        *steps, resumption = re.findall(r"(?m)^  \S+ ctl (.*?)(?: &&)?$", advice)
+        shutil.copy(resumption.split()[2], "copy.json")
+        for step in [*steps, f"{resumption} --yes"]:
+            harness.run([harness.OURS, "ctl", *step.split()], check=True)
+        assert state(client, "/n/") == {"/n/k": "good" * 50_000}
+    member.kill()
+    shutil.rmtree(member.data_dir)
+    member.start().wait_ready()
+    assert "formed again" in ctl(member, "undo", "--resume", "copy.json", "--yes", code=1).stderr
 
 
 def test_history_of_a_prefix(either):

@@ -1,5 +1,6 @@
 //  The parts of `history` and `undo` that need no cluster.
 
+import EtcdCommandLine
 import EtcdProto
 import RuntimeCore
 import TestSupport
@@ -34,6 +35,34 @@ struct UndoTests {
                 #"201-300 1 key changed: "beat""#, #"301 1 key changed: "beat""#,
             ])
         #expect(summary(Array(events.prefix(50))) { $0 }.count == 50)
+    }
+
+    @Test("the suggested undo begins with a burst, and ignores leases", arguments: [true, false])
+    func largestLoss(hasTimes: Bool) {
+        func deletion(_ key: String, at revision: Int64) -> Event {
+            Event(type: .delete, kv: KeyValue(key: Bytes(key), modRevision: revision))
+        }
+        let locks = (0..<9).map { "lock\($0)" }
+        var events = locks.map {
+            Event(kv: KeyValue(key: Bytes($0), modRevision: 2, version: 1, lease: 7))
+        }
+        events += [
+            deletion("a", at: 50), deletion("b", at: 51), put("other", at: 52),
+            deletion("c", at: 53),
+        ]
+        events += [deletion("d", at: 99)] + locks.map { deletion($0, at: 200) }
+        events += (300..<400).map { put("beat", at: $0) }
+        let times = events.map {
+            ($0.revision, RevisionTime(revision: $0.revision, time: $0.revision * 100))
+        }
+        let known = Dictionary(hasTimes ? times : []) { first, _ in first }
+        #expect(ChangeSummary.largestLoss(in: events, times: known) == 50)
+    }
+
+    @Test("keys in suggested commands keep their bytes")
+    func quoting() {
+        #expect(Bytes("it's").shellText == #"'it'\''s'"#)
+        #expect(Bytes([0x2F, 0xFF, 0x0A, 0x27]).shellText == #"$'/\xff\x0a\x27'"#)
     }
 
     @Test("a resumed undo spares what has changed or was deleted, but not what has expired")

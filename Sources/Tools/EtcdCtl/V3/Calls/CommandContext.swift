@@ -112,28 +112,6 @@ extension ClientSettings {
     var waiting: String { "waiting for \(endpoints.joined(separator: ", "))" }
 }
 
-extension ToolInvocation {
-    /// Returns a command to paste, which reaches the same cluster as this one. It has no password.
-    ///
-    /// - Parameter endpoints: those in use, for a command that takes only one.
-    func suggestion(_ words: String, among endpoints: [String] = []) -> String {
-        var line = [calledAs ?? program, words]
-        let single = endpoints.count > 1 ? endpoints[0] : nil
-        // A flag must not be given beside its variable.
-        if let single, !isGiven("endpoints") {
-            line.insert("ETCDCTL_ENDPOINTS=\(Bytes(single).shellText)", at: 0)
-        }
-        for name in ["endpoints", "discovery-srv", "cacert", "cert", "key", "user"].filter(isGiven)
-        {
-            var value = Secrets.hidden(in: text(name))
-            if name == "user" { value = String(text(name).prefix { $0 != ":" }) }
-            if name == "endpoints", let single { value = single }
-            line.append("--\(name) \(Bytes(value).shellText)")
-        }
-        return line.joined(separator: " ")
-    }
-}
-
 extension ToolError {
     /// The arguments are invalid.
     static func arguments(_ message: String) -> ToolError {

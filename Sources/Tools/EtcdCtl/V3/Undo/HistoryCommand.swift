@@ -39,7 +39,10 @@ enum HistoryCommand {
         if isSummary {
             let changes = ChangeSummary.all(of: history.events, times: times)
             try context.output.show(changes: changes, of: history)
-            suggestUndo(changes, after: history.compactRevision, invocation)
+            let undoable = history.events.filter { $0.revision > history.compactRevision }
+            if let revision = ChangeSummary.largestLoss(in: undoable, times: times) {
+                suggestUndo(of: revision, invocation)
+            }
         } else {
             try context.output.show(history: history, times: times)
         }
@@ -119,19 +122,16 @@ enum HistoryCommand {
         return history
     }
 
-    /// Shows the next command, with the change that is most likely a mistake as its example: the
-    /// largest one that has deleted or overwritten keys, and the last one among equals.
-    private static func suggestUndo(
-        _ changes: [ChangeSummary], after compacted: Int64, _ invocation: ToolInvocation
-    ) {
-        let candidates = changes.filter { $0.kind != .created && $0.first.revision > compacted }
-        let largest = candidates.reversed().max { $0.weight < $1.weight }
-        guard let revision = largest?.first.revision else { return }
-        let words =
-            ["prefix", "from-key"].filter(invocation.isOn).map { "--\($0)" }
-            + invocation.arguments.map { ArgumentText.bytes($0).shellText }
-        let command = invocation.suggestion(
-            "undo \(words.joined(separator: " ")) --to \(revision - 1) --keep-new")
+    /// Shows the next command, with the revision of what is most likely a mistake.
+    private static func suggestUndo(of revision: Int64, _ invocation: ToolInvocation) {
+        let flags = ["prefix", "from-key"].filter(invocation.isOn).map { " --\($0)" }.joined()
+        let keys = invocation.arguments.map { ArgumentText.bytes($0).shellText }.joined(
+            separator: " ")
+        let options = "--to \(revision - 1) --keep-new"
+        let command =
+            invocation.arguments.contains { $0.hasPrefix("-") }
+            ? invocation.suggestion("undo\(flags) \(options)") + " -- \(keys)"
+            : invocation.suggestion("undo\(flags) \(keys) \(options)")
         ToolOutput.writeError(
             "To undo revision \(revision), for example, and the later changes of these keys:\n"
                 + "  \(command)\n")

@@ -1,6 +1,7 @@
 //  Keys in a file: for `export` and `import`, and for an undo that may have to be resumed.
 
 import EtcdCommandLine
+import EtcdMembership
 import EtcdProto
 import Glibc
 import JSON
@@ -14,6 +15,7 @@ struct KeyFile: Sendable {
     struct Attempt: Sendable {
         /// In hexadecimal.
         let cluster: String
+        var history = HistoryID.unknown
         let range: KeyArguments
         let isV2: Bool
         var keepsNew = false
@@ -30,6 +32,7 @@ struct KeyFile: Sendable {
         var text = Array("{\"revision\":\(keys.revision),".utf8)
         if let attempt {
             text += "\"undo\":{\"cluster\":\"\(attempt.cluster)\",\"v2\":\(attempt.isV2),".utf8
+            text += "\"history\":\"\(attempt.history.text)\",".utf8
             text += Self.field("key", attempt.range.key) + ",".utf8
             text += Self.field("range_end", attempt.range.end)
             text += ",\"keep_new\":\(attempt.keepsNew),\"began\":\(attempt.start.revision)},".utf8
@@ -90,7 +93,8 @@ struct KeyFile: Sendable {
             let began = undo["began"]?.unsigned
         else { return }
         attempt = Attempt(
-            cluster: cluster, range: KeyArguments(key: key, end: end),
+            cluster: cluster, history: HistoryID(text: undo["history"]?.text ?? ""),
+            range: KeyArguments(key: key, end: end),
             isV2: undo["v2"]?.bool == true, keepsNew: undo["keep_new"]?.bool == true,
             start: UndoPlan.Start(revision: Int64(clamping: began), permanent: permanent))
     }

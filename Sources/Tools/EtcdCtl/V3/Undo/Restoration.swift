@@ -3,6 +3,7 @@
 import EtcdClient
 import EtcdCommandLine
 import EtcdConfig
+import EtcdMembership
 import EtcdProto
 import RuntimeCore
 import RuntimePosix
@@ -44,21 +45,32 @@ struct Restoration {
                     + "\(present.revision), as after a restore. Nothing was changed; `import` can "
                     + "write the old keys of the file.")
         }
+        if wanted.pairs.isEmpty, present.pairs.isEmpty {
+            throw ToolError(
+                "there is no such key, neither now nor in the old state. A prefix needs --prefix, "
+                    + "and v2 keys need --v2.")
+        }
         let plan = UndoPlan(old: wanted, present: present, start: start, keepsNew: keepsNew)
         plan.show(isWhole: invocation.isOn("dry-run"))
-        if plan.changes.contains(where: { $0.value == nil }) {
+        let deletions = plan.changes.filter { $0.value == nil }
+        let puts = plan.changes.filter { $0.value != nil }
+        if !deletions.isEmpty {
             ToolOutput.writeError(
                 "Keys that were created since are deleted, unless you give --keep-new.\n")
         }
         for key in plan.conflicts { Self.report(.conflict, of: key) }
-        let needed = Room.needed(for: plan.changes)
-        try await checkRoom(for: needed, present, saved: saved)
+        // With a reserve of a tenth. No quota refuses a deletion.
+        let needed = puts.reduce(0) { $0 + Room.size(of: $1.key, $1.value ?? .empty) } * 11 / 10
+        let freed = deletions.reduce(0) { $0 + Room.size(of: $1.key, $1.present?.value ?? .empty) }
+        // If the new keys are what takes the space, no compaction helps before their deletion.
+        if let lack = await shortage(of: needed, warns: true), lack.free + freed < needed {
+            // An automatic compaction is likely now.
+            if saved == nil, !invocation.isOn("dry-run") { saved = try? await save(present) }
+            throw ToolError("\(lack.text). Nothing was changed. " + (await wayToRoom(saved: saved)))
+        }
         if invocation.isOn("dry-run") { return }
         if !plan.changes.isEmpty {
-            if !invocation.isOn("yes") {
-                try Self.confirm()
-                try await checkRoom(for: needed, present, saved: saved)
-            }
+            if !invocation.isOn("yes") { try Self.confirm() }
             do throws(ToolError) {
                 if saved == nil { saved = try await save(present) }
             } catch {
@@ -68,7 +80,7 @@ struct Restoration {
                 ToolOutput.writeError("If this is interrupted, repeat it with --resume \(saved)\n")
             }
         }
-        let outcomes = try await write(plan.changes, at: present.revision, saved: saved)
+        let outcomes = try await write(deletions, then: puts, needing: needed, saved: saved)
         try await check(plan, outcomes, saved: saved)
         if let saved { try? PosixFileSystem().remove(saved) }
     }
@@ -83,26 +95,28 @@ struct Restoration {
         }
     }
 
-    /// Saves the old keys before it throws, because an automatic compaction is then likely.
-    private func checkRoom(for needed: Int, _ present: KeySet, saved: String?)
-        async throws(ToolError)
-    {
-        guard needed > 0 else { return }
-        guard let room = await keys.room() else {
-            if needed <= Self.smallBytes { return }
-            return ToolOutput.writeError(
-                "Warning: no member tells a quota, and this needs \(SizeText.text(needed)).\n"
-            )
+    /// Returns the free space of the member that has the least, if that is less than `needed`.
+    ///
+    /// - Parameter warns: whether to name the members that cannot be asked.
+    private func shortage(of needed: Int, warns: Bool = false) async -> (free: Int, text: String)? {
+        guard needed > 0, let context = keys.v3 else { return nil }
+        let room = await Room(context)
+        if warns, needed > Self.smallBytes, !room.unknown.isEmpty {
+            ToolOutput.writeError(
+                "Warning: the changes need up to \(SizeText.text(needed)), and the quota of "
+                    + "\(room.unknown.joined(separator: ", ")) could not be read.\n")
         }
-        if needed <= room.free { return }
-        var path = saved
-        if path == nil, !invocation.isOn("dry-run") { path = try? await save(present) }
-        let sizes = [needed, room.free, room.quota].map { SizeText.text($0) }
-        throw ToolError(
-            "the changes need up to \(sizes[0]), but \(room.endpoint) has only \(sizes[1]) left of "
-                + "its quota of \(sizes[2]), beyond which all writes of the cluster fail. Nothing "
-                + "was changed. "
-                + wayToRoom(at: present.revision, shrinks: room.shrinks, saved: path))
+        // etcd does not count v2 keys.
+        let limited = room.members.filter { $0.quota > 0 && !($0.runsEtcd && keys is V2UndoKeys) }
+        guard let member = limited.min(by: { $0.free < $1.free }) else { return nil }
+        if room.alarms.contains(.nospace) { return (0, "the alarm NOSPACE allows no writes") }
+        if needed <= member.free { return nil }
+        let sizes = [needed, member.free, member.quota].map { SizeText.text($0) }
+        return (
+            member.free,
+            "the changes need up to \(sizes[0]), but \(member.endpoint) has only \(sizes[1]) left "
+                + "of its quota of \(sizes[2]), beyond which all writes of the cluster fail"
+        )
     }
 
     /// Returns the path of the file for `--resume`; `nil` if the purpose needs none.
@@ -110,7 +124,8 @@ struct Restoration {
         guard case .undo(let range, let isV2) = purpose else { return nil }
         let permanent = Set(present.pairs.values.filter { $0.lease == 0 }.map(\.key))
         let attempt = KeyFile.Attempt(
-            cluster: try await keys.clusterID(), range: range, isV2: isV2, keepsNew: keepsNew,
+            cluster: try await keys.clusterID(), history: await keys.v3?.historyID() ?? .unknown,
+            range: range, isV2: isV2, keepsNew: keepsNew,
             start: UndoPlan.Start(revision: present.revision, permanent: permanent))
         do throws(FileError) {
             return try KeyFile(keys: wanted, attempt: attempt).save(for: attempt.cluster)
@@ -122,53 +137,71 @@ struct Restoration {
     }
 
     /// Returns the steps that free space without losing the old keys.
-    private func wayToRoom(at revision: Int64, shrinks: Bool, saved: String?) -> String {
+    private func wayToRoom(saved: String?) async -> String {
+        let resumption = saved.map { "undo --resume \(Bytes($0).shellText)" }
+        let advice =
+            (saved.map { "The old keys are safe in \($0). " } ?? "") + "Raise --quota-backend-bytes"
+        guard let context = keys.v3, case let commands = await Room(context).remedies,
+            !commands.isEmpty
+        else {
+            return advice + ", or delete other keys and compact; there is no history to drop. Then "
+                + (resumption.map { "run:\n  " + invocation.suggestion($0) }
+                    ?? "repeat this command.")
+        }
         // `snapshot save` replaces a file, and so must not get the name of an earlier advice.
         let file = "history-\(CivilDate(SystemClock().now().wall).unixSeconds).db"
-        var next = "Then repeat this command"
-        var commands =
-            ["compaction --physical \(revision)"]
-            + (shrinks ? [] : ["defrag --cluster", "alarm disarm"])
-        if let saved {
-            commands.append("undo --resume \(Bytes(saved).shellText)")
-        } else if case .undo = purpose, !invocation.isGiven("from-backup") {
+        let lines =
+            [
+                invocation.suggestion(
+                    "snapshot save \(file)", among: context.settings.client.endpoints)
+            ]
+            + (commands + [resumption].compactMap(\.self)).map { invocation.suggestion($0) }
+        var next = "\nThen repeat this command"
+        if case .undo = purpose, !invocation.isGiven("from-backup") {
             next += " with --from-backup \(file) --to \(wanted.revision)"
         }
-        let snapshot = invocation.suggestion(
-            "snapshot save \(file)", among: keys.settings.client.endpoints)
-        return (saved.map { "The old keys are safe in \($0). " } ?? "")
-            + "Raise --quota-backend-bytes, or save the history and then drop it:\n  "
-            + ([snapshot] + commands.map { invocation.suggestion($0) }).joined(separator: " &&\n  ")
-            + (saved == nil ? "\n\(next)." : "")
+        return advice
+            + ". Or, if old versions take the space, save the history and then drop it:\n  "
+            + lines.joined(separator: " &&\n  ") + (saved == nil ? next + "." : "")
     }
 
     // MARK: The writes
 
-    private func write(_ changes: [UndoChange], at revision: Int64, saved: String?)
-        async throws(ToolError) -> [Bytes: UndoOutcome]
-    {
+    /// In a full database, the deletions get transactions of their own, because only they work.
+    private func write(
+        _ deletions: [UndoChange], then puts: [UndoChange], needing needed: Int, saved: String?
+    ) async throws(ToolError) -> [Bytes: UndoOutcome] {
         var outcomes: [Bytes: UndoOutcome] = [:]
-        let progress = ProgressLine("writing", of: changes.count, unit: "keys")
+        let total = deletions.count + puts.count
+        let progress = ProgressLine("writing", of: total, unit: "keys")
         defer { progress.finish() }
+        func note(_ change: UndoChange, _ outcome: UndoOutcome) {
+            outcomes[change.key] = outcome
+            Self.report(outcome, of: change.key)
+            progress.advance(to: outcomes.count, of: total)
+        }
+        var isFull = false
         do throws(ToolError) {
-            try await keys.write(changes) { change, outcome in
-                outcomes[change.key] = outcome
-                Self.report(outcome, of: change.key)
-                progress.advance(to: outcomes.count, of: changes.count)
+            var rest = deletions + puts
+            // The question may have been open for long.
+            if await shortage(of: needed) != nil {
+                try await keys.write(deletions, ended: note)
+                rest = puts
+                if let lack = await shortage(of: needed) {
+                    isFull = true
+                    throw ToolError(lack.text)
+                }
             }
+            try await keys.write(rest, ended: note)
             return outcomes
         } catch {
             let written = outcomes.values.count { $0 == .restored }
-            var next =
-                "To continue, repeat the command" + (saved.map { " with --resume \($0)" } ?? "")
-            if error.message.hasSuffix("database space exceeded") {
-                let shrinks = await keys.room()?.shrinks ?? false
-                next = wayToRoom(at: revision, shrinks: shrinks, saved: saved)
-            }
+            let next =
+                isFull || error.message.contains("database space exceeded")
+                ? await wayToRoom(saved: saved)
+                : "To continue, repeat the command" + (saved.map { " with --resume \($0)" } ?? "")
             throw ToolError(
-                "\(error.message); at least \(written) of \(changes.count) keys are \(done). "
-                    + next
-            )
+                "\(error.message); at least \(written) of \(total) keys are \(done). " + next)
         }
     }
 

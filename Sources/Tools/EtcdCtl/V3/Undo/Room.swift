@@ -7,8 +7,23 @@ import EtcdProto
 import NIOCore
 import RuntimeCore
 
-/// The space in the database of one member, in bytes.
+/// The space in the databases of a cluster, in bytes.
 struct Room: Sendable {
+    struct Member: Sendable {
+        let id: UInt64
+        let endpoint: String
+        /// What counts against the quota: the pages in use, or with etcd the whole file.
+        let used: Int
+        /// Not positive if there is none.
+        let quota: Int
+        var runsEtcd = true
+        let revision: Int
+        /// The revision of the last compaction, if it is known.
+        var compacted = 0
+
+        var free: Int { max(0, quota - used) }
+    }
+
     /// A member that is down must not delay the command for long.
     private static let timeout = TimeAmount.seconds(2)
     private static let pageBytes = 4_096
@@ -17,64 +32,87 @@ struct Room: Sendable {
     /// What a record needs beside its key and value.
     private static let recordOverhead = 64
 
-    let endpoint: String
-    /// What counts against the quota: the pages in use, or with etcd the whole file.
-    let used: Int
-    let quota: Int
-    /// Whether a compaction frees space without a defragmentation.
-    let shrinks: Bool
+    private(set) var members: [Member] = []
+    /// The names of the members that have not told their quota.
+    private(set) var unknown: [String] = []
+    private(set) var alarms: Set<AlarmType> = []
 
-    var free: Int { max(0, quota - used) }
-
-    /// Returns by how much the changes may enlarge a database, with a reserve of a tenth. No
-    /// quota refuses a deletion.
-    static func needed(for changes: [UndoChange]) -> Int {
-        let bytes = changes.reduce(0) { sum, change in
-            guard let value = change.value else { return sum }
-            let record = change.key.count + value.count + recordOverhead
-            // A leaf has at least two records, in whole pages.
-            let records = max(2, filledBytes / record)
-            return sum + (records * record + pageBytes - 1) / pageBytes * pageBytes / records
-        }
-        return bytes + bytes / 10
+    /// Returns about how much space a key takes.
+    static func size(of key: Bytes, _ value: Bytes) -> Int {
+        let record = key.count + value.count + recordOverhead
+        // A leaf has at least two records, in whole pages.
+        let records = max(2, filledBytes / record)
+        return (records * record + pageBytes - 1) / pageBytes * pageBytes / records
     }
 
-    /// Returns the members that tell their quota, and have one.
-    static func all(_ context: CommandContext) async -> [Room] {
+    /// Asks the endpoints, and the members at their advertised URLs.
+    init(_ context: CommandContext) async {
         let client = context.settings.client
-        guard let pages = try? ClientPages(client, timeout: timeout) else { return [] }
-        defer { pages.close() }
-        let list = try? await context.cluster.call(MemberListRequest(), until: .now() + timeout)
-        let listed = (list?.members ?? []).compactMap { $0.clientURLs.first(where: client.permits) }
-        let endpoints = Set((client.endpoints + listed).map(client.origin))
-        var all = await withTaskGroup(of: Room?.self) { group in
-            for endpoint in endpoints { group.addTask { await read(at: endpoint, pages) } }
-            return await group.reduce(into: [Room]()) { if let room = $1 { $0.append(room) } }
+        let list = try? await context.cluster.call(
+            MemberListRequest(), until: .now() + Self.timeout)
+        let listed = (list?.members ?? []).filter { $0.id != 0 && !$0.clientURLs.isEmpty }
+        let urls = listed.compactMap { $0.clientURLs.first(where: client.permits) }
+        if let pages = try? ClientPages(client, timeout: Self.timeout) {
+            members = await withTaskGroup(of: Member?.self) { group in
+                for endpoint in Set((client.endpoints + urls).map(client.origin)) {
+                    group.addTask { await Self.member(at: endpoint, pages) }
+                }
+                return await group.reduce(into: []) { if let member = $1 { $0.append(member) } }
+            }
+            pages.close()
         }
         // The port may serve only gRPC.
-        if all.isEmpty,
-            let status = try? await context.cluster.call(StatusRequest(), until: .now() + timeout)
+        if members.isEmpty,
+            let status = try? await context.cluster.call(
+                StatusRequest(), until: .now() + Self.timeout),
+            status.dbSizeQuota != 0
         {
-            all.append(
-                Room(
-                    endpoint: "a member", used: Int(status.dbSize), quota: Int(status.dbSizeQuota),
-                    shrinks: false))
+            members.append(
+                Member(
+                    id: status.header?.memberID ?? 0, endpoint: "a member",
+                    used: Int(status.dbSize),
+                    quota: Int(status.dbSizeQuota), revision: Int(status.header?.revision ?? 0)))
         }
-        return all.filter { $0.quota > 0 }
+        let raised = try? await context.cluster.call(AlarmRequest(), until: .now() + Self.timeout)
+        alarms = Set(raised?.alarms.map(\.alarm) ?? [])
+        unknown = listed.filter { each in !members.contains { $0.id == each.id } }.map(\.name)
+        if members.isEmpty, unknown.isEmpty { unknown = ["the members"] }
+    }
+
+    /// The commands that free the space of old versions; none if there are no such versions.
+    var remedies: [String] {
+        let revision = members.map(\.revision).max() ?? 0
+        var commands: [String] = []
+        if revision > members.map(\.compacted).max() ?? 0 {
+            commands.append("compaction --physical \(revision)")
+        }
+        if members.contains(where: \.runsEtcd) { commands.append("defrag --cluster") }
+        // That command would also end the alarm CORRUPT.
+        if alarms == [.nospace] { commands.append("alarm disarm") }
+        return commands
     }
 
     /// Unlike the call Status, the metrics need no permission, and have the quota before etcd 3.6.
-    private static func read(at endpoint: String, _ pages: ClientPages) async -> Room? {
+    private static func member(at endpoint: String, _ pages: ClientPages) async -> Member? {
         guard let page = await pages.get("/metrics", at: endpoint) else { return nil }
         let lines = String(buffer: page.body).split(separator: "\n")
-        func value(_ name: String) -> Int? {
-            let text = lines.first { $0.hasPrefix(name + " ") }?.dropFirst(name.count + 1)
-            return text.flatMap { Double($0) }.flatMap { Int(exactly: $0) }
+        func rest(after start: String) -> Substring? {
+            lines.first { $0.hasPrefix(start) }?.dropFirst(start.count)
         }
-        let shrinks = lines.contains { $0.hasPrefix("etcd_swift_version") }
-        guard let quota = value("etcd_server_quota_backend_bytes"),
-            let used = value("etcd_mvcc_db_total_size_in_\(shrinks ? "use_in_" : "")bytes")
+        func value(_ name: String) -> Int? {
+            rest(after: name + " ").flatMap { Double($0) }.flatMap { Int(exactly: $0) }
+        }
+        let runsEtcd = rest(after: "etcd_swift_version") == nil
+        // A proxy has some of these metrics, but no id.
+        guard let label = rest(after: "etcd_server_id{server_id=\""),
+            let id = UInt64(label.prefix { $0 != "\"" }, radix: 16),
+            let quota = value("etcd_server_quota_backend_bytes"),
+            let used = value("etcd_mvcc_db_total_size_in_\(runsEtcd ? "" : "use_in_")bytes")
         else { return nil }
-        return Room(endpoint: endpoint, used: used, quota: quota, shrinks: shrinks)
+        return Member(
+            id: id, endpoint: endpoint, used: max(0, used), quota: max(0, quota),
+            runsEtcd: runsEtcd,
+            revision: value("etcd_debugging_mvcc_current_revision") ?? 0,
+            compacted: value("etcd_debugging_mvcc_compact_revision") ?? 0)
     }
 }

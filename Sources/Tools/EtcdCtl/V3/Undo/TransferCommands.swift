@@ -55,10 +55,9 @@ private struct ImportedKeys: UndoKeys {
 
     init(_ all: V3UndoKeys) { self.all = all }
 
-    var settings: CommandSettings { all.settings }
+    var v3: CommandContext? { all.context }
 
     func clusterID() async throws(ToolError) -> String { try await all.clusterID() }
-    func room() async -> Room? { await all.room() }
 
     func write(_ changes: [UndoChange], ended: (UndoChange, UndoOutcome) -> Void)
         async throws(ToolError)
@@ -78,7 +77,7 @@ private struct ImportedKeys: UndoKeys {
             }
             do throws(GRPCStatus) {
                 let response = try await all.context.cluster.call(
-                    request, until: settings.newDeadline, isIdempotent: true)
+                    request, until: all.context.settings.newDeadline, isIdempotent: true)
                 for case .range(let range)? in response.responses.map(\.response) {
                     for pair in range.kvs { found.pairs[pair.key] = pair }
                 }

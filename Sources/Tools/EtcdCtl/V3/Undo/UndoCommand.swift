@@ -2,6 +2,7 @@
 
 import EtcdCommandLine
 import EtcdConfig
+import EtcdMembership
 import EtcdProto
 import RuntimeCore
 import RuntimePosix
@@ -47,9 +48,6 @@ enum UndoCommand {
         let old = try await keys.old(point)
         let known = await context.times(of: [old.revision]).first
         ToolOutput.write("Back to \(known?.text ?? ""):\n")
-        if range.end.isEmpty, old.pairs.isEmpty {
-            ToolOutput.writeError("The key did not exist then. For a prefix, give --prefix.\n")
-        }
         return Restoration(
             keys: keys, wanted: old, purpose: .undo(range, isV2: false),
             keepsNew: invocation.isOn("keep-new"), invocation: invocation)
@@ -67,7 +65,9 @@ enum UndoCommand {
     private static func keys(_ range: KeyArguments, isV2: Bool, _ invocation: ToolInvocation)
         async throws(ToolError) -> any UndoKeys
     {
-        if isV2 { return try V2UndoKeys(try await CommandSettings(invocation), path: range.key) }
+        if isV2 {
+            return try await V2UndoKeys(try await CommandSettings(invocation), path: range.key)
+        }
         return V3UndoKeys(try await CommandContext(invocation), range)
     }
 
@@ -92,6 +92,12 @@ enum UndoCommand {
         let cluster = try await keys.clusterID()
         guard cluster == attempt.cluster else {
             throw ToolError("\(path) is for cluster \(attempt.cluster), but this is \(cluster)")
+        }
+        // Revisions of another history do not show what has changed since the first attempt.
+        if await keys.v3?.historyID().differs(from: attempt.history) == true {
+            throw ToolError(
+                "the cluster has been restored or formed again since this undo began. Nothing was "
+                    + "changed; `import` can write the old keys of the file.")
         }
         ToolOutput.write("Back to the keys in \(path):\n")
         return Restoration(
@@ -127,9 +133,7 @@ enum UndoCommand {
         if let keys = keys as? V2UndoKeys {
             old = keys.select(backup.pairs)
             ToolOutput.write("Back to the v2 keys of \(backup.file):\n")
-            // The v3 API may have other users.
-            let context = try? await CommandContext(keys.settings)
-            doubt = await context?.difference(from: backup.origin)
+            doubt = await keys.v3?.difference(from: backup.origin)
         } else {
             for pair in backup.pairs { old.pairs[pair.key] = pair }
             ToolOutput.write("Back to revision \(backup.revision) of \(backup.file):\n")

@@ -20,16 +20,14 @@ enum UndoOutcome: Sendable, Equatable {
 
 /// Some keys of a cluster.
 protocol UndoKeys: Sendable {
-    var settings: CommandSettings { get }
+    /// For questions about the cluster; `nil` if the user of v2 keys cannot log in to the v3 API.
+    var v3: CommandContext? { get }
 
     /// Returns the id of the cluster, in hexadecimal.
     func clusterID() async throws(ToolError) -> String
 
     /// Returns the present keys.
     func present(comparedWith old: KeySet) async throws(ToolError) -> KeySet
-
-    /// Returns the member with the least free space; `nil` if no quota is known to apply.
-    func room() async -> Room?
 
     /// Makes each change unless its key has changed since it was read.
     ///
@@ -51,7 +49,7 @@ struct V3UndoKeys: UndoKeys {
         range = RangeRequest(key: keys.key, rangeEnd: keys.end)
     }
 
-    var settings: CommandSettings { context.settings }
+    var v3: CommandContext? { context }
 
     // MARK: Reading
 
@@ -64,8 +62,6 @@ struct V3UndoKeys: UndoKeys {
             throw ToolError(error)
         }
     }
-
-    func room() async -> Room? { await Room.all(context).min { $0.free < $1.free } }
 
     /// Returns the keys as of a point in the past.
     ///

@@ -26,13 +26,13 @@ struct V2UndoKeys: UndoKeys {
         var isDenied: Bool { errorCode == V2UndoKeys.unauthorized }
     }
 
-    let settings: CommandSettings
+    let v3: CommandContext?
     private let cluster: V2Cluster
     /// Without a slash at its end, so the root is empty.
     private let path: [UInt8]
 
-    init(_ settings: CommandSettings, path: Bytes) throws(ToolError) {
-        self.settings = settings
+    init(_ settings: CommandSettings, path: Bytes) async throws(ToolError) {
+        v3 = try? await CommandContext(settings)
         cluster = try V2Cluster(v3: settings)
         self.path = path.array.split(separator: Self.slash).flatMap { [Self.slash] + Array($0) }
     }
@@ -79,14 +79,6 @@ struct V2UndoKeys: UndoKeys {
         var keys = select(pairs)
         keys.revision = index
         return keys
-    }
-
-    /// etcd does not count v2 keys against its quota.
-    func room() async -> Room? {
-        // The v3 API may have other users.
-        guard let context = try? await CommandContext(settings) else { return nil }
-        defer { context.cluster.close() }
-        return await Room.all(context).filter(\.shrinks).min { $0.free < $1.free }
     }
 
     /// Appends a key, or a directory with all that it contains. Returns the index of the store.

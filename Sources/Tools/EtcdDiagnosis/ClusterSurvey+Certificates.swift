@@ -1,0 +1,72 @@
+//  Measures the certificates of a running cluster, and who can use its peer ports.
+
+import EtcdClient
+import EtcdConfig
+import EtcdHTTPClient
+import EtcdTLS
+import NIOCore
+
+extension ClusterSurvey {
+    /// Returns the certificates that clients and members are shown, and those in the files of this
+    /// client.
+    func certificates(
+        _ members: [Measurements.Member]
+    ) async -> [Measurements.Certificate] {
+        let urls = members.flatMap { $0.clientURLs + $0.peerURLs }
+        let origins = Set(urls + settings.endpoints.map { settings.origin($0) }).filter {
+            $0.hasPrefix("https://") || $0.hasPrefix("unixs://")
+        }.sorted()
+        let presented = await concurrently(origins) { origin in
+            let found = try? await CertificateSummary.presented(
+                by: origin, settings.tls, timeout: timeout, on: loop
+            ).get()
+            return (found ?? []).map { Measurements.Certificate(place: origin, summary: $0) }
+        }
+        return presented.flatMap(\.self)
+            + Measurements.Certificate.inFiles([
+                settings.tls.clientCertificateFile, settings.tls.trustedCAFile,
+            ])
+    }
+
+    /// Tries the peer ports as a client would: with the certificate of this command, and without
+    /// any. Loopback addresses may be open, because the machine is trusted.
+    func peerPortAccess(_ found: Measurements) async -> [String] {
+        let hasCertificate = !settings.tls.clientCertificateFile.isEmpty
+        let hasUsers =
+            !settings.token.isEmpty || found.gaps.contains { $0.next == Self.loginCommand }
+        guard hasCertificate || hasUsers else { return [] }
+        let ports = found.responding.flatMap { member in
+            member.peerURLs.compactMap { try? ConfigURL($0) }.filter { !$0.scheme.isUnix }
+                .map { (url: $0, client: settings.origin(member.endpoint)) }
+        }
+        return await concurrently(ports) { port -> String? in
+            let url = port.url
+            guard url.scheme.isSecure || !url.hostIsLoopback,
+                await serves(url.text, showingCertificate: true)
+            else { return nil }
+            if hasCertificate, await !serves(url.text, showingCertificate: false) {
+                return "\(url) accepts the client certificate \(settings.tls.clientCertificateFile)"
+            }
+            if url.hostIsLoopback { return nil }
+            if !hasUsers, await serves(port.client, showingCertificate: false) { return nil }
+            return "\(url) needs no certificate, while clients need "
+                + (hasUsers ? "a user" : "one")
+        }.compactMap(\.self)
+    }
+
+    /// Whether the server responds to `/version`. Its own certificate is not verified, because the
+    /// authority of members is unknown to clients.
+    private func serves(_ origin: String, showingCertificate: Bool) async -> Bool {
+        var options = showingCertificate ? settings.tls : TLSOptions()
+        options.dials = true
+        options.trustsAnyServer = true
+        guard let tls = try? TLSContext(options) else { return false }
+        let client = HTTPClient(loops: loop, tls: tls)
+        defer { client.shutdown() }
+        let response = try? await client.execute(
+            HTTPClientRequest(origin: origin, target: "/version"), on: loop, timeout: timeout,
+            maximumBody: 64 << 10
+        ).get()
+        return response?.status == 200
+    }
+}
