@@ -192,11 +192,12 @@ def test_certificate_while_users_are_added(tmp_path, closing):
 
 
 def test_renewals_through_the_proxy_of_etcd(start, closing, reference):
-    """It cancels a renewal whose request stream has ended."""
+    """It cancels a renewal whose request stream has ended. On a busy machine it may count a request
+    only after its response, and then responds with its next renewal, after a third of the TTL."""
     member = start()
     proxy = closing(Proxy(REFERENCE, [member.client])).start()
-    lease = closing(Client(member.client)).grant(600).ID
-    for words in (["lease", "keep-alive", "--once", f"{lease:x}"], ["lock", "name", "true"]):
+    lease = closing(Client(member.client)).grant(30).ID
+    for words in (["lease", "keep-alive", "--once", "--command-timeout=25s", f"{lease:x}"], ["lock", "name", "true"]):
         command = closing(Command(OURS, [proxy.client], *words))
         assert command.wait() == 0, command
 

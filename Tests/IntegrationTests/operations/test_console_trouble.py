@@ -149,7 +149,7 @@ def test_certificates_of_the_manual(closing, tmp_path):
         if not shutil.which(program):
             pytest.skip(f"needs {program}")
     application = commands("tls.md", "name=app")
-    script = (commands("tls.md", "-days 3650") + commands("tls.md", "subjectAltName")
+    script = (commands("tls.md", "-days 3650") + commands("tls.md", "subjectAltName=")
               + application.replace("name=app", "name=root") + application.replace("name=app", "name=browser")
               + commands("console.md", ".p12"))
     done = harness.run(["bash", "-ec", script], environment={"HOME": str(tmp_path)}, data="")

@@ -52,7 +52,7 @@ def test_every_block_is_known():
     assert not re.search(r"(?m)^(```|    \S)", BLOCK.sub("", README)), "a block without a name"
     assert set(machine.EXAMPLES) == {"application", "diagnose", "docker", "monitor", "revoke", "users",
                                      # test_undo.py runs these.
-                                     "mistake", "history", "undo", "undo-backup"}
+                                     "mistake", "history-prefix", "history", "undo", "undo-backup", "export"}
 
 
 def test_blocks_that_run_elsewhere():
