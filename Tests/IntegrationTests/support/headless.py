@@ -151,7 +151,16 @@ class Page:
         """Until an expression is true. It may fail while the page is incomplete."""
         deadline = time.monotonic() + seconds
         script = f"(() => {{ try {{ return Boolean({condition}) }} catch {{ return false }} }})()"
-        while not self.evaluate(script):
+
+        def holds():
+            try:
+                return self.evaluate(script)
+            except AssertionError as failure:
+                # A navigation ends the evaluation in the previous document.
+                if not any(text in str(failure) for text in ("target navigated", "context was destroyed")):
+                    raise
+                return False
+        while not holds():
             assert time.monotonic() < deadline, (
                 f"{condition}: not within {seconds} s\n{self.evaluate('document.body?.innerText')}\n"
                 f"{self.problems}")
