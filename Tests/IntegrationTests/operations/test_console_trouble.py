@@ -100,6 +100,9 @@ def test_leases_and_open_keys(visit, member):
     for page in pages:
         page.wait(r"/\d min/.test(document.body.innerText)")
         # For the page, this is a lease that has been renewed all the time.
+        page.evaluate(r"""for (const each of document.querySelectorAll('dd, span')) {
+            if (/\d min/.test(each.textContent)) each.textContent = 'to be read again';
+        }""")
         page.skip(700)
         page.wait(r"/\d min/.test(document.body.innerText) && !document.querySelector('.old')")
         assert "expired" not in page.text() and "Read at" in page.text()

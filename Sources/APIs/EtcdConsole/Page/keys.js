@@ -180,8 +180,9 @@ export function browser(name, store, isWritable) {
         try {
             const now = await store.get(key, 0, true);
             if (own !== opened) return;
-            tell(now?.revision === own.record?.revision ? '' : now ? t('There is a newer value.') : t('The key has been deleted.'));
-            await showTimeLeft(now);
+            const isSame = now?.revision === own.record?.revision;
+            tell(isSame ? '' : now ? t('There is a newer value.') : t('The key has been deleted.'));
+            await showTimeLeft(isSame && now ? { ...now, lease: own.record.lease } : now);
         } catch (failure) {
             if (own !== opened) return;
             tell(t('This may be out of date: {0}', failure.message));

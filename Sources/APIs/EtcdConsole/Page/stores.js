@@ -113,7 +113,10 @@ export const v3 = {
         }
     },
 
-    /** Undefined if the key does not exist, or did not at that revision. */
+    /**
+     * Undefined if the key does not exist, or did not at that revision. With `omitsValue`, a member of
+     * version 3.7 also omits the lease.
+     */
     async get(key, revision = 0, omitsValue = false) {
         const { kvs = [] } = await call('kv/range', { key: btoa(key), revision: String(revision), keys_only: omitsValue });
         return record(kvs[0]);
