@@ -70,7 +70,8 @@ package final class RequestHandler: Sendable {
             return "the \(damage.part.rawValue) is damaged"
         }
         if health.contains(.full) { return "the disk is full" }
-        guard health.contains(.stalled) else { return nil }
+        // The time since the last tick does not count: the process may just have been paused.
+        guard status.waitedMilliseconds > requestTimeoutMilliseconds else { return nil }
         return "the member has stalled, probably because its disk does not respond"
     }
 }

@@ -22,6 +22,7 @@ package final class ReplicaStatus: Sendable {
     private let undisputedValue = Atomic<Bool>(false)
     private let leadsUntilValue = Atomic<UInt64>(0)
     private let lastProgressValue = Atomic<UInt64>(0)
+    private let waitedValue = Atomic<UInt64>(0)
     private let applyStalledValue = Atomic<Bool>(false)
     private let slowDiskValue = Atomic<UInt64>(0)
     private let healthValue = Atomic<UInt8>(0)
@@ -68,6 +69,10 @@ package final class ReplicaStatus: Sendable {
         let value = lastProgressValue.load(ordering: .relaxed)
         return value == 0 ? nil : Instant(nanoseconds: value)
     }
+
+    /// For how long the log role or the apply role had kept work waiting at the last tick, without
+    /// a pause of the whole process.
+    package var waitedMilliseconds: UInt64 { waitedValue.load(ordering: .relaxed) }
 
     /// Returns the faults of this member.
     ///
@@ -194,6 +199,10 @@ package final class ReplicaStatus: Sendable {
 
     func publishProgress(at instant: Instant) {
         lastProgressValue.store(instant.nanoseconds, ordering: .relaxed)
+    }
+
+    func publish(waitedMilliseconds: UInt64) {
+        waitedValue.store(waitedMilliseconds, ordering: .relaxed)
     }
 
     /// For the faults that only the consensus role knows.

@@ -31,10 +31,17 @@ struct RequestHandlerTests {
     func stalled() {
         let fixture = ReplicaFixture()
         #expect(fixture.handler.writeFault == nil)
-        fixture.replica.status.publishProgress(at: RequestHandlerTests.short)
+        fixture.replica.status.publish(waitedMilliseconds: 1_000)
         #expect(fixture.handler.writeFault == nil)
-        fixture.replica.status.publishProgress(at: RequestHandlerTests.long)
+        fixture.replica.status.publish(waitedMilliseconds: 60_000)
         #expect(fixture.handler.writeFault?.contains("stalled") == true)
+    }
+
+    @Test("a member that has not ticked since a pause does not blame its disk")
+    func paused() {
+        let fixture = ReplicaFixture()
+        fixture.replica.status.publishProgress(at: RequestHandlerTests.long)
+        #expect(fixture.handler.writeFault == nil)
     }
 
     @Test("a backlog stops new watch streams, but no reads")

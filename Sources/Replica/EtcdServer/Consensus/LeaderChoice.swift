@@ -164,6 +164,7 @@ struct LeaderChoice {
             writes: writes)
         // A full disk is reported by itself, and a restart would not help.
         status.publishProgress(at: isLogFull ? now : progressAt)
+        status.publish(waitedMilliseconds: isLogFull ? 0 : stalls.waitedMilliseconds)
         let endsPeriod = now >= periodEnd
         if endsPeriod { endPeriod(now) }
         defer {

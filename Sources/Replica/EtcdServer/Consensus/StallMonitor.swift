@@ -32,6 +32,11 @@ struct StallMonitor {
     private var waitedForLogAt = Instant(nanoseconds: 0)
     /// Until when an expensive entry explains delays.
     private var excusedUntil = Instant(nanoseconds: 0)
+    /// The last tick that came after a long pause of the whole process or its machine.
+    private var resumedAt = Instant(nanoseconds: 0)
+    /// For how long either role had kept work waiting at the last tick. A pause of the process does
+    /// not count, because it is no evidence against the disk.
+    private(set) var waitedMilliseconds: UInt64 = 0
 
     init(electionMilliseconds: UInt64) { self.electionMilliseconds = electionMilliseconds }
 
@@ -53,6 +58,9 @@ struct StallMonitor {
         if writes.lazy.compactMap(\.firstIndex).first ?? LogIndex(.max) <= index.next {
             waitedForLogAt = now
         }
+        if let lastTick, now > lastTick.at.advanced(byMilliseconds: requestMilliseconds / 2) {
+            resumedAt = now
+        }
         noteWork(applyNanoseconds, now)
         if !leads || slowerThanQuorum?.number ?? 0 < writes.first?.number ?? .max {
             slowerThanQuorum = nil
@@ -63,7 +71,9 @@ struct StallMonitor {
                     && write.lastIndex.map { $0 <= raft.commit } ?? false
             }.map { ($0.number, now) }
         }
-        return min(applied?.since ?? now, writes.first?.since ?? now)
+        let progressAt = min(applied?.since ?? now, writes.first?.since ?? now)
+        waitedMilliseconds = now.nanoseconds(since: max(progressAt, resumedAt)) / 1_000_000
+        return progressAt
     }
 
     private mutating func noteWork(_ nanoseconds: UInt64, _ now: Instant) {

@@ -109,8 +109,8 @@ final class ConsensusBench {
     }
 
     @discardableResult
-    func tick() -> [ConsensusOutput] {
-        now = now.advanced(byMilliseconds: 100)
+    func tick(afterMilliseconds delay: UInt64 = 100) -> [ConsensusOutput] {
+        now = now.advanced(byMilliseconds: delay)
         if isWorking { surroundings.applyNanoseconds.add(50_000_000, ordering: .relaxed) }
         return settle([])
     }

@@ -52,6 +52,19 @@ struct StallTests {
         #expect(bench.status.lastProgressAt == start)
     }
 
+    @Test("a pause of the process is not counted as a wait for the disk")
+    func pause() {
+        bench.lead()
+        bench.isWriting = false
+        bench.settle([.propose(ConsensusBench.proposal())])
+        for _ in 0..<3 { bench.tick() }
+        #expect(bench.status.waitedMilliseconds == 300)
+        bench.tick(afterMilliseconds: 20_000)
+        #expect(bench.status.waitedMilliseconds == 0)
+        for _ in 0..<80 { bench.tick() }
+        #expect(bench.status.waitedMilliseconds == 8_000)
+    }
+
     @Test("a leader stays if the disks of the others are slow as well", arguments: [6, 12, 50])
     func allDisksSlow(ticks: Int) {
         bench.lead()
