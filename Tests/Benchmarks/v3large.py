@@ -8,7 +8,7 @@ import tempfile
 import time
 
 import v3load
-from v3load import Client, harness
+from v3load import Client, call, harness
 
 KEYS = int(os.environ.get("BENCH_KEYS", "1000000"))
 VALUE_BYTES, WRITES_PER_SECOND = 256, 1000
@@ -25,13 +25,6 @@ def step(name, member, written=None):
     print(f"  {name:<24} {time.monotonic() - begin:8.2f} {peak.mebibytes:6.0f}"
           + (f" {writer.p99:8.2f} {writer.worst:8.1f}" if writer else "")
           + (f"  {writer.errors:.0f} errors" if writer and writer.errors else ""), flush=True)
-
-
-def call(member, method, **fields):
-    with Client(member.client) as client:
-        response = client.call(method, fields, timeout=v3load.LONG_SECONDS)
-    assert response.ok, response
-    return response
 
 
 def backup_and_restore(member):

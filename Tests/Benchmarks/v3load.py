@@ -66,9 +66,10 @@ def single(binary, flags=FLAGS):
 
 
 @contextlib.contextmanager
-def cluster(binary):
+def cluster(binary, flags=()):
     """Yields three running members without TLS, whose data is on the disk."""
-    with workspace() as place, contextlib.closing(harness.Cluster(binaries=[binary] * 3)) as three:
+    with workspace() as place, contextlib.closing(
+            harness.Cluster(binaries=[binary] * 3, flags=flags)) as three:
         for member in three.members:
             member.data_dir = f"{place}/{member.name}"
         yield three.start()
@@ -148,6 +149,14 @@ def drive(member, **options):
     assert not load.errors, member.log_tail()
     load.cpu = (cpu_seconds(member) - before) / load.count
     return load
+
+
+def call(member, method, timeout=LONG_SECONDS, **fields):
+    """Makes a call that must succeed, on a new connection."""
+    with Client(member.client) as client:
+        response = client.call(method, fields, timeout=timeout)
+    assert response.ok, response
+    return response
 
 
 def serves(member):
