@@ -2,6 +2,8 @@
 # Measures the portable program beside etcd and prints ratios. scripts/README.md has the settings.
 # Usage: scripts/bench.sh [ROW]...                         three members, as production runs them
 #        scripts/bench.sh large|scale|sizes|space|hostile  one member, for sizing
+#        scripts/bench.sh store                            three members of ours with 10 GB each
+#        scripts/bench.sh etcd-tool [ROW]...               with etcd's load tool, ETCD_BENCHMARK
 set -euo pipefail
 cd "$(dirname "$0")/.."
 scripts/install.sh libssl-dev openssl strace
@@ -15,7 +17,8 @@ fi
 export ETCD_SWIFT_BINARY LOAD_GENERATOR
 venv=$(scripts/venv.sh)
 case ${1:-} in
-large | scale | sizes | space | hostile) exec "$venv/bin/python" "Tests/Benchmarks/v3$1.py" ;;
+large | scale | sizes | space | hostile | store) exec "$venv/bin/python" "Tests/Benchmarks/v3$1.py" ;;
+etcd-tool) exec "$venv/bin/python" Tests/Benchmarks/v3tool.py "${@:2}" ;;
 esac
 loads=() disks=() services=
 for row; do

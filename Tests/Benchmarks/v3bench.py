@@ -30,6 +30,9 @@ KILLS = 5
 # A hundred clients share ten connections, as gRPC clients do. The connections go to all members.
 HUNDRED = {"connections": 10, "streams": 10}
 SLOW_SYNC_MS = 200
+# The syncs that a request of these rows waits for, beside a round trip to the leader and one to a follower.
+LONE_SYNCS = {"put-1-client": 1, "range-1-client": 0}
+CELL_TITLE = f"{'etcd':>7} {'ours':>7} {'×':>5}"
 
 
 class SecureClient(v3_client.Client):
@@ -45,7 +48,7 @@ class Cluster:
 
     def __init__(self, stack, binary, row):
         place = stack.enter_context(v3load.workspace())
-        authority = tls_certs.Authority(place, "authority")
+        self.authority = authority = tls_certs.Authority(place, "authority")
         own = authority.leaf("member", san="IP:127.0.0.1", usage="serverAuth,clientAuth")
         self.root, self.user = authority.leaf("root"), authority.leaf("user")
         self.members = [tls_member.SecureMember(
@@ -64,7 +67,8 @@ class Cluster:
             member.start()
         self.clients = [stack.enter_context(SecureClient(m.wait_ready().secure, authority, self.root))
                         for m in self.members]
-        self.enable_users()
+        if row.has_users:
+            self.enable_users()
         v3load.fill(self.members[1], KEYS, VALUE_BYTES, self.user)
         harness.eventually(self.move_leader, harness.READY_SECONDS, "the first member as leader")
         self.running = stack.enter_context(contextlib.ExitStack())
@@ -124,16 +128,24 @@ def put_requests(value_bytes=VALUE_BYTES):
             for n in random.sample(range(KEYS), count)]
 
 
+def range_requests():
+    return [{"key": key(n)} for n in random.sample(range(KEYS), KEYS)]
+
+
 def puts(value_bytes):
     return lambda cluster: cluster.load("Put", put_requests(value_bytes), **HUNDRED)
 
 
 def ranges(cluster, name=""):
-    cluster.load("Range", [{"key": key(n)} for n in random.sample(range(KEYS), KEYS)], name, **HUNDRED)
+    cluster.load("Range", range_requests(), name, **HUNDRED)
 
 
 def one_client(cluster):
     cluster.load("Put", put_requests(), through=cluster.leader)
+
+
+def one_reader(cluster):
+    cluster.load("Range", range_requests(), through=cluster.leader)
 
 
 def through_follower(cluster):
@@ -202,6 +214,7 @@ class Row:
     # So many members, beginning with the leader, have slow syncs.
     slow_members: int = 0
     flags: tuple = ()
+    has_users: bool = True
 
 
 ROWS = {
@@ -209,6 +222,7 @@ ROWS = {
     "range": Row(ranges),
     "put-4k": Row(puts(4096)),
     "put-1-client": Row(one_client),
+    "range-1-client": Row(one_reader),
     "renewal": Row(single_renewals),
     "put-1m": Row(large_puts(1_000_000)),
     "put-100k": Row(large_puts(100_000)),
@@ -348,6 +362,21 @@ def print_slowdown(healthy, slow):
         print(f"  {label:<12}" + "".join(f"  {name} {ratio(after[name], before[name])}" for name in CHOSEN))
 
 
+def print_floor(results):
+    """Prints how far the rows with one client are from what the machine permits."""
+    with v3load.workspace() as place:
+        output = harness.run([sys.executable, pathlib.Path(__file__).with_name("floor.py"), place,
+                              str(SECONDS / 2)], v3load.LONG_SECONDS, check=True).stdout
+    trip, sync = (float(seconds) * 1e6 for seconds in output.split())
+    print(f"\nmean latency in µs, and its multiple of the floor; a round trip takes {trip:.0f}, a sync {sync:.0f}")
+    for name, syncs in LONE_SYNCS.items():
+        if name in results:
+            floor = 2 * trip + syncs * sync
+            means = medians(results[name], lambda run: 1e6 / max(run.loads[""].rate, 1e-9))
+            print(f"  {name:<16} floor {floor:5.0f}" + "".join(
+                f"   {program} {mean:5.0f} {ratio(mean, floor)}" for program, mean in means.items()), flush=True)
+
+
 def main(wanted):
     names = [name for name in wanted if name != "failover"]
     for name in names:
@@ -355,10 +384,10 @@ def main(wanted):
             sys.exit(f"there is no row {name}; the rows are {' '.join(ROWS)} failover")
     print(f"ours: {harness.OURS}   etcd: {v3load.PROGRAMS['etcd']} {v3load.etcd_version()}\n"
           f"medians of {REPEATS} runs of {SECONDS:g} s; errors and elections are sums, as etcd/ours\n")
-    pair = f"{'etcd':>7} {'ours':>7} {'×':>5}"
     print(f"{'':18} │ {'operations a second':^21} │ {'p99, ms':^21} │ {'':6} │ {'':9} │ "
           f"{'CPU µs, all members':^21} │ MiB, largest member\n"
-          f"{'':18} │ {pair} │ {pair} │ errors │ elections │ {pair} │ {pair}", flush=True)
+          f"{'':18} │ {CELL_TITLE} │ {CELL_TITLE} │ errors │ elections │ {CELL_TITLE} │ {CELL_TITLE}",
+          flush=True)
     results, order = {}, list(CHOSEN)
     for name in names:
         runs = {program: [] for program in CHOSEN}
@@ -372,6 +401,8 @@ def main(wanted):
             continue
         results[name] = runs
         print_row(name, runs)
+    if LONE_SYNCS.keys() & results.keys():
+        print_floor(results)
     if "put" in results and "ours" in CHOSEN:
         print_threads(results["put"]["ours"])
     if {"follower", "slow-leader"} <= results.keys():

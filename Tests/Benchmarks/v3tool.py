@@ -1,0 +1,81 @@
+"""Measures our program beside etcd with etcd's own load tool, `benchmark`, on the cluster of v3bench.py
+without users. The programs take turns. Started by scripts/bench.sh etcd-tool."""
+
+import contextlib
+import os
+import re
+import sys
+
+import v3bench
+import v3load
+from v3bench import cell, medians
+from v3load import CHOSEN, harness
+
+TOOL = os.environ.get("ETCD_BENCHMARK", "")
+SECONDS = 0.75 * v3load.SECONDS
+RANGE = ["range", v3load.key(0), "--consistency=l"]
+
+
+def put(value_bytes):
+    return ["put", f"--val-size={value_bytes}", f"--key-space-size={v3bench.KEYS}"]
+
+
+# The clients, the calls of a trial, and the command. Large values are last, because the loads share a
+# cluster.
+LOADS = {
+    "range-1-client": (1, 500, RANGE),
+    "put-1-client": (1, 200, put(256)),
+    "range": (100, 3000, RANGE),
+    "put": (100, 3000, put(256)),
+    "put-4k": (100, 1500, put(4096)),
+    "put-100k": (1, 50, put(100_000)),
+    "put-1m": (1, 10, put(1_000_000)),
+}
+
+
+def run_tool(cluster, clients, calls, command):
+    """Returns the calls a second, and the CPU time of all members for a call in microseconds."""
+    endpoints = ",".join(member.secure for member in (cluster.members if clients > 1 else [cluster.leader]))
+    before = sum(map(v3load.cpu_seconds, cluster.members))
+    result = harness.run([
+        TOOL, "--endpoints", endpoints, "--cacert", cluster.authority.cert, "--cert", cluster.user.cert,
+        "--key", cluster.user.key, f"--clients={clients}", f"--conns={min(clients, 10)}", *command,
+        f"--total={calls}"])
+    cpu = sum(map(v3load.cpu_seconds, cluster.members)) - before
+    assert result.returncode == 0 and "Error" not in result.stdout, result.stdout + result.stderr[-1000:]
+    return float(re.search(r"Requests/sec:\s+([\d.]+)", result.stdout)[1]), cpu / calls * 1e6
+
+
+def measure(binary, names):
+    """Runs each load on one new cluster. The tool takes no duration, so a trial finds the number of calls."""
+    results = {}
+    with contextlib.ExitStack() as stack:
+        cluster = v3bench.Cluster(stack, binary, v3bench.Row(None, has_users=False))
+        for name in names:
+            clients, trial, command = LOADS[name]
+            rate, _ = run_tool(cluster, clients, trial, command)
+            results[name] = run_tool(cluster, clients, max(trial, int(rate * SECONDS)), command)
+    return results
+
+
+def main(names):
+    if not os.path.isfile(TOOL):
+        sys.exit("ETCD_BENCHMARK must be the path of etcd's load tool, `benchmark` (tools/benchmark in its sources)")
+    if not set(names) <= LOADS.keys():
+        sys.exit(f"the loads are {' '.join(LOADS)}")
+    print(f"ours: {harness.OURS}   etcd: {v3load.PROGRAMS['etcd']} {v3load.etcd_version()}\n"
+          f"medians of {v3bench.REPEATS} runs of about {SECONDS:g} s\n", flush=True)
+    runs, order = {program: [] for program in CHOSEN}, list(CHOSEN)
+    for _ in range(v3bench.REPEATS):
+        for program in order:
+            runs[program].append(measure(v3load.PROGRAMS[program], names))
+        order.reverse()
+    print(f"{'':18} │ {'calls a second':^21} │ {'CPU µs, all members':^21}\n"
+          f"{'':18} │ {v3bench.CELL_TITLE} │ {v3bench.CELL_TITLE}")
+    for name in names:
+        print(f"{name:<18} │ {cell(medians(runs, lambda run: run[name][0]))} │ "
+              f"{cell(medians(runs, lambda run: run[name][1]))}")
+
+
+if __name__ == "__main__":
+    main(sys.argv[1:] or list(LOADS))
