@@ -24,9 +24,6 @@ package enum CRC32C {
         return all
     }()
     private static let flat: [UInt32] = tables.flatMap { $0 }
-    #if arch(x86_64)
-        private static let hasInstruction = crc32c_is_supported()
-    #endif
 
     package static func checksum(_ bytes: Bytes) -> UInt32 { extend(0, with: bytes) }
 
@@ -37,7 +34,7 @@ package enum CRC32C {
 
     package static func extend(_ crc: UInt32, with buffer: UnsafeRawBufferPointer) -> UInt32 {
         #if arch(x86_64)
-            if hasInstruction { return ~crc32c_advance(~crc, buffer.baseAddress, buffer.count) }
+            if Instruction.isSupported { return ~Instruction.advance(~crc, over: buffer) }
         #endif
         return extendByTables(crc, with: buffer)
     }
@@ -69,6 +66,43 @@ package enum CRC32C {
         }
     }
 }
+
+#if arch(x86_64)
+    /// CRC-32C by the processor's instruction, on a register without the initial and final xor.
+    private enum Instruction {
+        static let isSupported = crc32c_is_supported()
+        /// Lanes within one page of memory would defeat the processor's prefetching.
+        private static let laneBytes = 8 << 10
+
+        /// For each byte of a register and each of its values, what a lane of zeros makes of it.
+        private static let laneTable: [UInt32] = {
+            let zeros = [UInt8](repeating: 0, count: laneBytes)
+            return (0..<4 * 256).map { place in
+                crc32c_advance(UInt32(place % 256) << (place / 256 * 8), zeros, laneBytes)
+            }
+        }()
+
+        /// Takes three lanes at a time. A CRC is linear, so the register after two of them is that
+        /// of the first, advanced over a lane of zeros, xor that of the second.
+        static func advance(_ register: UInt32, over buffer: UnsafeRawBufferPointer) -> UInt32 {
+            guard var next = buffer.baseAddress else { return register }
+            var (register, rest) = (register, buffer.count)
+            while rest >= 3 * laneBytes {
+                let lanes = crc32c_advance_lanes(register, next, laneBytes)
+                register = skipLane(skipLane(lanes.first) ^ lanes.second) ^ lanes.third
+                next += 3 * laneBytes
+                rest -= 3 * laneBytes
+            }
+            return crc32c_advance(register, next, rest)
+        }
+
+        private static func skipLane(_ register: UInt32) -> UInt32 {
+            (0..<4).reduce(0) { sum, byte in
+                sum ^ laneTable[byte * 256 + Int(register >> (byte * 8) & 0xFF)]
+            }
+        }
+    }
+#endif
 
 /// FNV-1a, 64 bit.
 package enum FNV1a {

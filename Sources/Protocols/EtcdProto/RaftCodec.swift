@@ -14,10 +14,16 @@ extension Entry {
     }
 
     package func encode(into output: inout [UInt8]) {
+        encodeHead(into: &output)
+        output.append(contentsOf: data)
+    }
+
+    /// Appends the part of the encoding that comes before the bytes of `data`, which end it.
+    package func encodeHead(into output: inout [UInt8]) {
         output.appendField(1, kind.rawValue)
         output.appendField(2, term.rawValue)
         output.appendField(3, index.rawValue)
-        if !data.isEmpty { output.appendField(4, data) }
+        if !data.isEmpty { output.appendHeader(4, count: data.count) }
     }
 
     package init(decoding bytes: Bytes) throws(ProtobufError) {

@@ -31,9 +31,17 @@ package struct WALRecord: Sendable, Hashable {
     }
 
     package func encode(into output: inout [UInt8]) {
+        encode(followedBy: .empty, into: &output)
+    }
+
+    /// Encodes the record whose data continues with `rest`.
+    package func encode(followedBy rest: Bytes, into output: inout [UInt8]) {
         output.appendField(1, kind.rawValue)
         output.appendField(2, UInt64(crc))
-        if !data.isEmpty { output.appendField(3, data) }
+        if data.isEmpty, rest.isEmpty { return }
+        output.appendHeader(3, count: data.count + rest.count)
+        output.append(contentsOf: data)
+        output.append(contentsOf: rest)
     }
 
     package init(decoding bytes: Bytes) throws(ProtobufError) {

@@ -104,6 +104,17 @@ final class Node {
         isLeaf ? entries[index].key : children[index].key
     }
 
+    /// What a page stores of an element after the headers: a checksum, then the key, and in a leaf
+    /// the value.
+    func content(at index: Int) -> (checksum: UInt32, bytes: UnsafeRawBufferPointer) {
+        let key = key(at: index)
+        let (checksum, valueCount) =
+            isLeaf
+            ? (entries[index].checksum, entries[index].valueCount)
+            : (children[index].page.checksum, 0)
+        return (checksum, UnsafeRawBufferPointer(start: key.pointer, count: key.count + valueCount))
+    }
+
     /// The size of an element in a page.
     func pageBytes(at index: Int) -> Int {
         isLeaf ? entries[index].pageBytes : children[index].pageBytes

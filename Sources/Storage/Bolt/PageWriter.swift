@@ -48,48 +48,58 @@ struct PageWriter {
 
     /// - Returns: the number of bytes used.
     static func encode(_ page: PlannedPage, _ base: UnsafeMutableRawPointer) -> Int {
-        page.node.isLeaf ? leaf(page, base) : branch(page, base)
+        var used = storeHeaders(of: page, base)
+        for index in page.elements {
+            let (checksum, bytes) = page.node.content(at: index)
+            base.store32(checksum, used)
+            used += Format.checksumBytes
+            (base + used).copyMemory(from: bytes.baseAddress!, byteCount: bytes.count)
+            used += bytes.count
+        }
+        return used
     }
 
-    private static func leaf(_ page: PlannedPage, _ base: UnsafeMutableRawPointer) -> Int {
+    /// Returns the checksum of the bytes that `encode` writes, without copying the values.
+    static func checksum(of page: PlannedPage) -> UInt32 {
+        let headers = Format.pageHeaderBytes + page.elements.count * Format.elementBytes
+        var sum = withUnsafeTemporaryAllocation(byteCount: headers, alignment: 8) { buffer in
+            let base = buffer.baseAddress!
+            return UnsafeRawPointer(base).checksum(count: storeHeaders(of: page, base))
+        }
+        for index in page.elements {
+            let (checksum, bytes) = page.node.content(at: index)
+            sum = withUnsafeBytes(of: checksum.littleEndian) { CRC32C.extend(sum, with: $0) }
+            sum = CRC32C.extend(sum, with: bytes)
+        }
+        return sum
+    }
+
+    /// Stores the header of the page and those of its elements, and returns their size.
+    private static func storeHeaders(of page: PlannedPage, _ base: UnsafeMutableRawPointer) -> Int {
+        let node = page.node
         base.storeHeader(
-            page: page.run.first, flags: Format.leafFlag, count: page.elements.count,
-            overflow: page.run.count - 1)
+            page: page.run.first, flags: node.isLeaf ? Format.leafFlag : Format.branchFlag,
+            count: page.elements.count, overflow: page.run.count - 1)
         var header = Format.pageHeaderBytes
         var data = header + page.elements.count * Format.elementBytes
-        page.node.entries.withUnsafeBufferPointer { entries in
-            for entry in entries[page.elements] {
-                let count = entry.keyCount + entry.valueCount
-                base.store32(entry.checksum, data)
-                data += Format.checksumBytes
+        for index in page.elements {
+            data += Format.checksumBytes
+            if node.isLeaf {
+                let entry = node.entries[index]
                 base.store32(entry.isBucket ? Format.bucketFlag : 0, header)
                 base.store32(UInt32(data - header), header + 4)
                 base.store32(UInt32(entry.keyCount), header + 8)
                 base.store32(UInt32(entry.valueCount), header + 12)
-                (base + data).copyMemory(from: entry.key.pointer, byteCount: count)
-                header += Format.elementBytes
-                data += count
+                data += entry.keyCount + entry.valueCount
+            } else {
+                let child = node.children[index]
+                base.store32(UInt32(data - header), header)
+                base.store32(UInt32(child.key.count), header + 4)
+                base.store64(child.page.number, header + 8)
+                data += child.key.count
             }
-        }
-        return data
-    }
-
-    private static func branch(_ page: PlannedPage, _ base: UnsafeMutableRawPointer) -> Int {
-        base.storeHeader(
-            page: page.run.first, flags: Format.branchFlag, count: page.elements.count,
-            overflow: page.run.count - 1)
-        var header = Format.pageHeaderBytes
-        var data = header + page.elements.count * Format.elementBytes
-        for child in page.node.children[page.elements] {
-            base.store32(child.page.checksum, data)
-            data += Format.checksumBytes
-            base.store32(UInt32(data - header), header)
-            base.store32(UInt32(child.key.count), header + 4)
-            base.store64(child.page.number, header + 8)
-            (base + data).copyMemory(from: child.key.pointer, byteCount: child.key.count)
             header += Format.elementBytes
-            data += child.key.count
         }
-        return data
+        return header
     }
 }

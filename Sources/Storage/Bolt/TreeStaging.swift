@@ -25,8 +25,6 @@ struct TreeStaging {
     private let allocate: (Int) -> UInt64
     private(set) var pages: [PlannedPage] = []
     private(set) var freed: [PageRun] = []
-    /// Room to encode one page for its checksum.
-    private var scratch: [UInt8] = []
 
     init(_ workspace: Workspace, allocate: @escaping (Int) -> UInt64) {
         self.workspace = workspace
@@ -197,7 +195,7 @@ struct TreeStaging {
     private func keepLargePage(of node: Node) -> Child? {
         guard node.isLeaf, let origin = node.origin, origin.count >= Self.keptPagesMin,
             let page = workspace.space.unverifiedPage(origin.first),
-            (2..<max(2, node.count)).contains(page.count)
+            page.count > 0, page.count < node.count
         else { return nil }
         // Entries that were written in this transaction are in the arena.
         let stored = UInt(bitPattern: page.base)..<UInt(bitPattern: page.base + page.extent)
@@ -218,22 +216,14 @@ struct TreeStaging {
             let run = node.destination ?? PageRun(first: allocate(count), count: count)
             let page = PlannedPage(run: run, node: node, elements: elements)
             pages.append(page)
-            let reference = PageReference(number: run.first, checksum: checksum(of: page))
+            let reference = PageReference(
+                number: run.first, checksum: PageWriter.checksum(of: page))
             let key =
                 node.isEmpty
                 ? KeyReference(address: 1, count: 0) : node.key(at: elements.lowerBound)
             children.append(Child(key: key, page: reference, node: nil))
         }
         return children
-    }
-
-    private mutating func checksum(of page: PlannedPage) -> UInt32 {
-        let bytes = page.run.count * pageSize
-        if scratch.count < bytes { scratch = [UInt8](repeating: 0, count: bytes) }
-        return scratch.withUnsafeMutableBytes { buffer in
-            let base = buffer.baseAddress!
-            return UnsafeRawPointer(base).checksum(count: PageWriter.encode(page, base))
-        }
     }
 
     /// Divides the elements of a node into parts, each with the number of pages that it needs.

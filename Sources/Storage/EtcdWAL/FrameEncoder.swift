@@ -69,9 +69,7 @@ struct FrameEncoder {
     private var scratch: [UInt8] = []
 
     mutating func begin(checksum: UInt32) {
-        let keeps = bytes.capacity <= FrameEncoder.keptBytesMax
-        bytes.removeAll(keepingCapacity: keeps)
-        scratch.removeAll(keepingCapacity: scratch.capacity <= FrameEncoder.keptBytesMax)
+        bytes.removeAll(keepingCapacity: bytes.capacity <= FrameEncoder.keptBytesMax)
         self.checksum = checksum
         largestRecord = 0
     }
@@ -81,29 +79,31 @@ struct FrameEncoder {
         frame(WALRecord(kind: .crc, crc: checksum))
     }
 
-    mutating func append(metadata: Bytes) { append(.metadata, metadata) }
+    mutating func append(metadata: Bytes) { append(.metadata, followedBy: metadata) { _ in } }
 
-    mutating func append(_ entry: Entry) { append(.entry) { entry.encode(into: &$0) } }
+    mutating func append(_ entry: Entry) {
+        append(.entry, followedBy: entry.data) { entry.encodeHead(into: &$0) }
+    }
 
     mutating func append(_ state: HardState) { append(.state) { state.encode(into: &$0) } }
 
     mutating func append(_ record: WALSnapshot) { append(.snapshot) { record.encode(into: &$0) } }
 
-    private mutating func append(_ kind: WALRecord.Kind, encode: (inout [UInt8]) -> Void) {
+    /// - Parameter rest: the end of the record's data, which is copied only into the frame.
+    private mutating func append(
+        _ kind: WALRecord.Kind, followedBy rest: Bytes = .empty, encode: (inout [UInt8]) -> Void
+    ) {
         scratch.removeAll(keepingCapacity: true)
         encode(&scratch)
-        append(kind, Bytes(scratch))
+        let head = Bytes(scratch)
+        checksum = CRC32C.extend(CRC32C.extend(checksum, with: head), with: rest)
+        frame(WALRecord(kind: kind, crc: checksum, data: head), followedBy: rest)
     }
 
-    private mutating func append(_ kind: WALRecord.Kind, _ data: Bytes) {
-        checksum = CRC32C.extend(checksum, with: data)
-        frame(WALRecord(kind: kind, crc: checksum, data: data))
-    }
-
-    private mutating func frame(_ record: WALRecord) {
+    private mutating func frame(_ record: WALRecord, followedBy rest: Bytes = .empty) {
         let start = bytes.count
         bytes.append(contentsOf: repeatElement(0, count: Frame.headerBytes))
-        record.encode(into: &bytes)
+        record.encode(followedBy: rest, into: &bytes)
         let size = bytes.count - start - Frame.headerBytes
         bytes.append(contentsOf: repeatElement(0, count: Frame.padding(size)))
         let word = Frame.word(size).littleEndian

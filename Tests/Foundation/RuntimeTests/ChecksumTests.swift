@@ -26,4 +26,18 @@ import Testing
             }
         }
     }
+
+    @Test("they also agree on data that the instruction takes in lanes")
+    func lanes() {
+        var random = RandomSource(seed: 2)
+        let bytes = Bytes((0..<100_000).map { _ in UInt8(random.below(256)) })
+        for size in stride(from: 8_192, to: bytes.count, by: 8_192) {
+            for count in [size - 1, size, size + 9] {
+                let crc = UInt32(truncatingIfNeeded: random.next())
+                let part = bytes.dropFirst(count % 5).prefix(count)
+                let expected = part.withUnsafeBytes { CRC32C.extendByTables(crc, with: $0) }
+                #expect(CRC32C.extend(crc, with: part) == expected)
+            }
+        }
+    }
 }

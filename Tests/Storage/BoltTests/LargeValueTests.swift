@@ -11,7 +11,7 @@ struct LargeValueTests {
         Bytes([UInt8](repeating: UInt8(truncatingIfNeeded: number), count: count))
     }
 
-    @Test("a value that is appended in a commit of its own is written twice at most")
+    @Test("a value that is appended in a commit of its own is written once")
     func appends() throws {
         let database = try Database.open(path: "/db", in: SimulatedDisk())
         // Keeps freed pages from being reused, so that the file grows by all that is written.
@@ -24,8 +24,8 @@ struct LargeValueTests {
             model["key"]![Bytes("\(number)")] = Self.value(number)
             try transaction.commit()
         }
-        #expect(database.highWaterBytes < 40 * 100_000 * 17 / 10)
-        #expect(database.highWaterBytes - database.freeBytes < 40 * 100_000 * 102 / 100)
+        #expect(database.highWaterBytes < 40 * 100_000 * 12 / 10)
+        #expect(database.highWaterBytes - database.freeBytes < 40 * 100_000 * 104 / 100)
         #expect(contents(of: reader).isEmpty)
         #expect(contents(of: database.readTransactions.pin()) == model)
         #expect(database.check() == [])
