@@ -44,10 +44,12 @@ package struct LogRole: Role {
     /// When the preparation continues after a failure or a large write.
     private var nextPreparation = Instant(nanoseconds: 0)
 
-    /// After a write of this size the preparation pauses. Its zeros make the syncs of small writes
-    /// faster; between large ones they would take half of the disk's time.
-    private static let largeWriteBytes = 512 << 10
-    private static let largeWritePauseMilliseconds: UInt64 = 200
+    /// After a write of this size the preparation pauses, in proportion to the size. Its zeros make
+    /// the syncs of small writes faster; between large ones they would take half of the disk's
+    /// time.
+    private static let largeWriteBytes = 64 << 10
+    private static let largeWritePauseMilliseconds = 25
+    private static let pauseMillisecondsMax = 200
 
     /// - Parameter onWritten: receives the index up to which replies may be sent: a commit index
     ///   when it is written, before its sync (Ordering.md, *commit index before replies*), and the
@@ -222,7 +224,9 @@ package struct LogRole: Role {
         let bytes = entries.reduce(0) { $0 + $1.data.count + 32 }
         metrics.walWriteBytes.add(UInt64(bytes))
         if bytes >= LogRole.largeWriteBytes {
-            let end = synced.advanced(byMilliseconds: LogRole.largeWritePauseMilliseconds)
+            let pause = bytes * LogRole.largeWritePauseMilliseconds / LogRole.largeWriteBytes
+            let end = synced.advanced(
+                byMilliseconds: UInt64(min(pause, LogRole.pauseMillisecondsMax)))
             nextPreparation = max(nextPreparation, end)
         }
         if took > settings.slowSyncMilliseconds * 1_000_000 {

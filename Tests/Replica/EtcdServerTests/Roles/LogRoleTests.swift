@@ -89,14 +89,19 @@ struct LogRoleTests {
                 hardState: HardState(term: 1, vote: 1, commit: commit), mustSync: true))
     }
 
-    @Test("no zeros are written between large writes", arguments: [5_000, 1 << 20])
-    func preparationPauses(bytes: Int) throws {
+    @Test(
+        "no zeros are written between large writes",
+        arguments: [(5_000, 0), (100_000, 38), (1 << 20, 200)] as [(Int, UInt64)])
+    func preparationPauses(bytes: Int, milliseconds: UInt64) throws {
         let bench = try LogBench()
         #expect(bench.run([append(1, bytes: bytes)]) == ["persisted 1"])
         let used = bench.disk.usedBytes
-        for _ in 0..<3 { _ = bench.run([]) }
-        #expect((bench.disk.usedBytes == used) == (bytes == 1 << 20))
-        bench.milliseconds = 1_000
+        if milliseconds > 0 {
+            bench.milliseconds = milliseconds - 1
+            for _ in 0..<3 { _ = bench.run([]) }
+            #expect(bench.disk.usedBytes == used)
+        }
+        bench.milliseconds = milliseconds
         for _ in 0..<3 { _ = bench.run([]) }
         #expect(bench.disk.usedBytes > used)
     }
