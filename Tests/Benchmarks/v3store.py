@@ -113,14 +113,15 @@ class Steps:
                 signal.alarm(STEP_SECONDS_MAX)
                 for member in self.members:
                     rise.update(counters(member))
-            alarms = call(leader, "Alarm", action="GET").alarms
+            alarms, elections = call(leader, "Alarm", action="GET").alarms, self.term() - term
             agreed = sum(member.log()[offset:].count(AGREES) for member, offset in zip(self.members, offsets))
             print(f"{name:<24} {rise['seconds']:7.1f} │ {writer.p99:7.1f} {writer.worst:7.1f} "
-                  f"{writer.errors:6.0f} │ {self.term() - term:9} {len(alarms):6} "
+                  f"{writer.errors:6.0f} │ {elections:9} {len(alarms):6} "
                   f"{max(peak.mebibytes for peak in peaks):5.0f} │ {rise['scrubbed'] / 1e6:6.0f} "
                   f"{rise['passes']:6.0f} │ {agreed:6} {rise['hashes']:6.0f} "
                   f"{abs(rise['hash_seconds']) / max(rise['hashes'], 1):6.1f} │ {leader.name}"
                   + (f", {follower.name} disturbed" if restarts else ""), flush=True)
+            assert not (writer.errors or elections or alarms), "the step has disturbed the cluster"
         for member, offset in zip(self.members, offsets):
             for message, count in warnings(member.log()[offset:]).most_common(20):
                 print(f"    {member.name} {count:4} × {message}", flush=True)
@@ -134,6 +135,15 @@ class Steps:
             for member in self.cluster.alive():
                 member.terminate()
             self.cluster.start()
+
+    def await_preload(self):
+        """Waits until the members have read their databases into the page cache, as after each start."""
+        def is_idle():
+            before = sum(map(pool_seconds, self.members))
+            time.sleep(2)
+            return sum(map(pool_seconds, self.members)) - before < 0.1
+        with self.attempt("the preload"):
+            wait(is_idle, "idle pools")
 
     def print_sizes(self):
         files = [sum(path.stat().st_size for member in self.members for path in damage.paths(member, part))
@@ -191,11 +201,13 @@ def damage_database(_, follower):
     repairs = follower.log().count(damage.REPAIRED)
     [path] = damage.paths(follower, "database")
     with open(path, "r+b") as file:
+        changed = 0
         for tenth in range(1, 6):
             offset = path.stat().st_size * tenth // 10
             found = os.pread(file.fileno(), 1 << 20, offset).find(b"v" * VALUE_BYTES)
             if found >= 0:
-                os.pwrite(file.fileno(), b"w", offset + found)
+                changed += os.pwrite(file.fileno(), b"w", offset + found)
+        assert changed, "no value was found in the file"
         os.fsync(file.fileno())
 
     def is_repaired():
@@ -216,8 +228,10 @@ def compact(leader, _):
 def measure_costs(steps):
     """Prints what the scrub and a comparison each add to the CPU time of a cluster without them."""
     steps.configure(scrub="0", compare="0")
+    steps.await_preload()
     neither = steps.run("quiet, with neither", quiet(5 * SECONDS))
     steps.configure(scrub="1ms", compare="0")
+    steps.await_preload()
     scrub = steps.run("quiet, only the scrub", quiet(15 * SECONDS))
     # The first comparison begins five seconds after a start.
     steps.configure(scrub="0", compare="1h")

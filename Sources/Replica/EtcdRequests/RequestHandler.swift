@@ -72,6 +72,7 @@ package final class RequestHandler: Sendable {
         if health.contains(.full) { return "the disk is full" }
         // The time since the last tick does not count: the process may just have been paused.
         guard status.waitedMilliseconds > requestTimeoutMilliseconds else { return nil }
+        if status.restoresSnapshot { return "the member is still restoring the leader's snapshot" }
         return "the member has stalled, probably because its disk does not respond"
     }
 }

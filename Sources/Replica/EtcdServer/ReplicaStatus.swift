@@ -22,6 +22,7 @@ package final class ReplicaStatus: Sendable {
     private let undisputedValue = Atomic<Bool>(false)
     private let leadsUntilValue = Atomic<UInt64>(0)
     private let lastProgressValue = Atomic<UInt64>(0)
+    private let restoresValue = Atomic(false)
     private let waitedValue = Atomic<UInt64>(0)
     private let applyStalledValue = Atomic<Bool>(false)
     private let slowDiskValue = Atomic<UInt64>(0)
@@ -73,6 +74,8 @@ package final class ReplicaStatus: Sendable {
     /// For how long the log role or the apply role had kept work waiting at the last tick, without
     /// a pause of the whole process.
     package var waitedMilliseconds: UInt64 { waitedValue.load(ordering: .relaxed) }
+    /// Whether a snapshot of the leader was waiting or being restored at the last tick.
+    package var restoresSnapshot: Bool { restoresValue.load(ordering: .relaxed) }
 
     /// Returns the faults of this member.
     ///
@@ -199,6 +202,10 @@ package final class ReplicaStatus: Sendable {
 
     func publishProgress(at instant: Instant) {
         lastProgressValue.store(instant.nanoseconds, ordering: .relaxed)
+    }
+
+    func publish(restoresSnapshot: Bool) {
+        restoresValue.store(restoresSnapshot, ordering: .relaxed)
     }
 
     func publish(waitedMilliseconds: UInt64) {

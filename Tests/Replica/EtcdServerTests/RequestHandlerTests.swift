@@ -35,6 +35,8 @@ struct RequestHandlerTests {
         #expect(fixture.handler.writeFault == nil)
         fixture.replica.status.publish(waitedMilliseconds: 60_000)
         #expect(fixture.handler.writeFault?.contains("stalled") == true)
+        fixture.replica.status.publish(restoresSnapshot: true)
+        #expect(fixture.handler.writeFault?.contains("restoring") == true)
     }
 
     @Test("a member that has not ticked since a pause does not blame its disk")

@@ -52,7 +52,8 @@ extension PeerTransport {
                 return client.upload(
                     request, length: body.length, body: body, on: loop,
                     stallTimeout: snapshots.stallTimeout,
-                    responseTimeout: snapshots.responseTimeout, maximumBody: 4_096
+                    responseTimeout: snapshots.responseTimeout(bytes: body.length),
+                    maximumBody: 4_096
                 ).response
             }
             do {

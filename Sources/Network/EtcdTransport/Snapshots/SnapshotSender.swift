@@ -86,7 +86,8 @@ final class SnapshotSender: Sendable {
                 method: "POST", origin: transfer.url, target: "/raft/snapshot", headers: headers),
             length: body.length, body: body, on: context.loop,
             stallTimeout: context.snapshots.stallTimeout,
-            responseTimeout: context.snapshots.responseTimeout, maximumBody: 64 << 10)
+            responseTimeout: context.snapshots.responseTimeout(bytes: body.length),
+            maximumBody: 64 << 10)
         running.value.nextNumber += 1
         let pause = context.snapshots.reminderInterval
         running.value.uploads[number] = Upload(

@@ -15,6 +15,8 @@ enum SnapshotLimits {
     /// A received database is synced after this many bytes, so that a final sync of a gigabyte does
     /// not block other users of the disk.
     static let unsyncedBytesMax = 32 << 20
+    /// The slowest check of a received database that its sender waits for.
+    static let checkedBytesPerSecondMin = 10 << 20
     /// The maximum length of the message before the database. It may contain a v2 store.
     static let messageBytesMax = 512 << 20
 }
@@ -24,7 +26,7 @@ package final class SnapshotTransfers: Sendable {
     let files: any SnapshotFiles
     let background: NIOThreadPool
     let stallTimeout: TimeAmount
-    let responseTimeout: TimeAmount
+    private let responseTimeout: TimeAmount
     let reminderInterval: TimeAmount
     /// Durations for received databases, in seconds: `saving` from the first byte until the
     /// database is durable, `syncing` for the final sync only.
@@ -39,8 +41,8 @@ package final class SnapshotTransfers: Sendable {
     ///   - background: a running pool whose threads read and write files and images.
     ///   - stallTimeout: a transfer without progress for this long fails. There is no limit for the
     ///     whole transfer, because a large database may take long.
-    ///   - responseTimeout: the time after the last byte for the receiver to store the database and
-    ///     respond.
+    ///   - responseTimeout: the time after the last byte for the receiver to store a small database
+    ///     and respond.
     ///   - reminderInterval: the interval of log messages about a slow transfer (etcd's value).
     package init(
         files: any SnapshotFiles, background: NIOThreadPool = .singleton,
@@ -52,6 +54,11 @@ package final class SnapshotTransfers: Sendable {
         self.stallTimeout = stallTimeout
         self.responseTimeout = responseTimeout
         self.reminderInterval = reminderInterval
+    }
+
+    /// Returns how long the receiver of a database may take to respond. It reads all pages first.
+    func responseTimeout(bytes: Int) -> TimeAmount {
+        responseTimeout + .seconds(Int64(bytes / SnapshotLimits.checkedBytesPerSecondMin))
     }
 
     /// Returns false if too many are in progress; otherwise call `endSending` afterwards.

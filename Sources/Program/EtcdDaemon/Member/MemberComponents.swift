@@ -296,12 +296,11 @@ struct MemberComponents: Sendable {
         audit?.log.reopen()
     }
 
-    /// Closes the connections to peers, and ends all threads and event loops. Call it after the
-    /// roles have stopped and the listeners have closed.
+    /// Closes the connections to peers, and ends the threads and event loops as far as they are
+    /// idle. Call it after the roles have stopped and the listeners have closed.
     func shutdown() async {
         queries.client.shutdown()
-        await threads.shutdown()
-        try? await loops.shutdown()
+        if await threads.shutdown() { try? await loops.shutdown() }
         await audit?.finish()
     }
 }

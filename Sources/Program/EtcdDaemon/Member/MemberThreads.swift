@@ -22,10 +22,24 @@ struct MemberThreads: Sendable {
     /// For syncs of the database, one per commit.
     let syncs = BackgroundThreads(count: 1)
 
-    func shutdown() async {
-        for threads in [background, passwords, scans, reads, responses, coldReads, syncs] {
-            await threads.shutdown()
+    /// Ends the threads. Does not wait for long work, such as a hash of a large database: nobody
+    /// needs its result any more, and the next start removes unfinished files.
+    ///
+    /// - Returns: false if work is still running, which may yet use an event loop.
+    func shutdown(within limit: Duration = .seconds(1)) async -> Bool {
+        let (outcomes, outcome) = AsyncStream<Bool>.makeStream()
+        Task {
+            for threads in [background, passwords, scans, reads, responses, coldReads, syncs] {
+                await threads.shutdown()
+            }
+            outcome.yield(true)
         }
+        let timer = Task {
+            try await Task.sleep(for: limit)
+            outcome.yield(false)
+        }
+        defer { timer.cancel() }
+        return await outcomes.first { _ in true } ?? false
     }
 }
 

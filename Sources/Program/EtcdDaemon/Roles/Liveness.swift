@@ -3,8 +3,8 @@
 import RuntimeCore
 
 enum Liveness {
-    /// Longer than any heartbeat interval, and than a role is usually busy with the disk or with
-    /// reading a received database. A full disk does not count as a stall.
+    /// Longer than any heartbeat interval, and than a role is usually busy with the disk. A full
+    /// disk does not count as a stall, nor does reading a received database.
     private static let silenceMaxMilliseconds: UInt64 = 30_000
 
     /// - Parameters:

@@ -165,6 +165,7 @@ struct LeaderChoice {
         // A full disk is reported by itself, and a restart would not help.
         status.publishProgress(at: isLogFull ? now : progressAt)
         status.publish(waitedMilliseconds: isLogFull ? 0 : stalls.waitedMilliseconds)
+        status.publish(restoresSnapshot: stalls.isRestoring)
         let endsPeriod = now >= periodEnd
         if endsPeriod { endPeriod(now) }
         defer {

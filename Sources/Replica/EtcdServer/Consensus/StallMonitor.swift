@@ -37,11 +37,16 @@ struct StallMonitor {
     /// For how long either role had kept work waiting at the last tick. A pause of the process does
     /// not count, because it is no evidence against the disk.
     private(set) var waitedMilliseconds: UInt64 = 0
+    /// Whether the state was being replaced by a snapshot at the last tick.
+    private(set) var isRestoring = false
+    /// The last tick until which the apply role has worked on a snapshot.
+    private var restoringAt = Instant(nanoseconds: 0)
 
     init(electionMilliseconds: UInt64) { self.electionMilliseconds = electionMilliseconds }
 
     /// Records a tick, and returns since when either role has kept work waiting; `now` if neither
-    /// has.
+    /// has. The apply role reads all of a snapshot's database, which takes minutes for a large one.
+    /// That counts as progress while it gets any processor time.
     ///
     /// - Parameter applyNanoseconds: the processor time that the apply role has used.
     mutating func tick(
@@ -61,6 +66,8 @@ struct StallMonitor {
         if let lastTick, now > lastTick.at.advanced(byMilliseconds: requestMilliseconds / 2) {
             resumedAt = now
         }
+        isRestoring = index.next < raft.firstIndex
+        if isRestoring, applyNanoseconds > lastTick?.nanoseconds ?? .max { restoringAt = now }
         noteWork(applyNanoseconds, now)
         if !leads || slowerThanQuorum?.number ?? 0 < writes.first?.number ?? .max {
             slowerThanQuorum = nil
@@ -71,9 +78,10 @@ struct StallMonitor {
                     && write.lastIndex.map { $0 <= raft.commit } ?? false
             }.map { ($0.number, now) }
         }
-        let progressAt = min(applied?.since ?? now, writes.first?.since ?? now)
-        waitedMilliseconds = now.nanoseconds(since: max(progressAt, resumedAt)) / 1_000_000
-        return progressAt
+        let (applySince, logSince) = (applied?.since ?? now, writes.first?.since ?? now)
+        let waitingSince = max(min(applySince, logSince), resumedAt)
+        waitedMilliseconds = now.nanoseconds(since: waitingSince) / 1_000_000
+        return min(max(applySince, restoringAt), logSince)
     }
 
     private mutating func noteWork(_ nanoseconds: UInt64, _ now: Instant) {

@@ -1,11 +1,13 @@
 //  The consensus role beside a log role or an apply role that does not keep up.
 
 import EtcdProto
-import EtcdServer
 import Raft
 import RuntimeCore
+import Synchronization
 import TestSupport
 import Testing
+
+@testable import EtcdServer
 
 @Suite("Stalled roles", .oneAtATime)
 struct StallTests {
@@ -63,6 +65,29 @@ struct StallTests {
         #expect(bench.status.waitedMilliseconds == 0)
         for _ in 0..<80 { bench.tick() }
         #expect(bench.status.waitedMilliseconds == 8_000)
+    }
+
+    @Test(
+        "the restoration of a large snapshot is progress, unless it hangs",
+        arguments: [true, false])
+    func restoration(isWorking: Bool) {
+        bench.status.publish(applied: 1)
+        let metadata = SnapshotMetadata(
+            confState: ConfState(voters: [1, 2, 3]), index: 20, term: 2)
+        bench.receive(Message(.snapshot, from: 2, term: 2, snapshot: Snapshot(metadata: metadata)))
+        bench.tick()
+        let start = bench.now.monotonic
+        for _ in 0..<1_000 {
+            // Far less than an expensive entry takes: the thread mostly waits for the disk.
+            if isWorking { bench.surroundings.applyNanoseconds.add(1_000, ordering: .relaxed) }
+            bench.tick()
+        }
+        #expect(bench.status.lastProgressAt == (isWorking ? bench.now.monotonic : start))
+        #expect(bench.status.restoresSnapshot && bench.status.waitedMilliseconds == 100_000)
+        bench.status.publish(applied: 20)
+        bench.settle([.applied(20)])
+        bench.tick()
+        #expect(!bench.status.restoresSnapshot && bench.status.waitedMilliseconds == 0)
     }
 
     @Test("a leader stays if the disks of the others are slow as well", arguments: [6, 12, 50])

@@ -1,0 +1,27 @@
+//  The end of a member's pools.
+
+import EtcdService
+import TestSupport
+import Testing
+
+@testable import EtcdDaemon
+
+@Suite("Member threads", .oneAtATime, .timeLimit(.minutes(1)))
+struct MemberThreadsTests {
+    @Test("idle pools end")
+    func idle() async {
+        #expect(await MemberThreads().shutdown(within: .seconds(50)))
+    }
+
+    @Test("a stop does not wait for long work")
+    func longWork() async {
+        let (threads, begun, end) = (MemberThreads(), Latch(), Latch())
+        threads.scans.submit {
+            begun.open()
+            end.wait()
+        }
+        begun.wait()
+        #expect(await !threads.shutdown(within: .milliseconds(20)))
+        end.open()
+    }
+}
