@@ -2,13 +2,10 @@
 // here without their headers, which belong to that module.
 #ifndef CLINUX_SHIM_H
 #define CLINUX_SHIM_H
-struct pollfd;
 struct timespec;
 
-// The flags are O_CLOEXEC and O_NONBLOCK.
-int eventfd(unsigned int count, int flags);
-int ppoll(struct pollfd *descriptors, unsigned long count, const struct timespec *timeout,
-          const void *mask);
+// The first argument is a `sem_t`.
+int sem_clockwait(void *semaphore, int clock, const struct timespec *deadline);
 int fallocate(int descriptor, int mode, long offset, long length);
 // SYNC_FILE_RANGE_WRITE is 2.
 int sync_file_range(int descriptor, long offset, long count, unsigned int flags);

@@ -5,7 +5,8 @@
 ///
 /// `run` receives the messages in the role's mailbox, or none if `wakeAt` has passed. It never
 /// blocks on another role. A replica has three roles: consensus, log and apply. In production each
-/// has a thread of its own; the simulator's scheduler calls it with prefixes of the mailbox.
+/// has a thread of its own, and other threads may borrow consensus; the simulator's scheduler calls
+/// it with prefixes of the mailbox.
 package protocol Role: SendableMetatype, ~Copyable {
     associatedtype Input: Sendable
     associatedtype Output: Sendable

@@ -6,13 +6,28 @@ package import RuntimeCore
 import Synchronization
 
 /// Creates a role, runs it whenever it has messages or its `wakeAt` has passed, and destroys it.
+///
+/// Other threads may borrow a role that waits for no sync (`runOnCallingThread`). Runs never
+/// overlap, and a borrower never waits for the run of another thread.
 package final class RoleThread: Sendable {
     /// Runs the role if it has work. Returns the time at which it must run again even without a
     /// message, in nanoseconds of the monotonic clock: 0 for now, `UInt64.max` for never.
-    package struct Step {
+    ///
+    /// Sendable because a `Turn` gives it to one thread at a time.
+    package struct Step: @unchecked Sendable {
         let run: () -> UInt64
 
         package init(_ run: @escaping () -> UInt64) { self.run = run }
+    }
+
+    /// Who may run the role. Whoever has taken the step out is its only user until it is back.
+    private struct Turn {
+        /// `nil` during a run, before the first one, and after the last.
+        var step: Step?
+        /// Another thread has found the step taken, and left its messages to the next run.
+        var isWanted = false
+        /// When the role's own thread runs it at the latest.
+        var due = UInt64.max
     }
 
     private struct Content {
@@ -23,17 +38,22 @@ package final class RoleThread: Sendable {
     private let name: String
     private let clock: any Clock
     private let waker = ThreadWaker()
-    private let content: Mutex<Content>
+    private let content = Mutex(Content())
+    private let turn = Mutex(Turn())
     private let isStopping = Atomic<Bool>(false)
 
-    /// - Parameters:
-    ///   - name: shown by `ps -L` and `perf`; cut to 15 bytes.
-    ///   - build: called on the thread, so that the role need not be Sendable. Then it is released,
-    ///     because it may retain the log that was read at the start.
-    package init(name: String, clock: any Clock, build: @escaping @Sendable () -> Step) {
+    /// - Parameter name: shown by `ps -L` and `perf`; cut to 15 bytes.
+    package init(name: String, clock: any Clock) {
         self.name = name
         self.clock = clock
-        content = Mutex(Content(build: build))
+    }
+
+    /// Gives the thread its role. Call it before `start`.
+    ///
+    /// - Parameter build: called on the thread, so that the role need not be Sendable. Then it is
+    ///   released, because it may retain the log that was read at the start.
+    package func host(_ build: @escaping @Sendable () -> Step) {
+        content.withLock { $0.build = build }
     }
 
     package func start() {
@@ -49,9 +69,30 @@ package final class RoleThread: Sendable {
         content.withLock { [thread] in $0.thread = thread }
     }
 
-    /// Wakes the thread, so that it runs the role. Call it after a post into the role's empty
-    /// mailbox, on any thread.
+    /// Wakes the thread, so that it runs the role. Call it after a post into the role's mailbox, on
+    /// any thread.
     package func wake() { waker.wake() }
+
+    /// Has the same effect as `wake`, but runs an idle role at once, which saves the time that a
+    /// thread needs to wake up. The caller makes one run at most; the role's own thread takes the
+    /// messages that arrive meanwhile. Call it without holding a lock.
+    package func runOnCallingThread() {
+        guard let step = takeStep() else { return }
+        let due = step.run()
+        let mustWake = turn.withLock { turn in
+            turn.step = step
+            return turn.isWanted || due < turn.due
+        }
+        if mustWake { waker.wake() }
+    }
+
+    /// Returns `nil` if another thread has the step. A further run then follows that one's.
+    private func takeStep() -> Step? {
+        turn.withLock { turn in
+            turn.isWanted = turn.step == nil
+            return turn.step.take()
+        }
+    }
 
     /// The processor time that the thread has used, in nanoseconds; 0 unless it runs.
     package var processorNanoseconds: UInt64 {
@@ -72,15 +113,28 @@ package final class RoleThread: Sendable {
         if let thread = content.withLock({ $0.thread.take() }) { pthread_join(thread, nil) }
     }
 
+    private func makeStep() {
+        let step = content.withLock { $0.build.take()! }()
+        turn.withLock { $0.step = step }
+    }
+
     private func run() {
         CrashReport.prepareThread()
-        let step = content.withLock { $0.build.take()! }()
+        makeStep()
         while true {
             let isLast = isStopping.load(ordering: .sequentiallyConsistent)
+            guard let step = takeStep() else {
+                waker.sleep(nanoseconds: nil)
+                continue
+            }
             let due = step.run()
             if isLast { return }
+            let isWanted = turn.withLock { turn in
+                (turn.step, turn.due) = (step, due)
+                return turn.isWanted
+            }
             let now = clock.monotonic().nanoseconds
-            if due > now { waker.sleep(nanoseconds: due == .max ? nil : due - now) }
+            if due > now, !isWanted { waker.sleep(nanoseconds: due == .max ? nil : due - now) }
         }
     }
 }

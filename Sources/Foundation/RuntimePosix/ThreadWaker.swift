@@ -1,5 +1,4 @@
-//  Lets a thread sleep until another thread wakes it or a time limit ends. Uses an eventfd, which
-//  unlike a raw lock needs no stable address in memory.
+//  Lets a thread sleep until another thread wakes it or a time limit ends.
 
 import CLinux
 import Glibc
@@ -15,38 +14,33 @@ final class ThreadWaker: Sendable {
         case woken
     }
 
-    private let descriptor: CInt
+    /// Allocated, because a semaphore must not move. Any thread may use it.
+    private nonisolated(unsafe) let semaphore = UnsafeMutablePointer<sem_t>.allocate(capacity: 1)
     private let state = Atomic(State.running)
 
-    init() {
-        descriptor = eventfd(0, O_CLOEXEC | O_NONBLOCK)
-        precondition(descriptor >= 0, "eventfd failed with errno \(errno)")
-    }
+    init() { sem_init(semaphore, 0, 0) }
 
-    deinit { close(descriptor) }
+    deinit {
+        sem_destroy(semaphore)
+        semaphore.deallocate()
+    }
 
     /// Sleeps until `wake`, at most for `nanoseconds`; `nil` for no limit. Returns at once if
     /// `wake` was called since the last return, and may return early without a reason.
     func sleep(nanoseconds: UInt64?) {
         defer { _ = state.exchange(.running, ordering: .sequentiallyConsistent) }
         if state.exchange(.sleeping, ordering: .sequentiallyConsistent) == .woken { return }
-        var request = pollfd(fd: descriptor, events: Int16(POLLIN), revents: 0)
-        if let nanoseconds {
-            var timeout = timespec(
-                tv_sec: Int(nanoseconds / 1_000_000_000), tv_nsec: Int(nanoseconds % 1_000_000_000))
-            ppoll(&request, 1, &timeout, nil)
-        } else {
-            ppoll(&request, 1, nil, nil)
+        guard let nanoseconds else {
+            sem_wait(semaphore)
+            return
         }
-        if request.revents != 0 {
-            var count: UInt64 = 0
-            read(descriptor, &count, 8)
-        }
+        let end = SystemClock().monotonic().nanoseconds + nanoseconds
+        var deadline = timespec(tv_sec: Int(end / 1_000_000_000), tv_nsec: Int(end % 1_000_000_000))
+        sem_clockwait(semaphore, CLOCK_MONOTONIC, &deadline)
     }
 
     func wake() {
         guard state.exchange(.woken, ordering: .sequentiallyConsistent) == .sleeping else { return }
-        var one: UInt64 = 1
-        write(descriptor, &one, 8)
+        sem_post(semaphore)
     }
 }

@@ -3,7 +3,7 @@
 import EtcdMembership
 import EtcdServer
 package import EtcdStateMachine
-import Raft
+package import Raft
 import RuntimeCore
 
 /// When a read may be served.
@@ -56,8 +56,11 @@ package final class LocalReads: Sendable {
         }
     }
 
-    /// Requests the reply `.barrier` for the time when this member has applied `index`.
-    func awaitApplied(_ index: LogIndex, address: ReplyAddress) -> Result<RequestID, ServerError> {
+    /// Requests the reply `.barrier` for the time when this member has applied `index`. The apply
+    /// role sends it, also if that time has passed.
+    package func awaitApplied(_ index: LogIndex, address: ReplyAddress) -> Result<
+        RequestID, ServerError
+    > {
         let id = proposer.makeID()
         replica.registry.register(id.rawValue, address)
         if apply.post(.readConfirmed(index: index, ids: [id.rawValue])) { return .success(id) }

@@ -138,6 +138,7 @@ package enum ApplyInput: Sendable {
     case restore(Snapshot)
     indirect case confState(ConfState)
     case snapshotWanted(MemberID)
+    /// Reply `.barrier` once `index` is applied.
     case readConfirmed(index: LogIndex, ids: [UInt64])
     /// From consensus: these requests have failed, unless they are answered already. They have no
     /// effect, but that is not certain after `.timeoutDueToLeaderFailure`.

@@ -44,6 +44,7 @@ struct FakePeers: PeerConnectivity, SelfStatisticsSource, LeaderStatisticsSource
 final class Fixture {
     let loop = EmbeddedEventLoop()
     let consensus = RecordingPort<ConsensusInput>()
+    let apply = RecordingPort<ApplyInput>()
     let status: ReplicaStatus
     let v2State = V2State()
     let v3 = emptyV3State()
@@ -76,7 +77,7 @@ final class Fixture {
         status.publish(applied: 5)
         status.publish(leadsUndisputed: true)
         handler = RequestHandler(
-            replica, consensus: consensus, apply: RecordingPort<ApplyInput>(),
+            replica, consensus: consensus, apply: apply,
             pools: BlockingWorkPools(background), connectivity: FakePeers())
         dispatchers = ReplyDispatchers([loop])
         var services = HTTPServices(
@@ -152,7 +153,18 @@ final class Fixture {
 
     /// Completes the latest proposal or ReadIndex request with `reply`.
     func reply(_ reply: Reply) {
-        guard let id = latestID, let address = registry.take(id) else { return }
+        if let latestID { self.reply(reply, to: latestID) }
+    }
+
+    /// Replies to those who wait for an applied index, as the apply role does.
+    func releaseReads() {
+        for case .readConfirmed(_, let ids) in apply.takeAll() {
+            for id in ids { reply(.barrier, to: id) }
+        }
+    }
+
+    private func reply(_ reply: Reply, to id: UInt64) {
+        guard let address = registry.take(id) else { return }
         address.port.deliver([AddressedReply(token: address.token, reply: reply)])
         loop.run()
     }

@@ -2,6 +2,8 @@
 
 import EtcdServer
 import HTTPTestSupport
+import NIOCore
+import NIOEmbedded
 import Raft
 import RuntimeCore
 import TestSupport
@@ -21,11 +23,23 @@ import struct NIOHTTP1.HTTPHeaders
         let response = fixture.send("GET", "/health")
         #expect(response.status == nil)
         fixture.reply(.barrier)
+        fixture.releaseReads()
         #expect(response.status == 200)
         #expect(response.body == HealthTests.good)
         #expect(response.headers.first(name: "Content-Type") == "text/plain; charset=utf-8")
         #expect(!response.headers.contains(name: "X-Content-Type-Options"))
         #expect(fixture.metrics.healthSuccesses.total == 1)
+    }
+
+    @Test(arguments: ["/health", "/readyz"])
+    func failsIfTheApplyRoleHangsWhileNoEntryWaits(path: String) {
+        let fixture = Fixture()
+        let response = fixture.send("GET", path)
+        fixture.reply(.barrier)
+        #expect(response.status == nil)
+        fixture.loop.advanceTime(by: .seconds(8))
+        #expect(response.status == 503)
+        #expect(response.body.contains("etcdserver: request timed out"))
     }
 
     @Test func reportsTheReason() {
@@ -78,6 +92,7 @@ import struct NIOHTTP1.HTTPHeaders
         let fixture = Fixture()
         let good = fixture.send("GET", "/readyz?verbose")
         fixture.reply(.barrier)
+        fixture.releaseReads()
         #expect(
             good.body == """
                 [+]data_corruption ok
@@ -100,6 +115,7 @@ import struct NIOHTTP1.HTTPHeaders
         let single = fixture.send("GET", "/readyz/linearizable_read")
         #expect(single.status == nil)
         fixture.reply(.barrier)
+        fixture.releaseReads()
         #expect(single.body == "ok\n")
     }
 

@@ -21,6 +21,17 @@ private struct Echo: Role {
     }
 }
 
+/// Returns a thread that each post wakes.
+private func makeThread(
+    for mailbox: Mailbox<Int>, build: @escaping @Sendable () -> Echo,
+    route: @escaping @Sendable ([Int]) -> Void
+) -> RoleThread {
+    let thread = RoleThread(name: "test", clock: SystemClock())
+    thread.host(mailbox, clock: SystemClock(), build: build, route: route)
+    mailbox.onMessage { thread.wake() }
+    return thread
+}
+
 @Suite("Role threads", .oneAtATime)
 struct ThreadTests {
     @Test("all messages arrive once and in order, and none is left", arguments: 1...4)
@@ -29,7 +40,7 @@ struct ThreadTests {
         let seen = Mutex<[Int]>([])
         let done = Latch()
         let mailbox = Mailbox<Int>(capacity: posters * each)
-        let thread = RoleThread.hosting(mailbox, name: "test", clock: SystemClock()) {
+        let thread = makeThread(for: mailbox) {
             // Without `wakeAt`, so that a missed message would stay in the mailbox.
             Echo()
         } route: { outputs in
@@ -61,7 +72,7 @@ struct ThreadTests {
     func stops() {
         let seen = Mutex<[Int]>([])
         let mailbox = Mailbox<Int>(capacity: 10)
-        let thread = RoleThread.hosting(mailbox, name: "test", clock: SystemClock()) {
+        let thread = makeThread(for: mailbox) {
             Echo()
         } route: { outputs in
             seen.withLock { $0 += outputs }
@@ -80,7 +91,7 @@ struct ThreadTests {
         weak let observed = source
         let done = Latch()
         let mailbox = Mailbox<Int>(capacity: 1)
-        let thread = RoleThread.hosting(mailbox, name: "test", clock: SystemClock()) { [source] in
+        let thread = makeThread(for: mailbox) { [source] in
             withExtendedLifetime(source) { Echo() }
         } route: { _ in
             done.open()
@@ -98,7 +109,7 @@ struct ThreadTests {
     func wakes() {
         let done = Latch()
         let mailbox = Mailbox<Int>(capacity: 1)
-        let thread = RoleThread.hosting(mailbox, name: "test", clock: SystemClock()) {
+        let thread = makeThread(for: mailbox) {
             Echo(wakeAt: SystemClock().now().monotonic.advanced(byMilliseconds: 5))
         } route: { outputs in
             if outputs == [-1] { done.open() }

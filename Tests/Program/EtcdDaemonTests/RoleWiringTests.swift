@@ -40,14 +40,40 @@ private final class LogReader: ReplyPort {
 
 @Suite("Role wiring", .oneAtATime, .timeLimit(.minutes(1)))
 struct RoleWiringTests {
-    @Test("results of entries wait for their commit index, and other replies do not")
-    func heldReplies() {
-        let port = RecordingReplyPort()
-        let router = RoleRouter(
-            mailboxes: RoleMailboxes(),
+    private static func replica(_ database: V3State, snapshot: SnapshotMetadata) -> Replica {
+        Replica(
+            configuration: ReplicaConfiguration(name: "a", clientURLs: ["http://a:2"]),
+            localID: members[0].id, clusterID: 7, snapshot: snapshot, v2State: V2State(),
+            v3: database.views, cluster: Cluster(), clock: SystemClock(), logger: .silent)
+    }
+
+    private static func router(_ replica: Replica, _ mailboxes: RoleMailboxes) -> RoleRouter {
+        RoleRouter(
+            replica: replica, mailboxes: mailboxes,
             listeners: RoleRouter.Listeners(
                 send: { _ in }, background: ImmediatePool(), syncs: ImmediatePool(),
                 peers: { _ in }, event: { _ in }))
+    }
+
+    @Test("only a read whose index is not applied yet passes through the apply role")
+    func confirmedReads() {
+        let (port, mailboxes, database) = (RecordingReplyPort(), RoleMailboxes(), emptyV3State())
+        let replica = Self.replica(database, snapshot: SnapshotMetadata(index: 5, term: 1))
+        _ = replica.makeApplyRole(v3: database)
+        let router = Self.router(replica, mailboxes)
+        for id: UInt64 in 4...6 {
+            replica.registry.register(id, ReplyAddress(port: port, token: id))
+            router.route([ConsensusOutput.readConfirmed(index: LogIndex(id), ids: [id])])
+        }
+        #expect(port.replies.map(\.token) == [4, 5])
+        #expect(mailboxes.apply.count == 1 && replica.registry.contains(6))
+    }
+
+    @Test("results of entries wait for their commit index, and other replies do not")
+    func heldReplies() {
+        let port = RecordingReplyPort()
+        let replica = Self.replica(emptyV3State(), snapshot: SnapshotMetadata(index: 0, term: 0))
+        let router = Self.router(replica, RoleMailboxes())
         func reply(after index: UInt64) -> ApplyOutput {
             .reply(port, [AddressedReply(token: index, reply: .barrier)], after: LogIndex(index))
         }
@@ -92,12 +118,7 @@ struct RoleWiringTests {
             initialMembers: Self.members,
             segmentBytes: 4_096)
         let database = emptyV3State()
-        let replica = Replica(
-            configuration: ReplicaConfiguration(
-                name: "a", clientURLs: ["http://a:2"], heartbeatMilliseconds: 100,
-                electionMilliseconds: 1_000),
-            localID: local, clusterID: 7, snapshot: opened.snapshotMetadata, v2State: V2State(),
-            v3: database.views, cluster: Cluster(), clock: SystemClock(), logger: .silent)
+        let replica = Self.replica(database, snapshot: opened.snapshotMetadata)
         let mailboxes = RoleMailboxes()
         let handler = RequestHandler(
             replica, consensus: mailboxes.consensusPort, apply: mailboxes.applyPort,

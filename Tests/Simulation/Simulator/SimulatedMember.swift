@@ -164,7 +164,7 @@ final class SimulatedMember {
             logEnd = max(
                 opened.entries.last?.index ?? LogIndex(0), opened.snapshotMetadata.index)
             router = RoleRouter(
-                mailboxes: mailboxes,
+                replica: replica, mailboxes: mailboxes,
                 listeners: RoleRouter.Listeners(
                     send: { [sent] in _ = sent.post($0) }, background: background,
                     syncs: background, peers: { _ in },

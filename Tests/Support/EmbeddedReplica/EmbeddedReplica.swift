@@ -59,7 +59,7 @@ final class EmbeddedReplica {
             Replica.ConsensusStart(opened), random: RandomSource(seed: SystemEntropy.seed()))
         apply = replica.makeApplyRole(v3: v3State)
         router = RoleRouter(
-            mailboxes: mailboxes,
+            replica: replica, mailboxes: mailboxes,
             listeners: RoleRouter.Listeners(
                 send: { _ in }, background: ImmediatePool(), syncs: ImmediatePool(),
                 peers: { _ in }, event: { [events] in _ = events.post($0) }))

@@ -135,13 +135,21 @@ struct HealthHandler: Sendable {
     /// A local read succeeds on every running member.
     private var localReadFault: ServerError? { handler.status.isStopping ? .stopped : nil }
 
-    /// Waits for a ReadIndex round, as a linearizable read does. Passes `nil` for success.
-    private func passBarrier(
-        _ exchange: Exchange, _ finish: @escaping (ServerError?) -> Void
+    /// Waits for a ReadIndex round, as a linearizable read does, and then for the apply role. A
+    /// read may succeed while that role hangs, but watches and the expiry of leases do not. Passes
+    /// `nil` for success.
+    private func passBarrier(_ exchange: Exchange, _ finish: @escaping (ServerError?) -> Void) {
+        awaitBarrier(exchange, handler.reads.linearizableBarrier) { failure in
+            if let failure { return finish(failure) }
+            self.awaitBarrier(exchange, { handler.reads.awaitApplied(0, address: $0) }, finish)
+        }
+    }
+
+    private func awaitBarrier(
+        _ exchange: Exchange, _ start: (ReplyAddress) -> Result<RequestID, ServerError>,
+        _ finish: @escaping (ServerError?) -> Void
     ) {
-        ReplyWait.forReply(exchange, handler, dispatchers) { address in
-            handler.reads.linearizableBarrier(address: address)
-        } then: { reply in
+        ReplyWait.forReply(exchange, handler, dispatchers, start: start) { reply in
             switch reply {
             case .barrier: finish(nil)
             case .failed(let error): finish(error)

@@ -214,7 +214,7 @@ struct MemberStart: AdmissionHost {
         return RoleWiring(
             replica: replica, mailboxes: parts.mailboxes, opened: member.log.take(),
             database: member.database.take(), clock: clock, seed: SystemEntropy.seed(),
-            connectivity: TransportConnectivity(transport: transport),
+            connectivity: TransportConnectivity(transport: transport), loops: loops.all,
             listeners: RoleRouter.Listeners(
                 send: { transport.send($0, databases: replica.databases) },
                 background: parts.threads.scans, syncs: parts.threads.syncs,

@@ -5,16 +5,16 @@ import RuntimeCore
 import RuntimePosix
 
 extension RoleThread {
-    /// Returns a thread for a role, which `start` starts.
+    /// Gives the thread its role. Call it before `start`.
     ///
     /// - Parameters:
     ///   - build: creates the role on the thread, so that it need not be Sendable.
-    ///   - route: called on the same thread after each run with outputs.
-    static func hosting<R: Role & ~Copyable>(
-        _ mailbox: Mailbox<R.Input>, name: String, clock: any Clock,
+    ///   - route: called on the thread of the run, after each run with outputs.
+    func host<R: Role & ~Copyable>(
+        _ mailbox: Mailbox<R.Input>, clock: any Clock,
         build: @escaping @Sendable () -> R, route: @escaping @Sendable ([R.Output]) -> Void
-    ) -> RoleThread {
-        let thread = RoleThread(name: name, clock: clock) {
+    ) {
+        host {
             let hosted = HostedRole(build())
             return Step {
                 mailbox.drain(into: &hosted.inputs)
@@ -30,8 +30,6 @@ extension RoleThread {
                 return hosted.wakeAt
             }
         }
-        mailbox.onFirstMessage { thread.wake() }
-        return thread
     }
 }
 

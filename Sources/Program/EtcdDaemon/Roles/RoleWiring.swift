@@ -4,35 +4,44 @@ import EtcdDataDirectory
 import EtcdServer
 import EtcdStateMachine
 import EtcdWAL
+import NIOCore
 import Raft
 import RuntimeCore
 import RuntimePosix
 
-/// Runs the three roles of one replica, each on a thread of its own.
+/// Runs the three roles of one replica, each on a thread of its own. An event loop or an idle role
+/// that has a message for consensus borrows that role (Threads.md).
 final class RoleWiring: Sendable {
     private let mailboxes: RoleMailboxes
     private let consensus: RoleThread
     private let apply: RoleThread
     private let log: RoleThread
 
+    /// - Parameter loops: the event loops that post to consensus.
     init(
         replica: Replica, mailboxes: RoleMailboxes, opened: sending OpenedLog,
         database: sending V3State, clock: any Clock, seed: UInt64,
-        connectivity: (any PeerConnectivity)? = nil,
+        connectivity: (any PeerConnectivity)? = nil, loops: [any EventLoop] = [],
         listeners: RoleRouter.Listeners
     ) {
         self.mailboxes = mailboxes
         let start = Replica.ConsensusStart(opened)
         let v3State = TransferBox(database)
         let files = TransferBox((wal: opened.wal, snapshotter: opened.snapshotter))
-        let router = RoleRouter(mailboxes: mailboxes, listeners: listeners)
+        let router = RoleRouter(replica: replica, mailboxes: mailboxes, listeners: listeners)
+        let consensus = RoleThread(name: "consensus", clock: clock)
+        let apply = RoleThread(name: "apply", clock: clock)
+        let log = RoleThread(name: "log", clock: clock)
+        (self.consensus, self.apply, self.log) = (consensus, apply, log)
 
-        apply = .hosting(mailboxes.apply, name: "apply", clock: clock) {
-            replica.makeApplyRole(v3: v3State.take(), peers: connectivity)
-        } route: {
-            router.route($0)
+        /// A role that has further work does not borrow consensus, because the slowest role bounds
+        /// the writes.
+        @Sendable func runConsensus(isIdle: Bool) {
+            if mailboxes.consensus.isEmpty { return }
+            if isIdle { consensus.runOnCallingThread() } else { consensus.wake() }
         }
-        consensus = .hosting(mailboxes.consensus, name: "consensus", clock: clock) { [apply] in
+
+        consensus.host(mailboxes.consensus, clock: clock) {
             replica.makeConsensusRole(start, random: RandomSource(seed: seed), peers: connectivity)
             {
                 apply.processorNanoseconds
@@ -40,13 +49,24 @@ final class RoleWiring: Sendable {
         } route: {
             router.route($0)
         }
-        log = .hosting(mailboxes.log, name: "log", clock: clock) {
+        apply.host(mailboxes.apply, clock: clock) {
+            replica.makeApplyRole(v3: v3State.take(), peers: connectivity)
+        } route: {
+            router.route($0)
+            runConsensus(isIdle: mailboxes.apply.isEmpty)
+        }
+        log.host(mailboxes.log, clock: clock) {
             let (wal, snapshotter) = files.take()
             return replica.makeLogRole(
                 wal: wal, snapshotter: snapshotter, onWritten: router.releaseReplies)
         } route: {
             router.route($0)
+            runConsensus(isIdle: mailboxes.log.isEmpty)
         }
+        let borrowers = BorrowingLoops(loops, role: consensus)
+        mailboxes.consensus.onMessage { borrowers.notePost() }
+        mailboxes.apply.onMessage { apply.wake() }
+        mailboxes.log.onMessage { log.wake() }
     }
 
     func start() {

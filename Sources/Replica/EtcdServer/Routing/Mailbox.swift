@@ -19,22 +19,25 @@ package final class Mailbox<Message: Sendable>: Port {
     package init(capacity: Int) { self.capacity = capacity }
 
     /// Returns false, and drops the message, if the queue has reached its capacity.
-    package func post(_ message: Message) -> Bool { add(message, limit: capacity) }
+    package func post(_ message: Message) -> Bool { add(message, limit: capacity, wakes: true) }
 
     /// Posts a message of another role of the same member. Such messages are limited by that role's
     /// work in flight, so there is always room for them, regardless of client requests.
-    package func postReserved(_ message: Message) {
-        precondition(add(message, limit: capacity + Limits.roleQueueMax), "a role's queue is full")
+    ///
+    /// - Parameter wakesReader: false if the caller sees to it that the role runs.
+    package func postReserved(_ message: Message, wakesReader: Bool = true) {
+        let isTaken = add(message, limit: capacity + Limits.roleQueueMax, wakes: wakesReader)
+        precondition(isTaken, "a role's queue is full")
     }
 
-    private func add(_ message: Message, limit: Int) -> Bool {
+    private func add(_ message: Message, limit: Int, wakes: Bool) -> Bool {
         let (isTaken, wake): (Bool, (@Sendable () -> Void)?) = content.withLock { content in
             guard content.messages.count < limit else { return (false, nil) }
             content.messages.append(message)
-            // The reader continues until the queue is empty, so only the first message wakes it.
-            guard content.messages.count == 1 else { return (true, nil) }
-            hasMail.store(true, ordering: .sequentiallyConsistent)
-            return (true, content.wakeReader)
+            if content.messages.count == 1 {
+                hasMail.store(true, ordering: .sequentiallyConsistent)
+            }
+            return (true, wakes ? content.wakeReader : nil)
         }
         wake?()
         return isTaken
@@ -44,8 +47,8 @@ package final class Mailbox<Message: Sendable>: Port {
 
     package var isEmpty: Bool { !hasMail.load(ordering: .sequentiallyConsistent) }
 
-    /// Has `wake` called, on the thread of the writer, after each post into the empty queue.
-    package func onFirstMessage(_ wake: @escaping @Sendable () -> Void) {
+    /// Has `wake` called, on the thread of the writer, after each post.
+    package func onMessage(_ wake: @escaping @Sendable () -> Void) {
         content.withLock { $0.wakeReader = wake }
     }
 

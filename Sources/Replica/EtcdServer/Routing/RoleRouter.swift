@@ -10,8 +10,9 @@ import Synchronization
 
 /// Passes the outputs of each role to the mailboxes of the others, to clients and to listeners.
 ///
-/// Call `route` after each run of a role, on its thread. The log role must receive `releaseReplies`
-/// as its `onWritten`.
+/// Call `route` after each run of a role, before its next one. The log role must receive
+/// `releaseReplies` as its `onWritten`. The outputs of the log role and of the apply role do not
+/// wake consensus: the caller must run it afterwards if it has messages.
 package final class RoleRouter: Sendable {
     /// Receivers outside of the replica. They are called by `route`, and must not block.
     package struct Listeners: Sendable {
@@ -43,11 +44,14 @@ package final class RoleRouter: Sendable {
     private let log: Mailbox<LogInput>
     private let apply: Mailbox<ApplyInput>
     private let listeners: Listeners
+    private let status: ReplicaStatus
+    private let registry: ProposalRegistry
     /// The index up to which replies may be sent, and the later ones in order (Ordering.md,
     /// *commit index before replies*). They are delivered under the lock, which keeps that order.
     private let held = Mutex<(released: LogIndex, batches: Deque<HeldReplies>)>((0, []))
 
-    package init(mailboxes: RoleMailboxes, listeners: Listeners) {
+    package init(replica: Replica, mailboxes: RoleMailboxes, listeners: Listeners) {
+        (status, registry) = (replica.status, replica.registry)
         (consensus, log, apply) = (mailboxes.consensus, mailboxes.log, mailboxes.apply)
         self.listeners = listeners
     }
@@ -61,11 +65,23 @@ package final class RoleRouter: Sendable {
             case .restore(let snapshot): apply.postReserved(.restore(snapshot))
             case .confState(let state): apply.postReserved(.confState(state))
             case .snapshotWanted(let peer): apply.postReserved(.snapshotWanted(peer))
+            case .readConfirmed(let index, let ids) where index <= status.applied:
+                releaseReads(ids)
             case .readConfirmed(let index, let ids):
                 reply(.readConfirmed(index: index, ids: ids))
             case .failed(let ids, let error): reply(.failed(ids, error))
             }
         }
+    }
+
+    /// Replies to reads whose index is applied already, so that they need not wait for the apply
+    /// role (Ordering.md, *index before replies*).
+    private func releaseReads(_ ids: [UInt64]) {
+        var replies = ReplyBatches()
+        for id in ids {
+            if let address = registry.take(id) { replies.add(address, .barrier) }
+        }
+        replies.flush { $0.deliver($1) }
     }
 
     /// Posts the results of requests, which no work in flight bounds. Behind an apply role that
@@ -78,7 +94,7 @@ package final class RoleRouter: Sendable {
         for output in outputs {
             switch output {
             case .reply: break
-            case .consensus(let input): consensus.postReserved(input)
+            case .consensus(let input): inform(input)
             case .log(let input): log.postReserved(input)
             case .peers(let change): listeners.peers(change)
             case .event(let event): listeners.event(event)
@@ -103,12 +119,16 @@ package final class RoleRouter: Sendable {
     package func route(_ outputs: [LogOutput]) {
         for output in outputs {
             switch output {
-            case .persisted(let number): consensus.postReserved(.persisted(number))
-            case .snapshotSaved(let metadata): consensus.postReserved(.snapshotSaved(metadata))
-            case .storageFull(let reason): consensus.postReserved(.storageFull(reason != nil))
+            case .persisted(let number): inform(.persisted(number))
+            case .snapshotSaved(let metadata): inform(.snapshotSaved(metadata))
+            case .storageFull(let reason): inform(.storageFull(reason != nil))
             case .failed(let reason): listeners.event(.failed(reason))
             }
         }
+    }
+
+    private func inform(_ input: ConsensusInput) {
+        consensus.postReserved(input, wakesReader: false)
     }
 
     /// Delivers the results of the entries up to `index`, now and from now on.

@@ -63,7 +63,7 @@ final class RunningMember {
             Replica.ConsensusStart(opened), random: RandomSource(seed: 1))
         apply = replica.makeApplyRole(v3: v3)
         router = RoleRouter(
-            mailboxes: mailboxes,
+            replica: replica, mailboxes: mailboxes,
             listeners: RoleRouter.Listeners(
                 send: { _ in }, background: ImmediatePool(), syncs: ImmediatePool(),
                 peers: { _ in }, event: { _ in }))

@@ -1,0 +1,37 @@
+//  Lets event loops run the consensus role for the messages that they post (Threads.md).
+
+import NIOCore
+import RuntimePosix
+import Synchronization
+
+/// The event loops that may borrow a role. Usable from any thread.
+final class BorrowingLoops: Sendable {
+    private final class Borrower: Sendable {
+        let loop: any EventLoop
+        /// Whether a task of the loop will run the role. Only that loop uses it.
+        let isScheduled = Atomic(false)
+
+        init(_ loop: any EventLoop) { self.loop = loop }
+    }
+
+    private let role: RoleThread
+    private let borrowers: [Borrower]
+
+    init(_ loops: [any EventLoop], role: RoleThread) {
+        self.role = role
+        borrowers = loops.map(Borrower.init)
+    }
+
+    /// Has the role run after a post. An event loop runs it when it has handled the events at hand,
+    /// so that it holds no lock and their messages form one batch. Other threads wake the role's.
+    func notePost() {
+        guard let borrower = borrowers.first(where: { $0.loop.inEventLoop }) else {
+            return role.wake()
+        }
+        if borrower.isScheduled.exchange(true, ordering: .relaxed) { return }
+        borrower.loop.execute { [role] in
+            borrower.isScheduled.store(false, ordering: .relaxed)
+            role.runOnCallingThread()
+        }
+    }
+}
