@@ -68,7 +68,8 @@ struct BackupDirectory: BackupStore {
                 try files.syncDirectory(path)
             }
         } catch {
-            try? await blocking { try $0.remove(incomplete) }
+            // In a task of its own, because a cancelled one gets no thread.
+            await Task { try? await blocking { try $0.remove(incomplete) } }.value
             throw BackupError(url, error)
         }
     }

@@ -76,6 +76,8 @@ package struct BackupTask {
             do {
                 return try await perform(query, &image)
             } catch {
+                // A stop of the member is no failure of the backup.
+                try Task.checkCancellation()
                 return .failed(error as? BackupError ?? BackupError("\(error)"))
             }
         }

@@ -82,6 +82,19 @@ private final class LoneHistory: Sendable {
         return String(decoding: text.bytes, as: UTF8.self)
     }
 
+    @Test("A backup that is cancelled leaves no incomplete file")
+    func cancelled() async throws {
+        let store = store
+        let write = Task {
+            try await store.write("etcd.db", size: 1) { _, _ in
+                withUnsafeCurrentTask { $0?.cancel() }
+                return [0]
+            }
+        }
+        await #expect(throws: BackupError.self) { try await write.value }
+        #expect(try PosixFileSystem().list(place.path) == [])
+    }
+
     @Test("Every hour of a week has one backup, although leaders change and members are down")
     func week() async throws {
         let clock = clock

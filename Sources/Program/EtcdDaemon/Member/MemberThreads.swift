@@ -23,7 +23,7 @@ struct MemberThreads: Sendable {
     let syncs = BackgroundThreads(count: 1)
 
     /// Ends the threads. Does not wait for long work, such as a hash of a large database: nobody
-    /// needs its result any more, and the next start removes unfinished files.
+    /// needs its result any more, and unfinished files are treated as after a crash.
     ///
     /// - Returns: false if work is still running, which may yet use an event loop.
     func shutdown(within limit: Duration = .seconds(1)) async -> Bool {
