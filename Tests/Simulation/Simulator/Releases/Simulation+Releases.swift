@@ -59,6 +59,8 @@ extension Simulation {
                 && $0.participants.allSatisfy { $0.servesV2Clients && $0.isWritable }
                 // A member notices only at its next attempt that its disk has room again.
                 && $0.participants.allSatisfy { !$0.process!.replica.status.isStorageFull }
+                // A small mailbox may just be full, and would reject all attempts in one instant.
+                && $0.leader?.process?.mailboxes.consensus.isEmpty == true
         }
         guard !workload.clients.isEmpty, let leader else { return true }
         let operation = workload.write(key, at: leader, cluster)
