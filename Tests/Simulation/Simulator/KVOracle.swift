@@ -45,7 +45,7 @@ struct KVOracle {
     var revocations: Set<UInt64> = []
     /// The earliest time at which the lease can expire, in nanoseconds of the run.
     private(set) var earliestEnds: [Int64: UInt64] = [:]
-    private var hashes: [HashPlace: (hash: UInt32, member: Int)] = [:]
+    private var hashes: [HashPlace: (response: HashKVResponse, member: Int)] = [:]
     private(set) var leasesExpired = 0
     /// The duration of a second on the fastest clock, in nanoseconds of the run.
     private let second: UInt64
@@ -147,19 +147,20 @@ struct KVOracle {
         marks[Int(index.rawValue)].compactRevision
     }
 
-    /// The hash of a revision is equal on all members and at all times.
-    mutating func compare(
-        hash: UInt32, revision: Int64, compactRevision: Int64, member: Int
-    ) throws {
-        let place = HashPlace(revision: revision, compactRevision: compactRevision)
-        guard let known = hashes[place] else {
-            hashes[place] = (hash, member)
+    /// The hash of a revision is equal on all members and at all times. As in etcd, a revision that
+    /// deletes the last key has a second one once it is compacted, and each must name the other.
+    mutating func compare(_ response: HashKVResponse, revision: Int64, member: Int) throws {
+        let place = HashPlace(revision: revision, compactRevision: response.compactRevision)
+        guard let (known, first) = hashes[place] else {
+            hashes[place] = (response, member)
             return
         }
-        if known.hash != hash {
+        let areEquivalent =
+            known.equivalentHash == response.hash && response.equivalentHash == known.hash
+        if known.hash != response.hash, !areEquivalent {
             throw Violation(
                 description: "m\(member) hashes revision \(revision) compacted at "
-                    + "\(compactRevision) to \(hash), m\(known.member) to \(known.hash)")
+                    + "\(response.compactRevision) to \(response.hash), m\(first) to \(known.hash)")
         }
     }
 }

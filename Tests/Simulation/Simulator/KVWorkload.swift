@@ -507,9 +507,8 @@ struct KVWorkload {
             clients[number].pending = nil
             answered += 1
             try cluster.checkers.oracle.compare(
-                hash: response.hash,
-                revision: revision == 0 ? response.header?.revision ?? 0 : revision,
-                compactRevision: response.compactRevision, member: pending.member)
+                response, revision: revision == 0 ? response.header?.revision ?? 0 : revision,
+                member: pending.member)
         case (.v3, .hash), (.v3, .defragment):
             clients[number].pending = nil
             answered += 1

@@ -78,9 +78,7 @@ extension KVOracle {
         } catch {
             throw Violation(description: "m\(member) cannot hash its keys: \(error)")
         }
-        try compare(
-            hash: response.hash, revision: reader.currentRevision,
-            compactRevision: response.compactRevision, member: member)
+        try compare(response, revision: reader.currentRevision, member: member)
     }
 }
 
