@@ -169,3 +169,19 @@ tests:
               summary: a is damaged, and its repair does not finish
               action: Its log says what it waits for.
       - {eval_time: 25h, alertname: EtcdMemberRepaired}
+
+  - name: two members report that a third one has other keys
+    interval: 1m
+    input_series:
+      - {series: 'etcd_swift_hash_mismatch{job="etcd", instance="a", member="a"}', values: "0x20"}
+      - {series: 'etcd_swift_hash_mismatch{job="etcd", instance="a", member="c"}', values: "0x9 1x10"}
+      - {series: 'etcd_swift_hash_mismatch{job="etcd", instance="b", member="c"}', values: "0x9 1x10"}
+    alert_rule_test:
+      - {eval_time: 8m, alertname: EtcdHashMismatch}
+      - eval_time: 15m
+        alertname: EtcdHashMismatch
+        exp_alerts:
+          - exp_labels: {severity: critical, job: etcd, member: c}
+            exp_annotations:
+              summary: the keys of c differ from those of other members
+              action: Nothing is repaired. etcd-swift diagnose has the command for each choice.

@@ -100,6 +100,14 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cannot write its audit log, and serves requests without records"
 
+      - alert: EtcdHashMismatch
+        expr: max without (instance, pod) (etcd_swift_hash_mismatch{job=~".*etcd.*"}) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "the keys of {{ $labels.member }} differ from those of other members"
+          action: "Nothing is repaired. etcd-swift diagnose has the command for each choice."
+
       - alert: EtcdMemberRepaired
         expr: time() - (etcd_swift_repair_last_timestamp_seconds{job=~".*etcd.*"} > 0) < 86400
         labels: {severity: warning}

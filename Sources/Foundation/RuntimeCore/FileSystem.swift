@@ -146,6 +146,8 @@ package protocol FileSystem {
     func syncDirectory(_ path: String) throws(FileError)
     /// `nil` if the path does not exist.
     func info(_ path: String) throws(FileError) -> FileInfo?
+    /// The free space on the volume of `path`; `nil` if it is not known.
+    func availableBytes(at path: String) -> Int?
 }
 
 extension FileSystem {

@@ -17,16 +17,13 @@ package struct StorageDamage: Error, Sendable, Equatable, CustomStringConvertibl
     package enum Evidence: Sendable, Equatable {
         /// A file is missing, cannot be read, or fails its checksum.
         case unreadable
-        /// Invalid bytes follow the last record of the log, as some disks leave them in a power
-        /// failure. They may also have replaced records.
-        case invalidEnd
         /// The log is intact, but ends before the last entry that the database has applied.
         case shortLog
         /// The files are intact, but do not fit together. An operator may have put them there.
         case mismatch
-        /// The files are intact, but peers that have reached this term and index contradict them.
-        /// The peers may be the ones that are wrong.
-        case peers(term: UInt64, index: UInt64)
+        /// The files are intact, but the member has returned under a new id since. Only peers know
+        /// that, so each start asks them again.
+        case superseded
     }
 
     package var part: Part
@@ -39,6 +36,4 @@ package struct StorageDamage: Error, Sendable, Equatable, CustomStringConvertibl
         self.description = description
         self.evidence = evidence
     }
-
-    package var isFromPeers: Bool { if case .peers = evidence { true } else { false } }
 }

@@ -116,6 +116,12 @@ package struct PosixFileSystem: FileSystem, Sendable {
             size: Int(status.st_size), isDirectory: status.st_mode & S_IFMT == S_IFDIR,
             permissions: status.st_mode & 0o7777)
     }
+
+    package func availableBytes(at path: String) -> Int? {
+        var status = statvfs()
+        guard statvfs(path, &status) == 0, status.f_blocks > 0 else { return nil }
+        return Int(clamping: status.f_bavail &* status.f_frsize)
+    }
 }
 
 /// Owned by one thread at a time.

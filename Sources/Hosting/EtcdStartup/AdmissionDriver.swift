@@ -109,7 +109,7 @@ package struct AdmissionDriver: Sendable {
         case .resolve(let urls):
             return .resolved(await HostNames.comparison(of: urls, logger: local.logger))
         case .checkRelease(let urls): try await checkRelease(of: urls)
-        case .checkLogin(let urls): return await attempt { try await checkLogin(at: urls) }
+        case .checkLogin(let urls): return .databaseBytes(try await checkLogin(at: urls))
         case .clusterOfJoin:
             let status = try? await JoinClient.withClient(
                 config.joining, config, loop: queries.loop
@@ -185,7 +185,7 @@ package struct AdmissionDriver: Sendable {
     private func fetchDatabase(of member: Member, _ own: Question, _ host: some AdmissionHost)
         async throws
     {
-        let (files, path) = (PosixFileSystem(), local.change { $0.receivedDatabase })
+        let (files, path) = (PosixFileSystem(), local.files.receivedDatabase)
         try files.createDirectory(parentPath(of: path), permissions: 0o700)
         guard let peerURL = own.urls.first else {
             try await host.saveSnapshot(

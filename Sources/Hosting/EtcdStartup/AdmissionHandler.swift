@@ -79,7 +79,7 @@ package struct AdmissionHandler: HTTPHandler {
                 }
             }
         } else {
-            if local.state != .member, let urls = head.headers.first(name: "X-Peerurls") {
+            if let urls = head.headers.first(name: "X-Peerurls") {
                 local.noteCaller(urls.split(separator: ",").map(String.init))
             }
             next.handle(head, body: body, responder: responder)

@@ -96,9 +96,7 @@ struct BackupDirectory: BackupStore {
     func reclaimSpace() async -> Int? {
         try? await blocking { files -> Int? in
             try removeIncomplete(files, before: WallTime(unixNanoseconds: .max))
-            var status = statvfs()
-            guard statvfs(path, &status) == 0, status.f_blocks > 0 else { return nil }
-            return Int(clamping: status.f_bavail &* status.f_frsize)
+            return files.availableBytes(at: path)
         }
     }
 

@@ -231,6 +231,7 @@ extension Core {
             vote = .none
         }
         leader = .none
+        hasLostEntries = false
         electionElapsed = 0
         heartbeatElapsed = 0
         drawElectionTimeout()
@@ -260,5 +261,6 @@ extension Core {
         guard raftState == .follower, leader != .none else { return }
         events.append(.leaderLost(leader, term: term))
         leader = .none
+        hasLostEntries = false
     }
 }

@@ -358,13 +358,18 @@ extension Core {
     mutating func handleHeartbeat(_ heartbeat: Message) {
         guard heartbeat.commit <= log.lastIndex else {
             // A leader sends at most the index that this member has acknowledged in this term, and
-            // committed entries are never replaced. So this member has lost entries, and continuing
-            // could lose committed data.
+            // committed entries are never replaced. So this member has lost entries, and its vote
+            // could elect a leader without them.
+            if !hasLostEntries {
+                events.append(.lostEntries(committed: heartbeat.commit, lastIndex: log.lastIndex))
+            }
             hasLostEntries = true
-            events.append(.lostEntries(committed: heartbeat.commit, lastIndex: log.lastIndex))
+            abstains = true
             return
         }
-        log.commit(to: heartbeat.commit)
+        hasLostEntries = false
+        // An older copy of the log may have other entries than those that were acknowledged.
+        if !abstains || log.term(at: heartbeat.commit) == term { log.commit(to: heartbeat.commit) }
         send(Message(.heartbeatResponse, to: heartbeat.from, context: heartbeat.context))
     }
 

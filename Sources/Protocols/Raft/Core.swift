@@ -46,8 +46,12 @@ struct Core: ~Copyable {
     /// Leader only: payload of this term's entries that are not yet returned as committed.
     var uncommittedBytes = 0
     var reads = ReadIndexQueue()
-    /// This member has lost entries that it had acknowledged. Its votes and acknowledgements are no
-    /// longer valid, so it ignores all messages and does not campaign.
+    /// This member may have forgotten votes or acknowledged entries. It takes entries from a
+    /// leader, but neither votes nor campaigns.
+    var abstains = false
+    /// The leader counts on entries that this member no longer has, and does not send them again in
+    /// its term. The member does not respond to it, so that it steps down if it has no other
+    /// quorum.
     var hasLostEntries = false
     /// The last term whose leader has contradicted committed entries of this member.
     var conflictingTerm = Term(0)
@@ -100,12 +104,12 @@ struct Core: ~Copyable {
     var hardState: HardState { HardState(term: term, vote: vote, commit: log.committed) }
     var softState: SoftState { SoftState(leader: leader, raftState: raftState) }
 
-    /// Whether this member may campaign. It must be a voter, and must not have lost entries.
+    /// Whether this member may campaign. It must be a voter, and must not abstain.
     ///
     /// Nor may it have a received snapshot that is not durable yet: its last index and its
     /// configuration would then be those of a state that it neither has on disk nor has applied.
     var isPromotable: Bool {
-        tracker.configuration.isVoter(id) && log.unpersistedSnapshot == nil && !hasLostEntries
+        tracker.configuration.isVoter(id) && log.unpersistedSnapshot == nil && !abstains
     }
 
     /// Whether a vote for itself would become durable. If not, campaigning would only separate this
@@ -130,6 +134,7 @@ struct Core: ~Copyable {
             return
         }
         electionElapsed += 1
+        if abstains && electionElapsed >= electionTimeout { removeLeader() }
         if isPromotable && electionElapsed >= electionTimeout {
             suspicion = nil
             electionElapsed = 0
@@ -172,9 +177,9 @@ struct Core: ~Copyable {
     /// see only messages of the current term, apart from pre-votes and their responses, which name
     /// the term of an election that has not begun.
     mutating func step(_ message: Message) {
-        guard !hasLostEntries, message.from != .none, message.to == id || message.to == .none,
-            message.isFromPeers
+        guard message.from != .none, message.to == id || message.to == .none, message.isFromPeers
         else { return }
+        if abstains && (message.kind == .vote || message.kind == .preVote) { return }
         // A response from outside the configuration is outdated.
         if message.kind.isResponse && !tracker.contains(message.from) { return }
         if isPremature(message) { return }
@@ -279,13 +284,13 @@ struct Core: ~Copyable {
         switch message.kind {
         case .append:
             receivedFromLeader(message.from)
-            if !conflicts(message) { handleAppend(message) }
+            if !conflicts(message), !hasLostEntries { handleAppend(message) }
         case .heartbeat:
             receivedFromLeader(message.from)
             if !conflicts(message) { handleHeartbeat(message) }
         case .snapshot:
             receivedFromLeader(message.from)
-            if !conflicts(message) { handleSnapshot(message) }
+            if !conflicts(message), !hasLostEntries { handleSnapshot(message) }
         case .preVoteResponse:
             handleEarlyPreVote(message)
         case .transferLeader:

@@ -24,8 +24,8 @@ package enum RaftEvent: Sendable, Hashable {
     /// A message that no correct member sends; dropped.
     case droppedInvalidMessage(from: MemberID, Message.Kind)
     /// The leader reports entries as committed that this member acknowledged but no longer has: its
-    /// disk lost data or was replaced by an older copy. The core ignores all messages from here on;
-    /// the member must be stopped and replaced.
+    /// disk lost data or was replaced by an older copy. The member abstains from here on, and can
+    /// catch up in a later term.
     case lostEntries(committed: LogIndex, lastIndex: LogIndex)
     /// The log of the leader contradicts entries that this member has committed, so the two have
     /// different histories. The core takes nothing from the leader of this term.

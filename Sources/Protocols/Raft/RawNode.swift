@@ -108,8 +108,18 @@ package struct RawNode: ~Copyable {
     /// nothing from it for the rest of the term.
     package mutating func reportConflict() { core.reportConflict() }
 
-    /// Refuses snapshots until the log of a leader has matched this one, as after a conflict.
-    package mutating func refuseSnapshots() { core.refusesSnapshots = true }
+    /// Whether this member neither votes nor campaigns, because it may have forgotten what it has
+    /// promised. The core sets it with `hasLostEntries`; only the driver clears it.
+    package var abstains: Bool {
+        get { core.abstains }
+        set { core.abstains = newValue }
+    }
+
+    /// Reports that this member has had `term` before, so that it follows no leader of an earlier
+    /// one.
+    package mutating func recall(_ term: Term) {
+        if term > core.term { core.becomeFollower(term: term, leader: .none) }
+    }
 
     /// Reports the end of a snapshot transfer. `succeeded` is also false if the requested snapshot
     /// cannot be created now.
@@ -228,6 +238,8 @@ package struct RawNode: ~Copyable {
     package var leader: MemberID { core.leader }
     package var term: Term { core.term }
     package var commit: LogIndex { core.log.committed }
+    /// Whether the present leader counts on entries that this member no longer has.
+    package var hasLostEntries: Bool { core.hasLostEntries }
     package var appliedIndex: LogIndex { core.log.applied }
     /// The size of the entries that are committed but not applied.
     package var unappliedBytes: Int { core.log.unappliedBytes }

@@ -1,19 +1,21 @@
 //  The one procedure that decides whether a process may act as a member (Admission.md).
 //
-//  Its invariants, which `enter` and `admit` assert:
+//  These invariants are asserted:
 //
 //  1. The roles start only after the state `unverified`, and only with files for which no damage is
 //     recorded.
 //  2. An id that is offered for a new cluster has never voted: the offer is withdrawn, durably,
 //     before the roles start.
-//  3. A log is created only in the state `empty`, in a directory without data. A member whose log
-//     has never had a leader stays `unverified` until a majority has told what it knows of its id,
-//     or has been calling it for a while without being reachable.
-//  4. Files are replaced only in the state `damaged`, which a process that has opened them never
-//     enters. It records its finding, and restarts.
-//  5. A silent peer proves nothing. So a member whose intact log has had a leader never waits for
-//     one, and no other member proceeds because one is silent.
-//  6. A member that waits, names a row of start.md. So does one that exits, unless its machine has
+//  3. A process that has opened its files enters neither `empty`, where logs are created, nor
+//     `damaged`, where files are replaced. It restarts instead.
+//  4. A round that is run again has changed no file but the record, whose changes can be repeated.
+//  5. The record is always valid (`AdmissionRecord.isValid`).
+//
+//  The simulated operator checks two more:
+//
+//  6. With `new` and `existing`, a member moves files aside or changes the membership only after a
+//     checksum or read error of its own.
+//  7. A member that waits names a row of start.md. So does one that exits, unless its machine has
 //     failed.
 
 package import EtcdDataDirectory
@@ -48,7 +50,7 @@ package struct Admission: Procedure {
         /// Check that this release can join the members at these peer URLs. Response: `done`.
         case checkRelease([String])
         /// Check that one of these client URLs would let this member change the membership.
-        /// Response: `done`.
+        /// Response: `databaseBytes`.
         case checkLogin([String])
         /// Ask the client URLs of `--join` for the id of their cluster. Response: `clusterID`.
         case clusterOfJoin
@@ -77,14 +79,16 @@ package struct Admission: Procedure {
         case resolved(@Sendable (String, String) -> Bool)
         /// `nil` if no member responds.
         case clusterID(UInt64?)
+        /// The size of the database of the member that has responded.
+        case databaseBytes(Int)
         case joined(JoinProcedure.Entry)
         case opened(OpenedMember)
         case failed(BootstrapError)
     }
 
     enum State {
-        /// The directory has not been looked at, or its files are being opened.
-        case starting
+        /// An interrupted step is completed, and then the files are opened.
+        case starting(hasResumed: Bool)
         /// There is no log. The member forms a cluster, or joins one.
         case empty(FirstStart)
         /// The files are open, and the peers are asked whether they contradict them.
@@ -124,7 +128,8 @@ package struct Admission: Procedure {
         if let reason {
             state = .stopping(reason)
         } else {
-            state = local.opened.map { .member(MemberWatch($0, local)) } ?? .starting
+            state =
+                local.opened.map { .member(MemberWatch($0, local)) } ?? .starting(hasResumed: false)
         }
     }
 
@@ -153,6 +158,7 @@ package struct Admission: Procedure {
                 }
             }
         } catch let missing as Round.Unanswered {
+            precondition(!round.hasChangedFiles, "\(missing.query) follows a change of the files")
             openQuery = (missing.query, now)
             return .ask(missing.query)
         } catch {
@@ -177,7 +183,8 @@ package struct Admission: Procedure {
             return transition
         }
         return switch state {
-        case .starting: try round.examineDirectory()
+        case .starting(hasResumed: false): try round.resume()
+        case .starting(hasResumed: true): try round.examineDirectory()
         case .empty(let part): try step(part, State.empty)
         case .unverified(let part): try step(part, State.unverified)
         case .damaged(let part): try step(part, State.damaged)
@@ -189,7 +196,7 @@ package struct Admission: Procedure {
     private mutating func enter(_ next: State) {
         precondition(local.opened == nil, "the files are open")
         switch (state, next) {
-        case (.starting, .empty), (.starting, .damaged), (.empty, .empty): break
+        case (.starting, .starting), (.starting, .empty), (.starting, .damaged): break
         case (.starting, .unverified(let part)), (.empty, .unverified(let part)):
             local.status.withLock {
                 ($0.state, $0.opened, $0.offer) = (.unverified, part.opened, nil)
@@ -223,20 +230,20 @@ package struct Admission: Procedure {
             return .ask(.announce("serving as \(local.settings.name) again"))
         }
         guard let notice, round.isDue(notice.subject) else { return .wait }
+        local.recordConflict(notice)
         round.reminders[notice.subject] = now.advanced(byMilliseconds: Self.reminderMilliseconds)
         var metadata = local.settings.platform.logFields(for: notice.reason, notice.obstacle)
         metadata.merge(notice.metadata) { $1 }
         metadata["reason"] = "\(notice.reason)"
         local.logger.log(level: notice.level, notice.message, metadata: metadata)
-        // For `diagnose`. The log has the conflict in any case.
-        try? local.update { $0.conflict = notice.obstacle == .otherData ? notice.reason : nil }
         return .ask(.announce("\(notice.message): \(notice.reason)"))
     }
 }
 
 /// The decisions of one state.
 protocol AdmissionState: Sendable {
-    /// Runs a round from its beginning. It changes files and logs only after its last query.
+    /// Runs a round from its beginning. It changes files, other than the record, and logs only
+    /// after its last query.
     mutating func step(_ round: Round) throws -> Admission.Transition
 }
 
@@ -253,6 +260,16 @@ struct Notice: Sendable {
     init(_ obstacle: Obstacle, _ message: Logger.Message, reason: String) {
         (self.obstacle, self.message, self.reason) = (obstacle, message, reason)
         subject = reason
+    }
+
+    static func otherData(against peers: [PeerReport], reason: String) -> Notice {
+        var notice = Notice(
+            .otherData,
+            "this member has data that the others do not continue; keeping its files in place",
+            reason: reason)
+        notice.subject = "conflict with \(peers.map(\.url))"
+        notice.level = .error
+        return notice
     }
 
     static func noMajority(_ missing: [Member], _ survey: Survey, of clusterID: UInt64) -> Notice {
@@ -276,7 +293,7 @@ package enum StopReason: Sendable {
     case signal(String)
     case removed(String)
     case failed(BootstrapError)
-    /// The damage is recorded, and the process restarts to act on it.
+    /// The files cannot be used, and the process restarts to repair them.
     case damaged(String)
     /// The files have changed, and the process restarts to use them.
     case repaired

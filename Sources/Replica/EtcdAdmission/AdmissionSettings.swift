@@ -10,7 +10,7 @@ package struct AdmissionSettings: Sendable {
     package enum ClusterState: Sendable {
         /// Start as an initial member, under the id that etcd computes.
         case new
-        /// Start as the member that the cluster lists at its address, or replace that one.
+        /// Start as the member that the cluster lists at its address.
         case existing
         /// Form a cluster if no expected member has one, and otherwise join it.
         case auto
@@ -40,6 +40,9 @@ package struct AdmissionSettings: Sendable {
     var peerURLs: [String] { newcomer.peerURLs }
     /// Whether `--join` is set.
     var joins: Bool { !newcomer.endpoints.isEmpty }
+    /// Whether the operator permits the member to act without a checksum error of its own: to
+    /// replace intact files, and to ask for another leader.
+    var mayHealItself: Bool { repairs && (clusterState == .auto || !newcomer.replaces.isEmpty) }
 }
 
 extension Cluster {

@@ -5,6 +5,7 @@ import EtcdMembership
 import EtcdProto
 package import EtcdRequests
 package import EtcdServer
+import EtcdStateMachine
 package import Logging
 package import Raft
 package import RuntimeCore
@@ -37,6 +38,23 @@ package struct OpenedMember: Sendable {
 
     var others: [Member] { cluster.members.filter { $0.id != id } }
 
+    /// Whether the files have had no other voter at the start.
+    var startedAlone: Bool { summary.cluster.members.voters.map(\.id) == [id] }
+
+    /// Whether the cluster is known to have begun without data, and not with a restore.
+    var beganEmpty: Bool { replica.v3.historyID.origin == History.emptyOrigin }
+
+    /// Returns false if the peer is known to be of another cluster or history.
+    func sharesHistory(with peer: PeerReport) -> Bool {
+        (peer.clusterID == 0 || peer.clusterID == clusterID)
+            && !peer.holdings.history.differs(from: replica.v3.historyID)
+    }
+
+    /// Returns those of these peer URLs that no member has.
+    func strangers(among urls: [String]) -> Set<String> {
+        Set(urls).subtracting(cluster.members.flatMap(\.peerURLs))
+    }
+
     var holdings: Holdings {
         Holdings(replica, start: summary.end, changedAt: timeline?.lastChange?.time ?? 0)
     }
@@ -46,8 +64,12 @@ package struct OpenedMember: Sendable {
 package final class LocalMember: Sendable {
     struct Status: Sendable {
         var state = MemberState.empty
-        /// As of the last `change`.
+        /// As of the last `change` or `update`.
         var record = AdmissionRecord()
+        /// The number of calls of `change`.
+        var changes = 0
+        /// As in the record, unless that could not be written.
+        var abstention: AdmissionRecord.Abstention?
         var obstacle: Obstacle?
         /// The details of the last wait.
         var reason = ""
@@ -64,7 +86,7 @@ package final class LocalMember: Sendable {
         var isServing = false
         var ignoresForce = false
         var callers: [String] = []
-        /// The peers that wait beside this member with data that it does not continue.
+        /// The peers with data that this member does not continue, while it serves.
         var waitingPeers: [PeerReport] = []
     }
 
@@ -77,8 +99,10 @@ package final class LocalMember: Sendable {
     let process: UInt64
     let status = Mutex(Status())
     private let clock: any Clock
-    /// The lock keeps the changes of the record apart.
-    private let files: Mutex<RepairFiles>
+    /// For reading. Changes go through `change` and `update`.
+    package let files: RepairFiles
+    /// Keeps the changes of the record apart.
+    private let fileLock = Mutex(())
 
     /// Reads no file yet.
     ///
@@ -89,7 +113,7 @@ package final class LocalMember: Sendable {
     ) {
         (self.settings, self.clock, self.logger) = (settings, clock, logger)
         (fileSystem, process) = (files, seed | 1)
-        self.files = Mutex(RepairFiles(settings.directory, in: files))
+        self.files = RepairFiles(settings.directory, in: files)
     }
 
     package var state: MemberState { status.withLock { $0.state } }
@@ -111,18 +135,65 @@ package final class LocalMember: Sendable {
         record.rejoin?.isLearner != false || opened?.replica.members.isLocalLearner == false
     }
 
-    /// Whether the member accepts clients. The driver sets it.
-    package var isServing: Bool {
-        get { status.withLock { $0.isServing } }
-        set { status.withLock { $0.isServing = newValue } }
+    /// Whether the member accepts clients.
+    package var isServing: Bool { status.withLock { $0.isServing } }
+
+    /// Reports that the member accepts clients. It has applied an entry that this process has
+    /// proposed, and so has caught up with its leader.
+    package func noteServing() {
+        status.withLock { $0.isServing = true }
+        endAbstention("caught up with the cluster; voting again")
+        // `MemberWatch` tries again.
+        try? update { record in
+            record.fetchedIndex = nil
+            record.conflict = nil
+            record.wasRemoved = false
+        }
+    }
+
+    // MARK: Abstention
+
+    package var abstention: AdmissionRecord.Abstention? { status.withLock { $0.abstention } }
+
+    /// Keeps the member from voting and campaigning, also after a restart unless its disk is full.
+    /// Its files must be open.
+    func abstain(_ reason: AdmissionRecord.Abstention) {
+        opened?.replica.status.abstains = true
+        status.withLock { $0.abstention = reason }
+        try? update { $0.abstention = reason }
+        logger.warning(
+            "this member may lack entries that it acknowledged; not voting until it has caught up",
+            metadata: ["reason": "\(reason.rawValue)", "data-dir": "\(settings.directory.root)"])
+    }
+
+    /// Lets the member vote, and logs the message if it has abstained.
+    func endAbstention(_ message: Logger.Message) {
+        opened?.replica.status.abstains = false
+        try? update { $0.abstention = nil }
+        if status.withLock({ $0.abstention.take() }) != nil { logger.info(message) }
     }
 
     // MARK: Files
 
-    /// Runs operations on the data directory, and reads the record again.
+    /// Runs operations on the data directory, and reads the record again. No query may follow in
+    /// the same round.
     @discardableResult
-    package func change<Value: Sendable>(_ body: (RepairFiles) throws -> Value) rethrows -> Value {
-        try files.withLock { files in
+    func change<Value: Sendable>(_ body: (RepairFiles) throws -> Value) rethrows -> Value {
+        status.withLock { $0.changes += 1 }
+        return try withLockedFiles(body)
+    }
+
+    /// Changes the record durably. Touches no file if the record stays the same.
+    func update(_ change: (inout AdmissionRecord) -> Void) throws {
+        var changed = record
+        change(&changed)
+        if changed != record { try withLockedFiles { try $0.update(change) } }
+    }
+
+    private func withLockedFiles<Value: Sendable>(_ body: (RepairFiles) throws -> Value) rethrows
+        -> Value
+    {
+        try fileLock.withLock { _ in
             defer {
                 if let record = try? files.readRecord() { status.withLock { $0.record = record } }
             }
@@ -130,11 +201,9 @@ package final class LocalMember: Sendable {
         }
     }
 
-    /// Changes the record durably. Touches no file if the record stays the same.
-    func update(_ change: (inout AdmissionRecord) -> Void) throws {
-        var changed = record
-        change(&changed)
-        if changed != record { try self.change { try $0.update(change) } }
+    /// Records the notice if it is about other data. The log has it in any case.
+    func recordConflict(_ notice: Notice) {
+        if notice.obstacle == .otherData { try? update { $0.conflict = notice.reason } }
     }
 
     /// Why no files may be replaced, whatever the peers say.
@@ -154,7 +223,7 @@ package final class LocalMember: Sendable {
 
     /// The field of a log message that names the folder of the last repair, if it has one.
     var asideField: Logger.Metadata {
-        change { $0.lastAside }.map { ["damaged-files": "\($0)"] } ?? [:]
+        files.lastAside.map { ["damaged-files": "\($0)"] } ?? [:]
     }
 
     // MARK: Peers
@@ -186,6 +255,7 @@ package final class LocalMember: Sendable {
         if status.hasFinding || status.record.phase != .idle || status.record.rejoin != nil {
             return .repairing
         }
+        if status.abstention != nil { return .starting }
         // Only a member that has run has published its client URLs.
         if let opened = status.opened,
             opened.cluster.members.contains(where: { $0.id == opened.id && !$0.clientURLs.isEmpty })
@@ -211,6 +281,7 @@ package final class LocalMember: Sendable {
         (report.member, report.clusterID) = (opened.id, opened.clusterID)
         (report.members, report.removed) = (cluster.members, cluster.removed)
         report.holdings = opened.holdings
+        if replica.abstains || status.record.abstention != nil { report.state = .behind }
         report.canWrite = replica.leader != .none && opened.handler.writeFault == nil
         if clusterID == opened.clusterID {
             report.acknowledgement = replica.acknowledgement(of: caller)
@@ -232,14 +303,25 @@ package final class LocalMember: Sendable {
         text.gauge(
             "etcd_swift_repair_last_timestamp_seconds",
             "When the last repair began; 0 if there was none.", Double(record.times.last ?? 0))
+        if let replica = opened?.replica {
+            let differing = replica.status.differingMembers
+            text.family(
+                "etcd_swift_hash_mismatch",
+                "1 for each member whose keys are not those of a majority, by the last comparison.",
+                type: "gauge",
+                replica.members.list.map { member in
+                    let labels = "member=\(Self.label(member.name)),member_id=\"\(member.id)\""
+                    return (labels, differing.contains(member.id) ? 1 : 0)
+                })
+        }
         if waiting.isEmpty { return }
         text.family(
             "etcd_swift_other_history",
-            "1 for each peer that waits with data which this member does not continue.",
-            type: "gauge",
-            waiting.map { peer in
-                let name = peer.title.filter { !$0.isNewline && $0 != "\"" && $0 != "\\" }
-                return ("member=\"\(name)\",holds=\"\(peer.holdings)\"", 1)
-            })
+            "1 for each peer with data which this member does not continue.", type: "gauge",
+            waiting.map { ("member=\(Self.label($0.title)),holds=\"\($0.holdings)\"", 1) })
+    }
+
+    private static func label(_ name: String) -> String {
+        "\"" + name.filter { !$0.isNewline && $0 != "\"" && $0 != "\\" } + "\""
     }
 }

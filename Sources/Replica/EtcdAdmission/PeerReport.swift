@@ -43,6 +43,8 @@ package enum MemberState: String, Sendable {
     case unverified
     /// Its roles run. Every etcd that responds is in this state.
     case member
+    /// It may have forgotten what it has promised, and does not vote until it has caught up.
+    case behind
     case stopping
     /// It is damaged, and needs the database of a peer.
     case needsDatabase
@@ -55,7 +57,6 @@ package enum MemberState: String, Sendable {
     init(_ damage: StorageDamage) {
         self =
             switch damage.evidence {
-            case .invalidEnd: .unverified
             case .shortLog: .hasShortLog
             default: damage.part == .log ? .needsNewID : .needsDatabase
             }
@@ -119,11 +120,18 @@ extension [PeerReport] {
     subscript(member: Member) -> PeerReport? { first { member.peerURLs.contains($0.url) } }
 }
 
+extension [Member] {
+    var voters: [Member] { filter { !$0.isLearner } }
+    var quorum: Int { voters.count / 2 + 1 }
+}
+
 // MARK: On the peer port
 
 extension PeerReport {
     /// Followed by the id of the caller. etcd responds with 404.
     package static let path = "/members/state/"
+    /// A member adopts an acknowledged term, which must be as plausible as that of a Raft message.
+    private static let termLimit: UInt64 = 1 << 62
 
     package var text: String {
         var lines = NamedLines()
@@ -170,7 +178,9 @@ extension PeerReport {
         }
         canWrite = lines["writes"] ?? false
         obstacle = Obstacle(rawValue: lines["situation"] ?? "")
-        if let term: UInt64 = lines["your-term"], let index: UInt64 = lines["your-index"] {
+        if let term: UInt64 = lines["your-term"], let index: UInt64 = lines["your-index"],
+            term < Self.termLimit
+        {
             acknowledgement = Acknowledgement(term: Term(term), index: LogIndex(index))
         }
         for words in lines.all("received").map({ $0.split(separator: " ") }) where words.count == 2

@@ -6,6 +6,7 @@ import EtcdProto
 import Logging
 import Raft
 import RuntimeCore
+import Synchronization
 
 /// Lets a decision be written as straight code, although it cannot wait.
 ///
@@ -25,6 +26,7 @@ struct Round: Sendable {
     private(set) var now = Instant(nanoseconds: 0)
     private(set) var callers: [String] = []
     private(set) var record = AdmissionRecord()
+    private var changes = 0
 
     init(_ local: LocalMember) { self.local = local }
 
@@ -33,7 +35,10 @@ struct Round: Sendable {
     mutating func begin(at now: Instant) {
         (self.now, callers, record, responses) = (now, local.callers, local.record, [:])
         reminders = reminders.filter { now < $0.value }
+        changes = local.status.withLock { $0.changes }
     }
+
+    var hasChangedFiles: Bool { local.status.withLock { $0.changes } != changes }
 
     func isDue(_ subject: String) -> Bool { reminders[subject] == nil }
 
@@ -101,16 +106,27 @@ struct Round: Sendable {
         }
     }
 
+    /// Returns whether none of these peers has had the keys of this member at its revision; `nil`
+    /// if none has a hash that can be compared with `hash`.
+    func hasOwnKeys(_ own: Holdings, hash: HashKVResponse?, against peers: [PeerReport]) throws
+        -> Bool?
+    {
+        // Without keys there is nothing to keep, and the hash of etcd depends on its release.
+        guard let hash, own.keys != 0 else { return nil }
+        let theirs = try hashes(of: peers, at: own.revision).values
+            .filter { $0.compactRevision == hash.compactRevision }
+        return theirs.isEmpty ? nil : !theirs.contains { $0.hash == hash.hash }
+    }
+
     /// Returns the notice of a member whose files conflict with these peers: what each side holds,
     /// and the command for each choice.
     func conflict(of own: Holdings, with peers: [PeerReport]) throws -> Notice {
-        let subject = "conflict with \(peers.map(\.url))"
-        let counted = isDue(subject) ? try addingRevisions(to: peers) : peers
+        let isLogged = isDue(Notice.otherData(against: peers, reason: "").subject)
+        let counted = isLogged ? try addingRevisions(to: peers) : peers
         let theirs = counted.map { "\($0.title) has \($0.holdings)" }.joined(separator: "; ")
         let place = Remedy.flags(of: settings.directory)
-        var notice = Notice(
-            .otherData,
-            "this member has data that the others do not continue; keeping its files in place",
+        return .otherData(
+            against: peers,
             reason: "this member has \(own); \(theirs). v2 keys are not counted; if the numbers "
                 + "are equal, values, leases or users differ. Its files stay in place, and it "
                 + "serves no client. If the others run on wrong or empty directories, put the "
@@ -119,7 +135,5 @@ struct Round: Sendable {
                 + "`etcd-swift recover \(place)` here and `etcd-swift recover --from peers "
                 + "--data-dir DIRECTORY` on each of the others. To keep theirs and move its files "
                 + "aside, stop this member, and run: etcd-swift recover --from peers \(place)")
-        (notice.subject, notice.level) = (subject, .error)
-        return notice
     }
 }

@@ -22,6 +22,14 @@ package struct AdmissionRecord: Sendable, Equatable {
         case returning
     }
 
+    /// Why a member neither votes nor campaigns until it has caught up.
+    package enum Abstention: String, Sendable {
+        /// Invalid bytes have followed the last record of its WAL. They may have replaced records.
+        case tornTail = "torn-tail"
+        /// Its WAL is empty, or ends before entries that the member has had.
+        case lostEntries = "lost-entries"
+    }
+
     /// The random number behind the id that the member offers for a new cluster. It is removed
     /// before the member can vote, and so proves that this id has never voted.
     package var founder: UInt64?
@@ -37,17 +45,26 @@ package struct AdmissionRecord: Sendable, Equatable {
     package internal(set) var count: UInt32 = 0
     /// When the recent repairs began, in Unix seconds.
     package internal(set) var times: [Int] = []
-    /// The applied index of a peer's database, which the log may not have reached yet.
-    var fetchedIndex: LogIndex?
-    /// What this member and its peers hold, while it waits because the two do not fit together.
+    /// The applied index of a database that the log may not have reached yet: that of a peer, or
+    /// the own one beside a log that has lost its end.
+    package var fetchedIndex: LogIndex?
+    package var abstention: Abstention?
+    /// What this member and its peers have held when the two did not fit together, until it serves
+    /// again. It is for `diagnose`, and makes the next start compare them again.
     package var conflict: String?
-    /// Whether intact files have been ahead of a running cluster. That cluster may reach a higher
-    /// revision later, but does not get their writes by it.
-    package var wasAhead = false
     /// Whether a run has ended with the removal of the member, which has not served since.
     package var wasRemoved = false
 
     package init() {}
+
+    /// Whether the fields are one of the combinations that the admission handles.
+    var isValid: Bool {
+        let offersOrReturns = founder == nil || rejoin == nil
+        let knowsItsPlace = phase != .emptying || rejoin != nil
+        let hasOwnEvidence =
+            phase == .emptying || damage?.evidence != .superseded && damage?.evidence != .shortLog
+        return offersOrReturns && knowsItsPlace && hasOwnEvidence
+    }
 
     /// Returns the times within a day of `now`, in both directions because clocks can be wrong.
     func recentTimes(at now: Int) -> [Int] {
@@ -163,20 +180,13 @@ extension AdmissionRecord {
         lines.add("replace-voters", replacement?.voters)
         lines.add("damage", damage)
         lines.add("damage-part", damage?.part.rawValue)
-        switch damage?.evidence {
-        case .unreadable?: lines.add("unreadable", true)
-        case .peers(let term, let index)?:
-            lines.add("peers-term", term)
-            lines.add("peers-index", index)
-        // Only a start finds the end of a log invalid or short, and each start does so anew.
-        case .invalidEnd?, .shortLog?, .mismatch?, nil: break
-        }
+        lines.add("unreadable", damage.map { $0.evidence == .unreadable })
         lines.add("phase", phase.rawValue)
         lines.add("repairs", count)
         for time in times { lines.add("repair-time", time) }
         lines.add("fetched", fetchedIndex?.rawValue)
         lines.add("conflict", conflict)
-        lines.add("was-ahead", wasAhead)
+        lines.add("abstains", abstention?.rawValue)
         lines.add("was-removed", wasRemoved)
         return lines
     }
@@ -195,12 +205,12 @@ extension AdmissionRecord {
                 setting: lines["replace"] ?? "", lost: MemberID(id),
                 voters: lines["replace-voters"] ?? 0)
         }
-        if let part = StorageDamage.Part(rawValue: lines["damage-part"] ?? "") {
-            var evidence: StorageDamage.Evidence =
+        // Earlier releases have also recorded what peers had said, with their term.
+        if let part = StorageDamage.Part(rawValue: lines["damage-part"] ?? ""),
+            lines.all("peers-term").isEmpty
+        {
+            let evidence: StorageDamage.Evidence =
                 lines["unreadable"] == true ? .unreadable : .mismatch
-            if let term: UInt64 = lines["peers-term"] {
-                evidence = .peers(term: term, index: lines["peers-index"] ?? 0)
-            }
             damage = StorageDamage(part, lines["damage"] ?? "", evidence: evidence)
         }
         phase = Phase(rawValue: lines["phase"] ?? "") ?? .idle
@@ -208,7 +218,7 @@ extension AdmissionRecord {
         times = lines.all("repair-time").compactMap { Int($0) }
         fetchedIndex = (lines["fetched"] as UInt64?).map { LogIndex($0) }
         conflict = lines["conflict"]
-        wasAhead = lines["was-ahead"] ?? false
+        abstention = Abstention(rawValue: lines["abstains"] ?? "")
         wasRemoved = lines["was-removed"] ?? false
     }
 }

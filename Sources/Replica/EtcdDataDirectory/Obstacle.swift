@@ -21,6 +21,8 @@ package enum Obstacle: String, Sendable, CaseIterable {
     case otherData = "other-data"
     /// The peers have different keys, and no majority among them.
     case peersDiffer = "peers-differ"
+    /// The leader counts on entries that the member no longer has.
+    case behind
     /// The members with an intact log are no majority.
     case lostQuorum = "lost-quorum"
     /// Files are damaged, and the member may not or cannot repair them.

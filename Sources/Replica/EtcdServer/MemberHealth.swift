@@ -12,6 +12,8 @@ package struct MemberHealth: OptionSet, Sendable, Hashable {
     package static let damaged = MemberHealth(rawValue: 1 << 3)
     /// Its process is about to end.
     package static let stopping = MemberHealth(rawValue: 1 << 4)
+    /// It does not campaign until it has caught up.
+    package static let behind = MemberHealth(rawValue: 1 << 5)
 
     package let rawValue: UInt8
 

@@ -34,8 +34,6 @@ package struct ReplicaConfiguration: Sendable {
     package var serverVersion: SemanticVersion
     /// Whether the member serves the v2 API.
     package var servesV2 = true
-    /// Whether a leader has lacked entries of this member, which has not served since.
-    package var wasAhead = false
     /// A member with a higher value is preferred as leader.
     package var leaderPriority: Int8 = 0
     /// Whether the leader changes also where etcd's would stay.
@@ -142,7 +140,7 @@ package final class Replica: Sendable {
         var node = RawNode(
             configuration: raft, random: random, hardState: start.hardState,
             snapshot: start.snapshot, entries: start.entries, applied: start.snapshot.index)
-        if configuration.wasAhead { node.refuseSnapshots() }
+        node.recall(status.recalledTerm)
         let now = clock.now()
         return ConsensusRole(
             settings: ConsensusRole.Settings(

@@ -5,7 +5,8 @@ package import Raft
 package import RuntimeCore
 import Synchronization
 
-/// Written by the roles only. Each value is current on its own, but they are not a consistent set.
+/// Written by the roles, unless a property says otherwise. Each value is current on its own, but
+/// they are not a consistent set.
 package final class ReplicaStatus: Sendable {
     private let leaderValue = Atomic<UInt64>(0)
     private let termValue = Atomic<UInt64>(0)
@@ -29,7 +30,10 @@ package final class ReplicaStatus: Sendable {
     private let healthValue = Atomic<UInt8>(0)
     private let durableLogValue = Mutex<DurableLog?>(nil)
     private let watchBacklogValue = Atomic<Int>(0)
-    private let consensusFailureValue = Mutex<String?>(nil)
+    private let abstainsValue = Atomic(false)
+    private let lostEntriesValue = Atomic(false)
+    private let recalledTermValue = Atomic<UInt64>(0)
+    private let differingValue = Mutex<[MemberID]>([])
     private let damageValue = Mutex<StorageDamage?>(nil)
     private let healedLogValue = Mutex<LogHealing.Finding?>(nil)
     private let acknowledgements = Mutex<[MemberID: Acknowledgement]>([:])
@@ -84,6 +88,7 @@ package final class ReplicaStatus: Sendable {
         var health = MemberHealth(rawValue: healthValue.load(ordering: .relaxed))
         if isStorageFull { health.insert(.full) }
         if damage != nil { health.insert(.damaged) }
+        if abstains { health.insert(.behind) }
         if isStopping { health.insert(.stopping) }
         if let lastProgressAt, now > lastProgressAt.advanced(byMilliseconds: stallMilliseconds) {
             health.insert(.stalled)
@@ -127,8 +132,30 @@ package final class ReplicaStatus: Sendable {
 
     func publish(durableLog: DurableLog) { durableLogValue.withLock { $0 = durableLog } }
 
-    /// Why the consensus role cannot continue; the apply role then stops the member.
-    var consensusFailure: String? { consensusFailureValue.withLock { $0 } }
+    /// Whether this member neither votes nor campaigns, because it may have forgotten what it has
+    /// promised. The consensus role sets it with `hasLostEntries`; the admission sets and clears
+    /// it.
+    package var abstains: Bool {
+        get { abstainsValue.load(ordering: .acquiring) }
+        set { abstainsValue.store(newValue, ordering: .releasing) }
+    }
+
+    /// Whether the present leader counts on entries that this member no longer has.
+    package var hasLostEntries: Bool { lostEntriesValue.load(ordering: .acquiring) }
+
+    /// A term that peers know this member to have had. The admission sets it before the roles
+    /// start.
+    package var recalledTerm: Term {
+        get { Term(recalledTermValue.load(ordering: .acquiring)) }
+        set { recalledTermValue.store(newValue.rawValue, ordering: .releasing) }
+    }
+
+    /// The members whose keys have differed from those of the majority in the last comparison, or
+    /// all that were compared if there was no majority. `KeyComparison` sets it.
+    package var differingMembers: [MemberID] {
+        get { differingValue.withLock { $0 } }
+        set { differingValue.withLock { $0 = newValue } }
+    }
 
     /// The damage that this member has found in its own files; `nil` if there is none.
     package var damage: StorageDamage? { damageValue.withLock { $0 } }
@@ -223,9 +250,8 @@ package final class ReplicaStatus: Sendable {
         slowDiskValue.store(slowDiskMilliseconds, ordering: .relaxed)
     }
 
-    /// Keeps the first reason.
-    func publish(consensusFailure reason: String) {
-        consensusFailureValue.withLock { $0 = $0 ?? reason }
+    func publish(hasLostEntries: Bool) {
+        lostEntriesValue.store(hasLostEntries, ordering: .releasing)
     }
 
     func publishLeaderLost(at instant: Instant) {

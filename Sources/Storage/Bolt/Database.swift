@@ -279,6 +279,12 @@ package final class Database {
     /// Whether the next commit truncates the file, unless it needs the end itself.
     package var isTruncatable: Bool { excess(after: current.meta) != nil }
 
+    /// Whether a meta page has failed its checksum, so that the state may be that of the last
+    /// commit but one. Valid until the first commit.
+    package var hasInvalidMeta: Bool {
+        (0..<2).contains { readTransactions.live[storedMeta: $0] == nil }
+    }
+
     /// Whether a commit without changes makes the file or its content smaller.
     package var canShrink: Bool {
         let oldest = readTransactions.live.oldest ?? current.transactionID

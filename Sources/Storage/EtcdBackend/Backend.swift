@@ -82,6 +82,9 @@ package final class Backend {
             database: database)
     }
 
+    /// See `Database.hasInvalidMeta`.
+    package var hasInvalidMeta: Bool { database.hasInvalidMeta }
+
     /// Makes the content of a closed file count as right: `open` computes new checksums for it.
     package static func removeChecksums(path: String, in fileSystem: any FileSystem)
         throws(BackendError)

@@ -27,6 +27,8 @@ struct MetricsReading: Sendable {
     private(set) var activePeers: Set<UInt64>?
     /// The peers that have another history, and what each of them holds.
     private(set) var otherHistories: [(member: String, holdings: String)] = []
+    /// The members whose keys were not those of a majority in the last comparison.
+    private(set) var differingMembers: [UInt64] = []
 
     init(_ text: String) {
         for line in text.split(separator: "\n") where !line.hasPrefix("#") {
@@ -49,6 +51,11 @@ struct MetricsReading: Sendable {
             }
             if name == "etcd_swift_other_history", let member = Self.label("member", in: line) {
                 otherHistories.append((member, Self.label("holds", in: line) ?? ""))
+            }
+            if name == "etcd_swift_hash_mismatch", value > 0,
+                let id = Self.label("member_id", in: line).flatMap({ UInt64($0, radix: 16) })
+            {
+                differingMembers.append(id)
             }
             if name == "etcd_server_id" {
                 memberID = Self.label("server_id", in: line).flatMap { UInt64($0, radix: 16) }

@@ -44,9 +44,8 @@ package struct DataDirectoryInspection {
             ?? !findings.contains { $0.severity == .damage && !$0.path.hasSuffix(".snap") }
     }
 
-    /// - Parameter trustsPeers: whether a finding counts that only peers have caused.
     /// - Throws: if the directory does not exist or a member is using it.
-    package init(_ directory: DataDirectory, trustsPeers: Bool = true) throws(ToolError) {
+    package init(_ directory: DataDirectory) throws(ToolError) {
         self.directory = directory
         do throws(FileError) {
             guard try files.info(directory.root)?.isDirectory == true else {
@@ -62,7 +61,7 @@ package struct DataDirectoryInspection {
         try readDatabase()
         try checkStart()
         let repair = RepairFiles(directory, in: files)
-        if let damage = repair.record.damage, trustsPeers || !damage.isFromPeers {
+        if let damage = repair.record.damage {
             add(.damage, directory.admission, "the member has recorded damage: \(damage)")
         }
         guard damages > 0, !isRemoved, log != nil || database != nil else { return }

@@ -21,13 +21,13 @@ struct QuorumRecovery {
 
     /// Returns a report of the changes, line by line.
     func run() throws(ToolError) -> [String] {
-        let survey = try DataDirectoryInspection(directory, trustsPeers: false)
+        let survey = try DataDirectoryInspection(directory)
         if !survey.canStart {
             throw ToolError(CheckCommand.text(survey) + "Nothing was changed.")
         }
         do {
             var opened = try directory.showingProgress("reading") { () throws(BootstrapError) in
-                try Bootstrap.open(directory, in: PosixFileSystem(), removesInvalidEnd: true)
+                try Bootstrap.open(directory, in: PosixFileSystem())
             }
             defer { opened.wal.close() }
             let v2State = V2State()

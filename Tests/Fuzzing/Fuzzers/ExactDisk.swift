@@ -26,6 +26,7 @@ struct ExactDisk: FileSystem, Sendable {
     func remove(_ path: String) throws(FileError) { try files.remove(path) }
     func syncDirectory(_ path: String) throws(FileError) { try files.syncDirectory(path) }
     func info(_ path: String) throws(FileError) -> FileInfo? { try files.info(path) }
+    func availableBytes(at path: String) -> Int? { files.availableBytes(at: path) }
 
     /// Stores a durable file, and creates its directory.
     func store(_ content: [UInt8], at path: String) {

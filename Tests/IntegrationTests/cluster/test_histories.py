@@ -10,9 +10,8 @@ import pytest
 import harness
 import rawhttp
 import releases
-from damage import (KEEPS_FILES, SECONDS, WAITS, expect_keys, fill, has_moved_files, put, restore, roll_back, save,
-                    wait_for_log)
-from v3_client import Client
+from damage import (KEEPS_FILES, LOST_QUORUM, SECONDS, expect_keys, fill, has_moved_files, last_entry, put, read,
+                    restore, roll_back, save, wait_for_log)
 
 pytestmark = pytest.mark.skipif(harness.TESTING_REFERENCE, reason="etcd knows no histories")
 
@@ -28,7 +27,7 @@ def conflict(member):
     with pytest.raises(OSError):
         rawhttp.request(member.address, "GET", "/version", timeout=0.3)
     assert not has_moved_files(member)
-    return json.loads([line for line in member.log().splitlines() if KEEPS_FILES in line][-1])["reason"]
+    return last_entry(member, KEEPS_FILES)["reason"]
 
 
 def diagnosis(*flags):
@@ -141,7 +140,9 @@ def test_empty_cluster_of_etcd_has_overtaken(closing, reference, was_replaced):
     os.makedirs(first.data_dir, exist_ok=True)
     roll_back(first)
     first.binary, first.flags = harness.OURS, ["--compare-interval=300ms"]
-    wait_for_log(first.start(), KEEPS_FILES)
+    first.start()
+    reports = (KEEPS_FILES, '"situation":"behind"', "this member differs from the majority")
+    harness.eventually(lambda: any(text in first.log() for text in reports), SECONDS, "a report")
     assert not has_moved_files(first)
     for member in others:
         roll_back(member)
@@ -151,21 +152,56 @@ def test_empty_cluster_of_etcd_has_overtaken(closing, reference, was_replaced):
 
 
 @pytest.mark.long
-def test_first_member_of_a_grown_cluster_is_emptied(closing):
-    """Its list has only itself, so it forms its cluster again. etcd: panics at each start."""
-    cluster = closing(harness.Cluster(1)).start()
+@pytest.mark.parametrize("state, peers, others_run", [
+    ("new", "ours", False), ("auto", "ours", False), ("new", "etcd", False), ("new", "ours", True)])
+def test_first_member_of_a_grown_cluster_is_emptied(closing, reference, state, peers, others_run):
+    """Its list has only itself, so it forms its cluster again. etcd: panics."""
+    program = reference if peers == "etcd" else harness.OURS
+    cluster = closing(harness.Cluster(binaries=[program])).start()
     first = cluster.members[0]
-    last = [cluster.add(name) for name in ("second", "third")][-1]
-    # This leader will know which entries the first member has acknowledged.
-    with Client(cluster.leader().client) as client:
-        assert client.call("MoveLeader", targetID=int(last.id(), 16)).ok
+    others = [cluster.add(name, program) for name in ("second", "third")]
     keys = fill(first, 5)
     unmount(first)
-    assert first.start().wait_exit() == 1
-    assert '"situation":"missing-files"' in first.log(), first.log_tail()
+    first.binary, first.state = harness.OURS, state
+    if others_run:
+        first.start()
+    else:
+        for member in others:
+            member.kill()
+        fill(first.start().wait_ready(), 3, "other")
+        for member in others:
+            member.start()
+    settings = conflict(first).rpartition("start it with ")[2].split()
+    first.kill()
     os.rename(first.data_dir, first.data_dir + ".new")
-    first.state, first.initial_cluster = "auto", last.initial_cluster
-    expect_keys([first.start()], keys)
+    # The leader may remember what the member has acknowledged.
+    leader = cluster.leader()
+    leader.kill()
+    leader.start().wait_ready()
+    expect_keys([first.start(settings)], keys)
+
+
+@pytest.mark.long
+def test_swap_after_a_restore_on_one_member_of_etcd(closing, start, reference, tmp_path):
+    """The two that have started empty get the higher revision. etcd: the restored one keeps its keys."""
+    source = start(binary=reference)
+    keys = fill(source, 10)
+    releases.save(source, tmp_path / "backup")
+    cluster = closing(harness.Cluster(binaries=[reference] * 3))
+    restored, *empty = cluster.members
+    assert releases.GO[0].restore(tmp_path / "backup", restored)[0] == 0
+    cluster.start()
+    for _ in range(30):
+        # Puts "other" if there is no "key0".
+        assert empty[0].gateway("kv/txn", compare=[{"key": "a2V5MA==", "target": "VERSION", "version": "0"}],
+                                success=[{"request_put": {"key": "b3RoZXI="}}]).status == 200
+    for member in cluster.members:
+        member.terminate()
+        member.binary, member.flags = harness.OURS, ["--compare-interval=300ms"]
+        member.start().wait_ready()
+    text = "this member differs from the majority"
+    wait_for_log(restored, text, restored.log().count(text) + 3)
+    assert read(restored, "key") == keys and not has_moved_files(restored)
 
 
 @pytest.mark.long
@@ -255,7 +291,7 @@ def test_all_are_put_back(closing):
     for member in early:
         member.start()
     for member in early:
-        wait_for_log(member, WAITS)
+        wait_for_log(member, LOST_QUORUM)
     roll_back(last)
     last.start()
     expect_keys(cluster.members, older)

@@ -233,14 +233,3 @@ def test_emptied_with_state_new(three):
     assert emptied.log().count("has already been bootstrapped") == 2
     serve(holder, lagging)
     assert call(lagging, "Range", key="acknowledged").count == 1
-
-
-def test_emptied_with_state_existing(three):
-    """etcd starts so under the old id. The start succeeds here as well, but under a new one."""
-    member = form(configure(three, "new"))[0]
-    former = member.id()
-    wipe(member)
-    member.state = "existing"
-    serve(*three)
-    assert member.id() != former
-    check(three, ["kept"])

@@ -4,6 +4,7 @@ and 3.7 (support/releases.py)."""
 
 import pytest
 
+import damage
 import harness
 import releases
 import v3_content
@@ -200,3 +201,28 @@ def test_v2_keys(release):
                  for member in cluster.alive()]
         assert trees[0] == trees[1]
         assert first.value("/before") == "1"
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("etcd", releases.GO, ids=str)
+def test_trial_on_a_restored_cluster(closing, tmp_path, etcd):
+    """From 3.6 on, no entry of its log has the cluster version."""
+    if not etcd.available:
+        pytest.skip(f"needs etcd {etcd}")
+    source = closing(etcd.member("source")).start().wait_ready()
+    keys = damage.fill(source, 5)
+    releases.save(source, tmp_path / "backup")
+    cluster = closing(etcd.cluster(3))
+    for member in cluster.members:
+        assert etcd.restore(tmp_path / "backup", member)[0] == 0
+    first, second, third = cluster.members
+    for member in (first, second):
+        member.start()
+    keys |= damage.fill(first.wait_ready(), 50)
+    # The third member has never run as etcd.
+    for member, release in [(third, releases.OURS[0]), (first, releases.OURS[0]), (first, releases.OURS[0]),
+                            (first, etcd), (third, etcd)]:
+        if member.alive():
+            member.terminate()
+        damage.expect_keys([release.run_by(member).start()], keys)
+        harness.eventually(lambda: member.cluster_version() == f"{etcd}.0", 30, "the cluster version")

@@ -9,6 +9,7 @@ import json
 import os
 import pathlib
 import random
+import re
 import shutil
 import signal
 import socket
@@ -22,8 +23,9 @@ import pytest
 import harness
 import rawhttp
 import releases
-from damage import (REPAIRED, SECONDS, WAITS, destroy_database, encoded, expect_keys, fill, flip, has_moved_files,
-                    overwrite_log_end, paths, put, read, roll_back, save, wait_for_log)
+from damage import (LOST_QUORUM, REPAIRED, SECONDS, destroy_database, encoded, expect_keys, fill, flip,
+                    has_moved_files, last_entry, move_leader, overwrite_log_end, paths, put, read, roll_back, save,
+                    wait_for_log)
 from notify_socket import NotifySocket
 from v3_client import Client, done
 
@@ -115,6 +117,13 @@ class Load:
             thread.join()
 
 
+def enable_auth(member):
+    with Client(member.client) as client:
+        done(client.call("UserAdd", name="root", password="secret"))
+        done(client.call("UserGrantRole", user="root", role="root"))
+        done(client.call("AuthEnable"))
+
+
 def damage(cluster, member, kind, is_running):
     """Damages a member, and returns the seconds until the cluster is whole again."""
     number, repairs = member.id(), member.log().count(REPAIRED)
@@ -132,12 +141,12 @@ def damage(cluster, member, kind, is_running):
         flip(member, kind, value)
     began = time.monotonic()
     if not member.alive():
-        member.start()
-    # No peer can prove the rollback of a leader; its successor sends it the entries again.
+        # With `auto`, an older copy asks for the election after which it catches up.
+        member.start(["--initial-cluster-state=auto"] * (kind == "rollback"))
     if kind != "rollback":
         wait_for_log(member, REPAIRED, repairs + 1)
     cluster.wait_whole()
-    assert kind == "rollback" or (member.id() == number) == (kind == "database" or is_running)
+    assert (member.id() == number) == (kind != "log" or is_running)
     return time.monotonic() - began
 
 
@@ -235,12 +244,11 @@ def test_reports_and_limits(closing, tmp_path):
 
 
 def test_rollback(closing):
-    """First without a leader, and then to the time before the change of id."""
+    """First the quorum would need the member, and then the leader remembers more. etcd: votes, and panics."""
     cluster = closing(Three()).start()
     member, witness, absent = cluster.members
     number = member.id()
     save(member)
-    shutil.copytree(member.data_dir + ".old", member.data_dir + ".older")
     absent.kill()
 
     def has_witnessed():
@@ -251,27 +259,82 @@ def test_rollback(closing):
     roll_back(member)
     harness.eventually(lambda: not witness.is_leader(), SECONDS, "the end of the leadership")
     probes = ("127.0.0.1", harness.free_port())
-    wait_for_log(member.start(["--listen-metrics-urls=http://%s:%d" % probes]), WAITS)
+    wait_for_log(member.start(["--listen-metrics-urls=http://%s:%d" % probes]), LOST_QUORUM)
     assert [rawhttp.request(probes, "GET", path).status for path in ("/livez", "/readyz")] == [200, 503]
     # A gRPC client would keep calling an endpoint that accepts its connection.
     with pytest.raises(ConnectionRefusedError):
         socket.create_connection(member.address)
-    assert member.terminate() == 0
-    checked = harness.run([harness.OURS, "check", "--data-dir", member.data_dir])
-    assert checked.returncode == 1 and "log entries that it acknowledged" in checked.stdout
-
     absent.start()
-    wait_for_log(member.start(), "returning under a new member id")
-    member.kill()
-    wait_for_log(member.start(), REPAIRED)
     cluster.wait_whole()
-    second = member.id()
 
-    os.rename(member.data_dir + ".older", member.data_dir + ".old")
-    roll_back(member)
-    wait_for_log(member.start(), REPAIRED, 2)
+    harness.eventually(has_witnessed, SECONDS, "a write under the witness")
+    member.kill()
+    shutil.rmtree(member.data_dir)
+    member.state = "existing"
+    move_leader(member.start())
     cluster.wait_whole()
-    assert len({number, second, member.id()}) == 3
+    assert member.id() == number and not has_moved_files(member)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("peers", ["ours", "etcd"])
+@pytest.mark.parametrize("directory", ["older", "empty"])
+def test_former_leader_catches_up_without_a_login(closing, reference, peers, directory):
+    """etcd: catches up."""
+    cluster = closing(Three(reference if peers == "etcd" else harness.OURS)).start()
+    member, number = cluster.members[0], cluster.members[0].id()
+    save(member)
+    for leader in (cluster.members[1], member):
+        harness.eventually(lambda: cluster.offer_leadership(leader) or leader.is_leader(), SECONDS, "a transfer")
+    fill(member, 5)
+    enable_auth(member)
+    roll_back(member)
+    if directory == "empty":
+        shutil.rmtree(member.data_dir)
+        member.state = "existing"
+    cluster.leader()
+    member.start().wait_ready(SECONDS)
+    assert "value-4-" in harness.run([harness.OURS, "ctl", "get", "key4", "--endpoints", member.client,
+                                      "--user", "root:secret"]).stdout
+    assert member.id() == number and not has_moved_files(member)
+
+
+@pytest.mark.long
+def test_beside_etcd_with_a_voter_down(closing):
+    """etcd 3.5.1 adds no member then. etcd: starts with the torn tail, and not with the changed record."""
+    cluster = closing(releases.GO[1].cluster(5))
+    member, peer, down = releases.OURS[2].run_by(cluster.members[0]), *cluster.members[1:3]
+    cluster.start()
+    keys, number = fill(member, 20), member.id()
+    down.kill()
+    member.kill()
+    overwrite_log_end(member, b"\xff" * 4096)
+    expect_keys([member.start()], keys)
+    assert member.id() == number and not has_moved_files(member)
+
+    member.kill()
+    flip(member, "log", "value-3-")
+    wait_for_log(member.start(), "adds no member while a voter is down")
+    assert len(peer.members()) == 5 and not has_moved_files(member)
+    down.start()
+    expect_keys([member], keys)
+
+
+@pytest.mark.long
+def test_volume_is_mounted_while_the_member_waits(closing):
+    """etcd: panics until the volume is there."""
+    cluster = closing(harness.Cluster(3)).start()
+    member = cluster.followers()[0]
+    keys = fill(member, 5)
+    member.kill()
+    os.rename(member.data_dir, member.data_dir + ".volume")
+    member.state = "existing"
+    wait_for_log(member.start(), " move-leader ")
+    member.pause()
+    os.rename(member.data_dir, member.data_dir + ".hidden")
+    os.rename(member.data_dir + ".volume", member.data_dir)
+    member.resume()
+    expect_keys([member], keys)
 
 
 @pytest.mark.long
@@ -399,10 +462,7 @@ def test_users_without_a_login(closing):
     cluster = closing(Three(flags=["--bcrypt-cost=4"])).start()
     member, peer, _ = cluster.members
     values = [cluster.mark(member), cluster.mark(member)]
-    with Client(peer.client) as client:
-        done(client.call("UserAdd", name="root", password="secret"))
-        done(client.call("UserGrantRole", user="root", role="root"))
-        done(client.call("AuthEnable"))
+    enable_auth(peer)
 
     def run(*words):
         return harness.run([harness.OURS, *words, "--endpoints", member.client, "--user", "root:secret"]).stdout
@@ -448,11 +508,25 @@ def from_etcd(closing, start, reference, tmp_path):
 
 
 def test_outvoted_member(from_etcd):
-    """etcd: serves the changed value."""
+    """It is reported, and the operator chooses. etcd: serves the changed value in silence."""
     cluster, keys = from_etcd
+    outvoted, peer, _ = cluster.members
     for member in cluster.members:
         member.start()
-    wait_for_log(cluster.members[0], REPAIRED)
+    wait_for_log(outvoted, "this member differs from the majority", 3)
+    assert read(outvoted, "key3") == {"key3": "walue-3-"} and not has_moved_files(outvoted)
+    told = last_entry(peer, "other members differ from the majority")
+    assert told["members"] == outvoted.name
+
+    def reported():
+        metrics = peer.request("GET", "/metrics").body.decode()
+        return re.findall(r'(?m)^etcd_swift_hash_mismatch{member="(\w+)".* 1$', metrics)
+    assert reported() == [outvoted.name]
+    outvoted.terminate()
+    command = re.search("`etcd-swift (.*?)`", told["recommended"])[1].replace("DIRECTORY", outvoted.data_dir)
+    harness.run([harness.OURS, *command.split()], check=True)
+    outvoted.start()
+    harness.eventually(lambda: not reported(), SECONDS, "the end of the report")
     expect_keys(cluster.members, keys)
     assert not any(map(has_moved_files, cluster.members[1:]))
 

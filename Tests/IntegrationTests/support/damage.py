@@ -1,6 +1,7 @@
 """Damage to data directories, and what operators do to them by mistake."""
 
 import base64
+import json
 import os
 import pathlib
 import re
@@ -12,6 +13,7 @@ import harness
 SECONDS = 60
 REPAIRED = "repaired the member; check its disk"
 WAITS = "cannot repair the member yet"
+LOST_QUORUM = '"situation":"lost-quorum"'
 KEEPS_FILES = "keeping its files in place"
 
 
@@ -103,3 +105,15 @@ def expect_keys(members, keys, prefix="key"):
 
 def has_moved_files(member):
     return os.path.exists(f"{member.data_dir}/member/damaged")
+
+
+def last_entry(member, text):
+    """Waits for a line of the log with this text, and returns the fields of the last one."""
+    wait_for_log(member, text)
+    return json.loads([line for line in member.log().splitlines() if text in line][-1])
+
+
+def move_leader(member):
+    """Waits until the member is behind its leader, and runs the command that it names."""
+    command = last_entry(member, " move-leader ")["reason"].rpartition("run: etcdctl ")[2]
+    harness.run([harness.OURS, "ctl", *command.split()], check=True)

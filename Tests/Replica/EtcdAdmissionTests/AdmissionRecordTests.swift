@@ -22,9 +22,9 @@ struct AdmissionRecordTests {
         record.rejoin = Rejoin(
             formerID: 2, clusterID: 7, peerURLs: ["http://a:1", "http://b:1"], isLearner: true)
         record.replacement = Replacement(setting: "a name", lost: 2, voters: 3)
-        record.damage = StorageDamage(.database, "a page", evidence: .peers(term: 3, index: 9))
+        record.damage = StorageDamage(.database, "a page")
         (record.phase, record.count, record.times) = (.installing, 2, [5, 6])
-        (record.fetchedIndex, record.conflict, record.wasAhead) = (9, "ä text", true)
+        (record.fetchedIndex, record.conflict, record.abstention) = (9, "ä text", .tornTail)
         try record.write(to: directory, in: disk)
     }
 
@@ -41,6 +41,14 @@ struct AdmissionRecordTests {
                 #expect(try AdmissionRecord.read(from: directory, in: disk) == nil)
             }
         }
+    }
+
+    @Test("what peers have said to an earlier release is no finding")
+    func verdictOfPeers() throws {
+        let content = "damage an older copy\ndamage-part log\npeers-term 3\nwas-ahead true\n"
+        disk[directory.admission] = Array(
+            "crc32c \(CRC32C.checksum(Bytes(content)))\n\(content)".utf8)
+        #expect(try AdmissionRecord.read(from: directory, in: disk) == AdmissionRecord())
     }
 
     @Test("a damaged record stops only a member without a log", arguments: [false, true])

@@ -33,6 +33,7 @@ private struct Scene {
     var blocked: Set<MemberID> = []
     var leader: MemberID = 1
     var hasLearners = true
+    var needsAllVoters = false
     private(set) var seconds: UInt64 = 0
     private var received: [MemberID: Double] = [:]
 
@@ -42,6 +43,7 @@ private struct Scene {
             time: Instant(nanoseconds: seconds * 1_000_000_000),
             cluster: RunningCluster(members: members, clusterID: 1), leader: leader,
             hasLearners: hasLearners)
+        survey.needsAllVoters = needsAllVoters
         for id in running { received[id, default: 0] += 100 }
         for id in running.subtracting(hidden) {
             survey.reports[id] = PeerTraffic(member: id, receivedBytes: received)
@@ -86,7 +88,7 @@ private func outcome(_ plan: JoinPlan, _ change: (inout Scene) -> Void = { _ in 
         case .addVoter: return "add voter"
         case .remove(let member): return "remove \(member.id)"
         case .start(let member): return "start \(member.id)"
-        case .wait(let reason): return "wait: \(reason)"
+        case .wait(let reason), .waitForVoters(let reason): return "wait: \(reason)"
         }
     } catch {
         return "error: \(error)"
@@ -101,6 +103,21 @@ struct JoinPlanTests {
         #expect(outcome(plan("d", replaces: "c")) == "add")
         #expect(outcome(plan("d", replaces: "3")) == "add")
         #expect(outcome(plan("c", at: "d", replaces: "c")) == "add")
+    }
+
+    @Test("no member is removed while the cluster would not add its successor")
+    func anotherVoterIsDown() {
+        func step(needsAllVoters: Bool, running: Set<MemberID>) -> String {
+            outcome(plan("c", replaces: "c")) { scene in
+                scene.members += [member(4, "d"), member(5, "e")]
+                scene.running = running
+                scene.needsAllVoters = needsAllVoters
+            }
+        }
+        #expect(
+            step(needsAllVoters: true, running: [1, 2, 4]).hasSuffix("etcdctl member remove 5"))
+        #expect(step(needsAllVoters: true, running: [1, 2, 4, 5]) == "remove 3")
+        #expect(step(needsAllVoters: false, running: [1, 2, 4]) == "remove 3")
     }
 
     @Test("a lost member is removed first if it has the address, or the place of the learner")

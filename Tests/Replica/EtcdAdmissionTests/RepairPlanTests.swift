@@ -47,8 +47,7 @@ private func etcd(_ number: Int, revision: Int64 = 50) -> PeerReport {
 struct RepairPlanTests {
     private let database = StorageDamage(.database, "a page")
     private let log = StorageDamage(.log, "a record")
-    private let rolledBack = StorageDamage(.log, "", evidence: .peers(term: 3, index: 70))
-    private let outvoted = StorageDamage(.database, "", evidence: .peers(term: 2, index: 60))
+    private let short = StorageDamage(.log, "", evidence: .shortLog)
 
     private func plan(id: MemberID = 2, url: String = "http://m2:1") -> RepairPlan {
         let origin = RepairOrigin(
@@ -57,18 +56,16 @@ struct RepairPlanTests {
     }
 
     /// The next step of member 2.
-    private func step(
-        _ damage: StorageDamage, _ peers: [PeerReport], plan: RepairPlan? = nil,
-        joinProblem: String? = nil, seconds: Int = 0
-    ) -> String {
-        switch (plan ?? self.plan()).step(
-            damage, peers: peers, joinProblem: joinProblem, seconds: seconds)
-        {
+    private func step(_ damage: StorageDamage, _ peers: [PeerReport], plan: RepairPlan? = nil)
+        -> String
+    {
+        switch (plan ?? self.plan()).step(damage, peers: peers) {
         case .wait: "wait"
-        case .keepFiles(_, let isAhead): isAhead ? "ahead" : "another history"
+        case .keepFiles: "keep"
         case .stop: "stop"
         case .recover(let sound): "recover \(sound.map(\.id.rawValue))"
-        case .acceptFiles: "accept"
+        case .catchUp: "catch up"
+        case .continueLog: "continue"
         case .fetchDatabase(let sources): "fetch \(sources.map(\.id.rawValue))"
         case .rejoin(let rejoin): "replace \(rejoin.formerID)"
         }
@@ -83,13 +80,14 @@ struct RepairPlanTests {
         #expect(step(log, [peer(1)]) == "wait")
         #expect(step(log, [peer(1), peer(3, .needsDatabase)]) == "wait")
         #expect(step(log, [peer(1), peer(3, .needsNewID)]) == "recover [1]")
+        #expect(step(log, [peer(1, .empty), peer(3, .needsNewID)]) == "stop")
         #expect(step(log, [peer(1), peer(3)]) == "replace 2")
     }
 
     @Test("the files stay in place unless the member can return")
     func canFinish() {
         #expect(step(log, [peer(1), peer(3, canWrite: false)]) == "wait")
-        #expect(step(log, [peer(1), peer(3)], joinProblem: "no login") == "wait")
+        #expect(step(log, [peer(1), peer(3, .behind)]) == "wait")
     }
 
     @Test("a database comes from etcd only if no voter with checksums runs")
@@ -115,7 +113,7 @@ struct RepairPlanTests {
         for damage in [database, log] {
             #expect(
                 step(damage, [peer(1, .member, other), peer(3, .member, other)])
-                    == "another history")
+                    == "keep")
         }
         #expect(step(database, [peer(1, .member, other), peer(3)]) == "fetch [3]")
     }
@@ -124,63 +122,63 @@ struct RepairPlanTests {
     func ahead() {
         let fewerKeys = holdings(history: 0, revision: 1, term: 3, index: 70)
         let fewerEntries = holdings(history: 0, term: 3, index: 12)
-        for damage in [log, outvoted, rolledBack] {
-            #expect(step(damage, [etcd(1, revision: 1), etcd(3, revision: 1)]) == "ahead")
+        for damage in [log, database, short] {
+            #expect(step(damage, [etcd(1, revision: 1), etcd(3, revision: 1)]) == "keep")
             #expect(step(damage, [etcd(1, revision: 0), etcd(3, revision: 1)]) == "wait")
-            #expect(step(damage, [peer(1, .member, fewerKeys), etcd(3, revision: 1)]) == "ahead")
+            #expect(step(damage, [peer(1, .member, fewerKeys), etcd(3, revision: 1)]) == "keep")
         }
         #expect(
-            step(log, [peer(1, .member, fewerEntries), peer(3, .member, fewerEntries)]) == "ahead")
+            step(log, [peer(1, .member, fewerEntries), peer(3, .member, fewerEntries)]) == "keep")
         let further = [etcd(1, revision: 90), etcd(3, revision: 49)]
-        #expect(step(rolledBack, further) == "replace 2")
+        #expect(step(log, further) == "replace 2")
         var other = plan()
         other.hasOwnKeys = true
-        #expect(step(rolledBack, further, plan: other) == "ahead")
-        var overtaken = plan()
-        overtaken.wasAhead = true
-        #expect(step(rolledBack, further, plan: overtaken) == "ahead")
-    }
-
-    // etcd starts when all three are put back.
-    @Test("a finding from peers ends when all of them are put back, and not when they are silent")
-    func checkedAnew() {
-        let newer = holdings(revision: 58, term: 3, index: 70)
-        #expect(step(rolledBack, [peer(1, .needsNewID), peer(3, .member, newer)]) == "wait")
-        #expect(step(rolledBack, [peer(1, .needsNewID)]) == "wait")
-        #expect(step(rolledBack, [peer(1, .needsNewID), peer(3)]) == "accept")
-        #expect(step(rolledBack, [peer(1, .needsNewID), peer(3, .needsNewID)]) == "accept")
-        #expect(step(rolledBack, [peer(1, .needsNewID), etcd(3)]) == "accept")
-        #expect(step(rolledBack, [peer(1, .needsNewID), etcd(3, revision: 58)]) == "wait")
-        #expect(step(rolledBack, [etcd(1), etcd(3)], joinProblem: "no login") == "wait")
-    }
-
-    @Test("invalid bytes after the log are accepted unless the others can repair the member")
-    func invalidEnd() {
-        let damage = StorageDamage(.log, "", evidence: .invalidEnd)
-        #expect(step(damage, [peer(1), peer(3)]) == "replace 2")
-        #expect(step(damage, [peer(1), peer(3)], joinProblem: "no login", seconds: 15) == "accept")
-        #expect(step(damage, [peer(1), peer(3, .unverified)], seconds: 3) == "accept")
-        #expect(step(damage, [], seconds: 3) == "accept")
-        // Its vote could elect the one that lacks an entry which it has lost.
-        #expect(step(damage, []) == "wait")
-        #expect(
-            step(damage, [peer(1, canWrite: false), peer(3, canWrite: false)], seconds: 3) == "wait"
-        )
+        #expect(step(log, further, plan: other) == "keep")
     }
 
     @Test("short logs are continued by as many members as a majority lacks, the longest first")
     func shortLogs() {
-        let damage = StorageDamage(.log, "", evidence: .shortLog)
+        let damage = self.short
         func short(_ number: Int, _ index: LogIndex) -> PeerReport {
             peer(number, .hasShortLog, holdings(index: index))
         }
-        #expect(step(damage, [short(1, 59), short(3, 61)]) == "accept")
+        #expect(step(damage, [short(1, 59), short(3, 61)]) == "continue")
         #expect(step(damage, [short(1, 61), short(3, 61)]) == "wait")
         #expect(step(damage, [short(1, 59)]) == "wait")
-        #expect(step(damage, [peer(1), short(3, 59)]) == "accept")
+        #expect(step(damage, [peer(1), short(3, 59)]) == "continue")
         #expect(step(damage, [peer(1), short(3, 60)]) == "wait")
-        #expect(step(damage, [peer(1), peer(3)]) == "replace 2")
-        #expect(step(damage, [peer(1), peer(3)], joinProblem: "an election") == "wait")
-        #expect(step(damage, [peer(1), peer(3)], joinProblem: "no login", seconds: 15) == "accept")
+        #expect(step(damage, [peer(1), peer(3)]) == "catch up")
+    }
+
+    private func votes(
+        _ reason: AdmissionRecord.Abstention, _ peers: [PeerReport], index: LogIndex = 60,
+        seconds: Int = 0, voters: Int = 3
+    ) -> Bool {
+        Electorate(localID: 2, members: Array(members.prefix(voters)), peers: peers)
+            .permitsVote(despite: reason, end: LogEnd(term: 2, index: index), seconds: seconds)
+    }
+
+    @Test("a member that has lost entries votes only if that can lose nothing which a voter has")
+    func lostEntries() {
+        let shorter = peer(3, .behind, holdings(index: 59))
+        #expect(votes(.lostEntries, [peer(1), shorter]))
+        #expect(votes(.lostEntries, [peer(1)], index: 0, voters: 2))
+        var witness = peer(1)
+        witness.acknowledgement = Acknowledgement(term: 2, index: 61)
+        for peers in [
+            [peer(1)], [peer(1), peer(3)], [witness, shorter], [peer(1), peer(3, .empty)],
+            [peer(1), peer(3, .behind, holdings(index: 0))],
+            [peer(1), peer(3, .behind, holdings(index: 61))],
+        ] {
+            #expect(!votes(.lostEntries, peers, seconds: 1_000))
+        }
+    }
+
+    @Test("a torn tail alone only delays the vote")
+    func tornTail() {
+        #expect(!votes(.tornTail, [peer(1)]) && votes(.tornTail, [peer(1)], seconds: 3))
+        for peers in [[], [peer(1), peer(3)]] {
+            #expect(!votes(.tornTail, peers, seconds: 3) && votes(.tornTail, peers, seconds: 15))
+        }
     }
 }

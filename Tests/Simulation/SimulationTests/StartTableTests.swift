@@ -6,7 +6,6 @@ import EtcdMembership
 import EtcdRequests
 import EtcdServer
 import EtcdStateMachine
-import EtcdWAL
 import Raft
 import RuntimeCore
 import RuntimePosix
@@ -47,13 +46,20 @@ private struct Row: Sendable, CustomTestStringConvertible {
                 })
             try run.make(.empties, on: [0])
         },
-        Row(name: "return", state: .existing, logs: "this member has run before") { run in
+        Row(name: "join", state: .auto, logs: "removed the lost member") {
+            try $0.make(.empties, on: [0])
+        },
+        Row(name: "catch-up", state: .existing, logs: "caught up with the cluster; voting") { run in
+            try run.moveLeader(to: 0)
             try run.make(.empties, on: [0])
         },
-        Row(name: "rebuild", logs: "rebuilding the database") {
+        Row(name: "catch-up", logs: "caught up with the cluster; voting") { run in
+            try run.tearTail(of: 0)
+        },
+        Row(name: "repair", logs: "rebuilding the database") {
             try $0.make(.breaksDatabase, on: [0])
         },
-        Row(name: "fetch", logs: "replaced the damaged database") { run in
+        Row(name: "repair", logs: "replaced the damaged database") { run in
             // The log of a restored cluster begins after its backup.
             try run.make(.restoresOneBackup, on: [0, 1, 2], inTurn: false, token: "restored")
             try run.pass(4_000)
@@ -61,15 +67,6 @@ private struct Row: Sendable, CustomTestStringConvertible {
         },
         Row(name: "replace", logs: "moved the damaged files aside") {
             try $0.make(.breaksLog, on: [0])
-        },
-        Row(name: "continue", voters: 1, logs: "starting with these files") { run in
-            let (member, log) = (run.cluster.members[0], SimulatedMember.directory.log)
-            run.stop(member)
-            let last = try #require(
-                WAL.survey(fileSystem: member.disk, directory: log).segments.last)
-            let records = try member.disk.contents(of: last.path).prefix(last.usedBytes)
-            member.disk[last.path] = records + [UInt8](repeating: 0xFF, count: 512)
-            try run.start([member])
         },
         Row(name: "no-login", state: .auto) { run in
             run.cluster.members[0].hasLogin = false
@@ -102,6 +99,10 @@ private struct Row: Sendable, CustomTestStringConvertible {
             }
             try run.make(.empties, on: [0])
         },
+        Row(name: "behind") { run in
+            try run.moveLeader(to: 1)
+            try run.make(.putsOlderCopyBack, on: [0])
+        },
         Row(name: "lost-quorum") { try $0.make(.breaksLog, on: [0, 1], inTurn: false) },
         Row(name: "damaged", voters: 1) { try $0.make(.breaksLog, on: [0]) },
         Row(name: "no-majority", state: .auto) {
@@ -118,7 +119,8 @@ struct StartTableTests {
         let text = try PosixFileSystem().contents(of: "\(root)/packaging/manual/start.md")
         let names = String(decoding: text, as: UTF8.self).split(separator: "\n")
             .filter { $0.hasPrefix("| `") }.map { String($0.split(separator: "`")[1]) }
-        #expect(names == Row.all.map(\.name))
+        #expect(Set(names) == Set(Row.all.map(\.name)))
+        #expect(names.suffix(Obstacle.allCases.count) == Obstacle.allCases.map(\.rawValue))
         #expect(Row.all.filter { $0.logs == nil }.map(\.name) == Obstacle.allCases.map(\.rawValue))
     }
 

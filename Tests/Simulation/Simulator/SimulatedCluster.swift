@@ -419,7 +419,8 @@ final class SimulatedCluster {
         // The checks of the transport before a message is delivered.
         let from = message.from
         guard message.to == target.id, !process.replica.members.isRemoved(from),
-            try admits(sender, as: from, at: target)
+            // A request for a transfer names the transferee as its sender.
+            try admits(sender, as: message.kind == .transferLeader ? sender.id : from, at: target)
         else { return }
         if let snapshot = message.snapshot, let database = sabotage(database, for: target) {
             // Durable before the message is delivered; a full disk rejects it.

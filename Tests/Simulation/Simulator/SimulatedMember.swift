@@ -305,7 +305,6 @@ final class SimulatedMember {
         }
         var configuration = ReplicaConfiguration(
             name: name, clientURLs: [clientURL])
-        configuration.wasAhead = start?.local.record.wasAhead ?? false
         configuration.maxLearners = settings.newcomer.maxLearners
         configuration.snapshotCount = plan.snapshotCount
         configuration.snapshotCatchUpEntries = plan.catchUpEntries

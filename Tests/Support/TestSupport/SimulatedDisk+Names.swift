@@ -63,6 +63,8 @@ extension SimulatedDisk {
 
     // MARK: FileSystem
 
+    package func availableBytes(at path: String) -> Int? { max(0, capacity - usedBytes) }
+
     package func open(_ path: String, _ mode: FileOpenMode, permissions: UInt32) throws(FileError)
         -> any File
     {

@@ -132,6 +132,14 @@ private let faults: [Fault] = [
     Fault("contents-differ", .problem, "a 7, b 7, c 8") {
         $0.members[2].hash?.hash = 8
     },
+    Fault("contents-differ", .problem, "etcd_swift_hash_mismatch is 1 for c") {
+        $0.setMetrics(
+            0,
+            """
+            etcd_swift_hash_mismatch{member="a",member_id="1"} 0
+            etcd_swift_hash_mismatch{member="c",member_id="3"} 1
+            """)
+    },
     Fault("damaged-files", .problem, "db: page 7") { $0.damages = ["db: page 7"] },
     Fault("space-low", .warning, "(90 %)", "/registry/events/ 40 MB, 'a b' 5.0 MB") {
         $0.members[0].status?.dbSizeInUse = 90 << 20

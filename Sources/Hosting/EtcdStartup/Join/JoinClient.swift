@@ -93,7 +93,8 @@ struct JoinClient: Sendable {
     ) async throws(GRPCStatus) -> JoinSurvey {
         // The endpoint may not have applied the removal that another one has acknowledged, or may
         // still follow a lost leader. Before 3.5, only a read of a key waits for the cluster.
-        let release = SemanticVersion(try await status().version) ?? .etcd37
+        let endpoint = try await status()
+        let release = SemanticVersion(endpoint.version) ?? .etcd37
         if release < .etcd35 {
             try await call(
                 RangeRequest(key: Bytes("_"), keysOnly: true))
@@ -109,6 +110,16 @@ struct JoinClient: Sendable {
         var survey = JoinSurvey(
             time: began, cluster: cluster, leader: leader, reports: await reported, links: linked,
             hasLearners: version >= .etcd34)
+        if release.addsOnlyWithAllVoters, survey.reports.count < cluster.members.count - 1 {
+            // This program reports the release that it emulates, but needs only a quorum.
+            let called = cluster.members.filter { member in
+                member.id.rawValue == endpoint.header?.memberID
+                    || survey.reports[member.id] != nil
+                        && member.clientURLs.contains(where: endpoints.contains)
+            }
+            survey.needsAllVoters = await peers.survey(Question(urls: called.flatMap(\.peerURLs)))
+                .reports.allSatisfy(\.isEtcd)
+        }
         survey.time = SystemClock().monotonic()
         return survey
     }
@@ -249,5 +260,14 @@ extension Member {
         self.init(
             id: MemberID(member.id), peerURLs: member.peerURLs, isLearner: member.isLearner,
             name: member.name, clientURLs: member.clientURLs)
+    }
+}
+
+extension SemanticVersion {
+    /// Whether this release of etcd rejects a new member with "unhealthy cluster" while any voter
+    /// is down. A quorum suffices since 3.5.30 and 3.6.11.
+    fileprivate var addsOnlyWithAllVoters: Bool {
+        line == SemanticVersion.etcd36.line
+            ? patch < 11 : self < SemanticVersion(major: 3, minor: 5, patch: 30)
     }
 }

@@ -191,7 +191,7 @@ final class MemberService: Sendable {
         // The timeline needs a record from before the first write, to give that write a time.
         if !listeners.acceptsClients { parts.recorder.observe() }
         guard listeners.open() else { return }
-        parts.admission.local.isServing = true
+        parts.admission.local.noteServing()
         logger.info(
             "published local member to cluster through raft",
             metadata: [
@@ -283,9 +283,7 @@ final class MemberService: Sendable {
         await parts.shutdown()
         let part =
             parts.replica.v3.backend.damage == nil ? parts.replica.status.damage?.part : .database
-        // The files themselves show nothing of what peers have found.
-        let isFromPeers = parts.replica.status.damage?.isFromPeers == true
-        if let part, !isFromPeers, parts.admission.local.record.damage == nil {
+        if let part, parts.admission.local.record.damage == nil {
             // Report it now, because the next start may read too few pages to notice the damage.
             let remedy = Remedy(
                 DataDirectory(config),

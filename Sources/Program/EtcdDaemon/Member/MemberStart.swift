@@ -131,7 +131,7 @@ struct MemberStart: AdmissionHost {
         for early in exchange(&earlyListeners, with: []) { await early.drain(graceMilliseconds: 0) }
         // Only listening proves that the ports are free, so it must precede the first log.
         if case .restart = mode {} else { try ports.listen() }
-        CrashReport.markBusError(at: admission.local.change { $0.busErrorMark })
+        CrashReport.markBusError(at: admission.local.files.busErrorMark)
         let files = try storage.open(mode, joined: joined, tokens: tokens)
         let parts = try assemble(files)
         opened = (files, parts, try await listen(parts))
@@ -149,10 +149,8 @@ struct MemberStart: AdmissionHost {
     /// Creates the replica, the transport and the APIs. None of them runs yet.
     private func assemble(_ member: OpenedFiles) throws -> MemberComponents {
         let (mailboxes, threads, v2State) = (RoleMailboxes(), MemberThreads(), member.v2State)
-        var configuration = ReplicaConfiguration(config, release: member.release)
-        configuration.wasAhead = admission.local.record.wasAhead
         let replica = Replica(
-            configuration: configuration,
+            configuration: ReplicaConfiguration(config, release: member.release),
             localID: member.localID, clusterID: member.clusterID,
             snapshot: member.snapshot.metadata, v2State: v2State, v3: member.v3,
             cluster: member.snapshot.cluster, clock: clock, logger: logger)

@@ -18,6 +18,8 @@ package struct JoinSurvey: Sendable {
     package var links: [MemberID: PeerLink]
     /// False at cluster version 3.3, where a member that is added as a learner is a voter.
     var hasLearners: Bool
+    /// Whether the endpoints add a member only while all voters run, as older releases of etcd do.
+    package var needsAllVoters = false
 
     var members: [Member] { cluster.members }
 

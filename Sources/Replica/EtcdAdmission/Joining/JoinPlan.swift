@@ -14,6 +14,8 @@ struct JoinPlan: Sendable {
     enum Step: Sendable, Hashable {
         /// Make another survey; the text says why.
         case wait(String)
+        /// Like `wait`: the cluster would not add this member while other ones are down.
+        case waitForVoters(String)
         /// Remove a member that stands in the way of this one.
         case remove(Member)
         /// Add this member as a learner.
@@ -48,6 +50,8 @@ struct JoinPlan: Sendable {
     /// Successive surveys in which the leader could be reached, but gave no report.
     private var missingReports = 0
     private var removesFirst = false
+    /// See `Newcomer.isDryRun`. The plan does not wait for the lost member to be silent then.
+    var isDryRun = false
 
     /// - Parameter replacement: the record of an earlier start.
     init(
@@ -103,6 +107,12 @@ struct JoinPlan: Sendable {
         if isFull, let reason = try obstacle(learners, replacing: lost, survey) {
             return .wait(reason)
         }
+        let down = others.voters.filter { view.state(of: $0.id) != .running }
+        if survey.needsAllVoters, let first = down.first, lost != nil || abandoned != nil {
+            return .waitForVoters(
+                "this release of etcd adds no member while a voter is down. Start \(list(down)), "
+                    + "or if it is lost, run: etcdctl member remove \(first.id)")
+        }
         // The voters have just connected to this process at the address of that learner, which
         // proves that the learner no longer runs there.
         if let abandoned { return .remove(abandoned) }
@@ -110,6 +120,7 @@ struct JoinPlan: Sendable {
         let isLinked = survey.links[survey.leader]?.outbound == true
         missingReports = isLinked && survey.reports[survey.leader] == nil ? missingReports + 1 : 0
         if missingReports == 3 { throw BootstrapError(description: view.doubt(about: lost)) }
+        if isDryRun, survey.reports[survey.leader] != nil { return .remove(lost) }
         guard view.state(of: lost.id) == .lost else { return .wait(view.doubt(about: lost)) }
         replacement = Replacement(
             setting: replaces, lost: lost.id, voters: others.count { !$0.isLearner } + 1)

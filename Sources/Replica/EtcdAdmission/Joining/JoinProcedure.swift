@@ -49,7 +49,7 @@ package struct JoinProcedure: Procedure {
 
     private enum Phase {
         case disconnected, connecting, paused, surveying, adding
-        case preparingRemoval(Member)
+        case preparingRemoval(Member, RunningCluster)
         case preparingAddition(isLearner: Bool)
         case removing(Member)
         case readingLeaderless(after: String, Obstacle)
@@ -82,13 +82,16 @@ package struct JoinProcedure: Procedure {
             replacement: replacement, maxLearners: newcomer.maxLearners,
             promotes: newcomer.promotes,
             electionMilliseconds: newcomer.electionMilliseconds)
+        plan.isDryRun = newcomer.isDryRun
     }
 
     package mutating func run(_ event: Event, now: Instant) -> Step {
         wakeAt = nil
         do {
             // The operator may have mounted the volume of the member that is to be replaced.
-            if try Bootstrap.hasLog(local.settings.directory, in: local.fileSystem) {
+            if !newcomer.isDryRun,
+                try Bootstrap.hasLog(local.settings.directory, in: local.fileSystem)
+            {
                 throw BootstrapError(description: "the data directory has a log now; start again")
             }
             return try handle(event, at: now)
@@ -110,11 +113,15 @@ package struct JoinProcedure: Procedure {
         case (.surveying, .survey(let survey)):
             try check(survey.cluster)
             return try follow(survey, at: now)
-        case (.preparingRemoval(let member), .done):
+        case (.preparingRemoval(let member, let cluster), .done):
+            if newcomer.isDryRun {
+                return .finish(.success(Entry(member: member, cluster: cluster)))
+            }
             try recordBeginning()
             phase = .removing(member)
             return .ask(.remove(member.id))
         case (.preparingAddition(let isLearner), .done):
+            if newcomer.isDryRun { throw BootstrapError.removed }
             try recordBeginning()
             phase = .adding
             return .ask(.add(isLearner: isLearner))
@@ -189,10 +196,12 @@ package struct JoinProcedure: Procedure {
         switch try plan.nextStep(survey) {
         case .wait(let reason):
             return try pause(.paused, nil, because: reason, at: now)
+        case .waitForVoters(let reason):
+            return try pause(.paused, .noMajority, because: reason, at: now)
         case .start(let member):
             return .finish(.success(Entry(member: member, cluster: survey.cluster)))
         case .remove(let member):
-            phase = .preparingRemoval(member)
+            phase = .preparingRemoval(member, survey.cluster)
         case .addVoter:
             phase = .preparingAddition(isLearner: false)
         case .add:

@@ -17,6 +17,9 @@ package struct Newcomer: Sendable, Hashable {
     package var promotes: Bool
     package var maxLearners: Int
     let electionMilliseconds: UInt64
+    /// Whether the join only checks that it could replace the former member of this process. It
+    /// ends with that member before its first change.
+    var isDryRun = false
 
     package init(
         name: String, peerURLs: [String], endpoints: [String], replaces: String, promotes: Bool,

@@ -127,6 +127,10 @@ package struct FormationPlan: Sendable {
             }
             members.append(member)
         }
+        // No correction of these settings forms a cluster beside a member that has had one.
+        if expected.contains(where: { survey.reports[$0].map { $0.state != .empty } == true }) {
+            obstacle = .noMajority
+        }
         guard problems.isEmpty else {
             return .wait(
                 obstacle,
@@ -212,7 +216,7 @@ package struct FormationPlan: Sendable {
                     + "Start its other members. If it has never served a client, you can also "
                     + "delete the data of all members")
         }
-        let hasPlace = former != nil || rejoin.map { $0.formerID != .none } == true
+        let hasPlace = former != nil || rejoin != nil
         var replaces = hasPlace ? name : ""
         if let former, !former.isLearner, former.name != name { replaces = "\(former.id)" }
         return .join(endpoints: endpoints, replaces: replaces, clusterID: cluster.clusterID)

@@ -94,10 +94,11 @@ struct FirstStart: AdmissionState {
         if peers.reports.contains(where: { $0.knowsToHaveRun(own.id) }) {
             throw BootstrapError.emptied(own.id, round.settings)
         }
-        return try round.open(.newCluster(local: own, initialMembers: configured))
+        return try round.create(.newCluster(local: own, initialMembers: configured))
     }
 
-    /// Starts as the member that the cluster has at this address, or replaces it if it has run.
+    /// Starts as the member that the cluster has at this address. If that one has run before, it
+    /// abstains until it has caught up.
     private func take(_ own: Member, _ configured: [Member], _ round: Round) throws
         -> Admission.Transition
     {
@@ -121,20 +122,8 @@ struct FirstStart: AdmissionState {
         }
         try checkNotRunning(listed, of: cluster.clusterID, round)
         try round.ask(.checkRelease(urls))
-        guard lists.contains(where: { $0.hasRun(listed.id) }) else {
-            return try enter(as: listed, among: known, of: cluster.clusterID, round)
-        }
-        round.local.logger.warning(
-            "this member has run before and has no data; returning under a new id",
-            metadata: [
-                "former-member-id": "\(listed.id)", "data-dir": "\(round.settings.directory.root)",
-            ])
-        try round.local.update {
-            $0.rejoin = Rejoin(
-                formerID: listed.id, clusterID: cluster.clusterID, peerURLs: urls,
-                isLearner: listed.isLearner)
-        }
-        return .enter(.empty(FirstStart()))
+        let hasRun = lists.contains { $0.hasRun(listed.id) }
+        return try enter(as: listed, among: known, of: cluster.clusterID, hasRun: hasRun, round)
     }
 
     /// Returns the running members with the configured names. Compares their peer URLs as texts,
@@ -181,7 +170,7 @@ struct FirstStart: AdmissionState {
             return .wait(
                 milliseconds: Self.pauseMilliseconds, Notice(obstacle, message, reason: reason))
         case .form(let own, let members):
-            let transition = try round.open(.newCluster(local: own, initialMembers: members))
+            let transition = try round.create(.newCluster(local: own, initialMembers: members))
             round.local.logger.info(
                 "forming a new cluster", metadata: ["local-member-id": "\(own.id)"])
             return transition
@@ -227,12 +216,13 @@ struct FirstStart: AdmissionState {
     }
 
     /// Creates the files of a member that the running cluster lists.
-    private func enter(as own: Member, among known: [Member], of clusterID: UInt64, _ round: Round)
-        throws -> Admission.Transition
-    {
+    private func enter(
+        as own: Member, among known: [Member], of clusterID: UInt64, hasRun: Bool = false,
+        _ round: Round
+    ) throws -> Admission.Transition {
         try Cluster(members: known).checkLearners(max: round.settings.newcomer.maxLearners)
-        let transition = try round.open(
-            .existingCluster(local: own, known: known, clusterID: clusterID))
+        let transition = try round.create(
+            .existingCluster(local: own, known: known, clusterID: clusterID), hasRun: hasRun)
         round.local.logger.info(
             "joining a running cluster",
             metadata: [
@@ -260,8 +250,8 @@ extension BootstrapError {
             description: "member \(id) has already been bootstrapped: the other members know it, "
                 + "but \(settings.directory.root) has none of its data. If that is elsewhere, "
                 + "mount it or set --data-dir. If it is lost, start with --initial-cluster-state "
-                + "auto, or with --join and the client URL of another member, and --replace "
-                + "\(settings.name), in place of --initial-cluster: it then receives all keys from "
-                + "the others", obstacle: .emptied)
+                + "auto or existing, or with --join and the client URL of another member, and "
+                + "--replace \(settings.name), in place of --initial-cluster: it then receives all "
+                + "keys from the others", obstacle: .emptied)
     }
 }

@@ -2,14 +2,16 @@
 
 import EtcdDataDirectory
 import EtcdMembership
+import EtcdRequests
 import EtcdServer
 import Logging
 import Raft
 import RuntimeCore
 import Synchronization
 
-/// Completes repairs, and tells the operator about members of another history (History.md). The
-/// transport keeps histories apart, and connects again when a peer returns with other files.
+/// Completes repairs, follows a member that is behind, and tells the operator about members of
+/// another history (History.md). The transport keeps histories apart, and connects again when a
+/// peer returns with other files.
 struct MemberWatch: AdmissionState {
     private static let pollMilliseconds: UInt64 = 100
     private static let surveyMilliseconds: UInt64 = 1_000
@@ -19,6 +21,8 @@ struct MemberWatch: AdmissionState {
     private static let reminderSeconds = 60
     /// So long without a leader is no ordinary election.
     private static let electionSeconds = 10
+    /// After so long without a leader, a member that is behind says that the quorum lacks it.
+    private static let quorumSeconds = 5
 
     private let opened: OpenedMember
     private var isReturning: Bool
@@ -28,6 +32,9 @@ struct MemberWatch: AdmissionState {
     private var notice: Notice?
     private var leaderlessSince: Instant?
     private var lastWarning: (urls: [String], time: Instant)?
+    /// The callers that were no members at the last survey.
+    private var strangers: Set<String> = []
+    private var lastTransfer: Instant?
 
     init(_ opened: OpenedMember, _ local: LocalMember) {
         (self.opened, isReturning) = (opened, local.record.phase != .idle)
@@ -38,16 +45,29 @@ struct MemberWatch: AdmissionState {
         if let damage = status.damage {
             return .stop(.failed(BootstrapError(description: damage.description, damage: damage)))
         }
-        if let nextSurvey, nextSurvey <= round.now, try askPeers(round) {
-            return .stop(.otherHistory)
+        // A volume has been mounted over the directory with which the member waits.
+        if round.record.abstention != nil, let record = try? local.files.readRecord(),
+            record.abstention == nil, !local.isServing
+        {
+            local.logger.info("the data directory has changed; starting with it")
+            return .stop(.repaired)
         }
-        if nextSurvey ?? round.now <= round.now {
-            nextSurvey = round.now.advanced(byMilliseconds: Self.surveyMilliseconds)
+        followAbstention(local)
+        if nextSurvey.map({ $0 <= round.now }) == true
+            || !opened.strangers(among: round.callers).isSubset(of: strangers)
+        {
+            if let conflict = try askPeers(round) {
+                local.recordConflict(conflict)
+                return .stop(.otherHistory)
+            }
+            // A member that still lists this address calls again before the next survey.
+            local.status.withLock { $0.callers = [] }
+            nextSurvey = nil
         }
+        nextSurvey = nextSurvey ?? round.now.advanced(byMilliseconds: Self.surveyMilliseconds)
         if local.isServing, exchange(&isReturning, with: false) {
             finish(local) { try $0.finish() }
         }
-        if local.isServing, round.record.wasRemoved { try local.update { $0.wasRemoved = false } }
         if let healed = status.takeHealedLog() {
             finish(local) { try $0.setAside(healed, at: local.unixSeconds) }
         }
@@ -66,14 +86,19 @@ struct MemberWatch: AdmissionState {
         local.logger.warning("repaired the member; check its disk", metadata: metadata)
     }
 
-    /// Asks the peers if there is a reason. Returns whether this member serves clients although its
-    /// history can no longer have a quorum.
-    private mutating func askPeers(_ round: Round) throws -> Bool {
+    // MARK: Peers
+
+    /// Asks the peers if there is a reason. Returns the conflict for which this member must stop
+    /// serving clients, if there is one.
+    private mutating func askPeers(_ round: Round) throws -> Notice? {
         let local = round.local
         let status = local.status.withLock { $0 }
         if !status.isIdentified {
             _ = try round.identity(of: opened, listed: opened.cluster.members)
         }
+        strangers = opened.strangers(among: round.callers)
+        let original = OriginalCluster(try round.survey(strangers), of: opened, round)
+        if let original, original.excludesService { return original.notice }
         let conflictsWithLeader = opened.replica.status.conflictsWithLeader
         // A learner never campaigns, and so keeps the id of a leader that is gone.
         let leader = opened.replica.status.leader
@@ -85,16 +110,18 @@ struct MemberWatch: AdmissionState {
             !status.isServing || isLeaderless || conflictsWithLeader || !status.waitingPeers.isEmpty
                 || opened.others.contains(where: { opened.peers.activeSince($0.id) == nil })
                 || lastSurvey.map(round.seconds) ?? 0 >= Self.idleSurveySeconds
-                || status.record.wasAhead || status.record.conflict != nil
-        else { return false }
-        let (survey, own) = (try round.survey(around: opened), opened.holdings)
+                || original != nil || opened.replica.status.abstains
+        else { return nil }
+        // The log of a member that is behind may not name its peers yet.
+        let further = status.abstention == nil ? [] : Array(strangers)
+        let (survey, own) = (try round.survey(around: opened, and: further), opened.holdings)
         let peers = survey.reports.filter { $0.clusterID == 0 || $0.clusterID == opened.clusterID }
         lastSurvey = round.now
         func differs(_ peer: PeerReport) -> Bool {
             peer.holdings.history.differs(from: own.history)
                 || conflictsWithLeader && peer.isRunning
         }
-        let voters = opened.cluster.members.filter { !$0.isLearner }
+        let voters = opened.cluster.members.voters
         // A member that serves gives those that do not respond the benefit of the doubt.
         let allies = voters.count { voter in
             peers[voter].map { !differs($0) } ?? (status.isServing || voter.id == opened.id)
@@ -102,33 +129,105 @@ struct MemberWatch: AdmissionState {
         let others = peers.filter(differs)
         if !others.isEmpty, conflictsWithLeader || allies <= voters.count / 2 {
             notice = try round.conflict(of: own, with: others)
-            if conflictsWithLeader { try? local.update { $0.wasAhead = true } }
-            return status.isServing
+            return status.isServing ? notice : nil
         }
         if isLeaderless {
             let missing = opened.others.filter { opened.peers.activeSince($0.id) == nil }
             notice = .noMajority(missing, survey, of: opened.clusterID)
         }
-        try? local.update { ($0.conflict, $0.wasAhead) = (nil, $0.wasAhead && !status.isServing) }
+        if opened.replica.status.abstains { notice = waitBehind(peers, round) }
         let waiting = peers.filter { differs($0) || $0.obstacle == .otherData }
-        warn(about: status.isServing ? waiting : [], own, round)
-        return false
+        warn(about: status.isServing ? waiting : [], original, round)
+        return nil
     }
 
     /// - Parameter waiting: the peers that take no part while this member serves.
-    private mutating func warn(about waiting: [PeerReport], _ own: Holdings, _ round: Round) {
-        round.local.status.withLock { $0.waitingPeers = waiting }
-        let urls = waiting.map(\.url)
+    private mutating func warn(
+        about waiting: [PeerReport], _ original: OriginalCluster?, _ round: Round
+    ) {
+        let peers = waiting + (original?.callers ?? [])
+        round.local.status.withLock { $0.waitingPeers = peers }
+        let urls = peers.map(\.url)
         if let (last, time) = lastWarning, last == urls,
             round.seconds(since: time) < Self.reminderSeconds
         {
             return
         }
         lastWarning = (urls, round.now)
-        if waiting.isEmpty { return }
-        let theirs = waiting.map { "\($0.title) has \($0.holdings)" }.joined(separator: "; ")
-        round.local.logger.warning(
-            "a peer waits with data that this member does not continue; its log has the choices",
-            metadata: ["reason": "this member has \(own); \(theirs)"])
+        if peers.isEmpty { return }
+        let theirs = peers.map { "\($0.title) has \($0.holdings)" }.joined(separator: "; ")
+        round.local.logger.log(
+            level: original == nil ? .warning : .error,
+            original == nil
+                ? "a peer waits with data that this member does not continue; see its log"
+                : "another cluster has a member at this address; check that this one has its data",
+            metadata: ["reason": "this member has \(opened.holdings); \(theirs)"])
+    }
+
+    // MARK: A member that is behind
+
+    /// Records that a leader has shown this member to be behind, or that it has caught up.
+    private func followAbstention(_ local: LocalMember) {
+        let status = opened.replica.status
+        if local.isServing {
+            if !status.hasLostEntries { local.noteServing() }
+        } else if opened.startedAlone, local.abstention == nil {
+            // The only voter has no leader but itself: that was one of an `OriginalCluster`.
+            status.abstains = status.hasLostEntries
+        } else if status.hasLostEntries || status.abstains && local.abstention == nil,
+            local.abstention != .lostEntries
+        {
+            local.abstain(.lostEntries)
+        }
+    }
+
+    /// Returns what keeps a member that abstains from catching up, or lets it vote.
+    private mutating func waitBehind(_ responses: [PeerReport], _ round: Round) -> Notice? {
+        let status = opened.replica.status
+        let peers = responses.filter(opened.sharesHistory)
+        let electorate = Electorate(
+            localID: opened.id,
+            members: peers.first(where: \.isRunning)?.members ?? opened.cluster.members,
+            peers: peers)
+        if status.hasLostEntries { return waitForNextTerm(electorate, round) }
+        guard status.leader == .none, let reason = round.local.abstention else { return nil }
+        let seconds = leaderlessSince.map(round.seconds) ?? 0
+        let end = LogEnd(term: opened.summary.end.term, index: opened.holdings.end?.index ?? 0)
+        if electorate.permitsVote(despite: reason, end: end, seconds: seconds) {
+            round.local.endAbstention("the others need this member for their quorum; voting again")
+            return nil
+        }
+        guard reason == .lostEntries, seconds >= Self.quorumSeconds else { return notice }
+        return Notice(
+            .lostQuorum, "this member is behind, and the others have no leader without it; waiting",
+            reason: "its vote could lose acknowledged writes. Start the other members, or put its "
+                + "newer data directory back. To accept the loss of the writes that the most "
+                + "recent member lacks, stop all members, and on that one run: etcd-swift recover "
+                + "--data-dir DIRECTORY")
+    }
+
+    /// A leader never sends entries twice that were acknowledged to it. Any later one does.
+    private mutating func waitForNextTerm(_ electorate: Electorate, _ round: Round) -> Notice {
+        let leaderID = opened.replica.status.leader
+        let leader = electorate.members.first { $0.id == leaderID }
+        var step = "restart the leader"
+        if let successor = electorate.voting.first(where: { $0.id != leaderID }) {
+            let endpoint = leader?.clientURLs.first ?? "LEADER"
+            step += ", or run: etcdctl --endpoints=\(endpoint) move-leader \(successor.id)"
+            if round.settings.mayHealItself, electorate.voting.count >= electorate.members.quorum,
+                lastTransfer.map(round.seconds) ?? .max >= Self.electionSeconds
+            {
+                lastTransfer = round.now
+                opened.handler.proposer.transferLeadership(to: successor.id)
+                round.local.logger.info(
+                    "asking for a leadership transfer, to catch up",
+                    metadata: ["transferee-member-id": "\(successor.id)"])
+            }
+        }
+        return Notice(
+            .behind, "this member is behind, and can catch up only after an election; waiting",
+            reason: "the leader \(leader?.title ?? "\(leaderID)") counts on entries that "
+                + "\(round.settings.directory.root) no longer has. If a member runs on the wrong "
+                + "directory, put the right one back. To take the data of the leader, \(step)")
     }
 }

@@ -20,22 +20,17 @@ struct Repair: AdmissionState {
     private static let fetchMillisecondsMax: UInt64 = 60_000
     /// After so many failed fetches, the databases of the peers do not merely lag.
     private static let fetchesMax = 4
-    /// A cluster that takes writes, and is behind this member for so long, does not merely lag.
-    private static let aheadSeconds = 10
 
     private var damage: StorageDamage
     /// The error of the start, with the step for a member that is not repaired.
     private let failure: BootstrapError
     private let wasRecorded: Bool
-    private let began: Instant
     private var plan: RepairPlan
     /// The peer URLs of the others, from the files, the settings and the peers.
     private var urls: Set<String>
     private var needsPeers = false
     private var hasCountedKeys = false
     private var failedFetches = 0
-    private var aheadSince: Instant?
-    private var loginFailsSince: Instant?
     /// The error with which the next round exits.
     private var verdict: BootstrapError?
 
@@ -43,12 +38,12 @@ struct Repair: AdmissionState {
     init(_ failure: BootstrapError, in round: Round) {
         guard let damage = failure.damage else { preconditionFailure("there is no finding") }
         let (local, settings) = (round.local, round.settings)
-        (self.damage, self.failure, began) = (damage, failure, round.now)
+        self.damage = damage
+        self.failure = failure
         wasRecorded = local.record.damage != nil
-        let origin = local.change { $0.origin() }
+        let origin = local.files.origin()
         urls = origin.peerURLs(settings)
         plan = RepairPlan(origin: origin, name: settings.name, peerURLs: settings.peerURLs)
-        plan.wasAhead = local.record.wasAhead
     }
 
     private var localID: MemberID { plan.origin.localID ?? .none }
@@ -59,12 +54,18 @@ struct Repair: AdmissionState {
         guard needsPeers else { return try repairAlone(round) }
         let local = round.local
         // The operator has withdrawn the finding, or moved the files away.
-        if try wasRecorded && local.change({ try $0.readRecord() }).damage == nil
+        if try wasRecorded && local.files.readRecord().damage == nil
             || !Bootstrap.hasLog(round.settings.directory, in: local.fileSystem)
         {
             return .stop(.repaired)
         }
         var peers = try round.survey(urls, as: localID, of: clusterID).reports
+        if damage.evidence == .superseded, case let lists = peers.filter({ !$0.members.isEmpty }),
+            !lists.isEmpty, lists.allSatisfy({ $0.members.contains { $0.id == localID } })
+        {
+            // The others have been put back, too.
+            return .stop(.repaired)
+        }
         urls.formUnion(peers.flatMap(\.members).flatMap(\.peerURLs))
         urls.subtract(round.settings.peerURLs)
         if peers.contains(where: \.isRunning), damage.part == .log || damage.evidence != .unreadable
@@ -79,13 +80,13 @@ struct Repair: AdmissionState {
                 try round.addingRevisions(to: peers.filter(plan.isOwn))
                 + peers.filter { !plan.isOwn($0) }
         }
-        if try compareKeys(with: peers, round), plan.wasAhead {
-            // The finding has come from a cluster that is gone.
-            plan.wasAhead = false
-            try local.update { ($0.conflict, $0.wasAhead) = (nil, false) }
-            return damage.isFromPeers ? try accept(round) : .wait(milliseconds: 0)
-        }
-        return try execute(try nextStep(peers, round), peers, round)
+        // A compaction on the peers does not make a difference go away.
+        plan.hasOwnKeys =
+            try round.hasOwnKeys(
+                plan.origin.holdings, hash: plan.origin.hash,
+                against: running(in: peers).map(\.peer))
+            ?? plan.hasOwnKeys
+        return try execute(plan.step(damage, peers: peers), peers, round)
     }
 
     /// Takes the remedies that need no peer, or prepares for the others.
@@ -94,13 +95,12 @@ struct Repair: AdmissionState {
         local.status.withLock { $0.hasFinding = true }
         try round.ignoreForceBesidePeers()
         let isAlone = urls.isEmpty || local.forcesNewCluster
-        if damage.evidence == .invalidEnd, isAlone || local.prohibition != nil {
-            return try accept(round)
-        }
-        let rebuilds = local.change { $0.rebuilds(after: damage) }
+        let rebuilds = local.files.rebuilds(after: damage)
         if isAlone, !rebuilds { throw failure }
-        if let (obstacle, reason) = local.prohibition, !local.record.isInterruptedRebuild(damage) {
-            throw failure.unrepaired(obstacle, because: reason)
+        try checkPermitted(local)
+        if rebuilds, let lack = local.files.lackOfRoom() {
+            try round.ask(.listen)
+            return wait(Self.loginMilliseconds, .damaged, lack)
         }
         if rebuilds {
             try checkStopped(localID, of: clusterID, round)
@@ -111,7 +111,7 @@ struct Repair: AdmissionState {
             try round.ask(.listen)
         }
         local.logger.error(
-            damage.isFromPeers
+            damage.evidence == .superseded
                 ? "other members contradict the files of this one"
                 : "the files of this member are damaged",
             metadata: ["part": "\(damage.part.rawValue)", "error": "\(damage)"])
@@ -122,51 +122,58 @@ struct Repair: AdmissionState {
         return .stop(.repaired)
     }
 
-    private mutating func nextStep(_ peers: [PeerReport], _ round: Round) throws -> RepairPlan.Step
-    {
-        let step = plan.step(damage, peers: peers, seconds: round.seconds(since: began))
-        let since = loginFailsSince.take() ?? round.now
-        guard case .rejoin = step,
-            let problem = try round.failure(
-                of: .checkLogin(running(in: peers).flatMap(\.member.clientURLs)))
-        else { return step }
-        loginFailsSince = since
-        return plan.step(
-            damage, peers: peers,
-            joinProblem: "it could not return under a new id, so its files stay in place. With "
-                + "users, set --join-user and --join-password-file; if the others demand "
-                + "certificates, its own must permit client authentication, or --client-cert-file "
-                + "must name one that does. \(problem)", seconds: round.seconds(since: since))
+    /// Throws unless the settings permit what this finding needs.
+    private func checkPermitted(_ local: LocalMember) throws {
+        // A short log keeps its files and its id.
+        if damage.evidence == .shortLog || local.record.isInterruptedRebuild(damage) { return }
+        if let (obstacle, reason) = local.prohibition {
+            throw failure.unrepaired(obstacle, because: reason)
+        }
+        guard damage.evidence == .unreadable || local.settings.mayHealItself else {
+            throw failure.unrepaired(
+                .damaged, because: "its files pass their checksums, and may have been put there")
+        }
     }
 
     private mutating func execute(_ step: RepairPlan.Step, _ peers: [PeerReport], _ round: Round)
         throws -> Admission.Transition
     {
-        let (local, wasAheadSince) = (round.local, aheadSince.take())
+        let (local, settings) = (round.local, round.settings)
         switch step {
-        case .wait(let obstacle, let reason):
-            let pause = loginFailsSince == nil ? Self.surveyMilliseconds : Self.loginMilliseconds
-            return wait(pause, obstacle, reason)
-        case .keepFiles(let others, let isAhead):
+        case .wait(let obstacle, let reason): return wait(Self.surveyMilliseconds, obstacle, reason)
+        case .keepFiles(let others):
             let notice = try round.conflict(of: plan.origin.holdings, with: others)
-            if isAhead, damage.evidence != .unreadable, others.allSatisfy(\.canWrite) {
-                aheadSince = wasAheadSince ?? round.now
-            }
-            if aheadSince.map(round.seconds) ?? 0 >= Self.aheadSeconds {
-                plan.wasAhead = true
-                try local.update { $0.wasAhead = true }
-            }
             return .wait(milliseconds: Self.surveyMilliseconds, notice)
         case .stop(let obstacle, let reason):
             verdict = failure.unrepaired(obstacle, because: reason)
         case .recover(let intact):
             verdict = .lostQuorum(damage, intact: intact)
-        case .acceptFiles: return try accept(round)
+        case .catchUp:
+            try local.change {
+                try $0.acceptShortLog(
+                    applied: plan.origin.applied, segmentBytes: settings.segmentBytes)
+            }
+            return .stop(.repaired)
+        case .continueLog:
+            let index = try local.change { _ in
+                try Bootstrap.continueLog(
+                    of: settings.directory, in: local.fileSystem,
+                    segmentBytes: settings.segmentBytes)
+            }
+            local.logger.warning(
+                "continuing the log from the database, because the quorum needs this member",
+                metadata: ["applied-index": "\(index)"])
+            return .stop(.repaired)
         case .fetchDatabase(let sources):
             try checkStopped(localID, of: clusterID, round)
             return try replaceDatabase(from: sources, peers, round)
         case .rejoin(let rejoin):
             try checkStopped(rejoin.formerID, of: rejoin.clusterID, round)
+            if let (obstacle, reason) = try obstacle(to: rejoin, peers, round) {
+                return wait(
+                    Self.loginMilliseconds, obstacle,
+                    "it could not return under a new id, so its files stay in place: \(reason)")
+            }
             try local.change { try $0.setAllAside(for: damage, as: rejoin, at: local.unixSeconds) }
             local.logger.warning(
                 "moved the damaged files aside; returning under a new member id",
@@ -184,14 +191,35 @@ struct Repair: AdmissionState {
         return .wait(milliseconds: milliseconds, notice)
     }
 
-    private func accept(_ round: Round) throws -> Admission.Transition {
-        let result = try round.local.change {
-            try $0.accept(damage, segmentBytes: round.settings.segmentBytes)
+    /// Returns why a return under a new id would not finish; `nil` if it would.
+    private func obstacle(to rejoin: Rejoin, _ peers: [PeerReport], _ round: Round) throws
+        -> (Obstacle, String)?
+    {
+        var newcomer = round.settings.newcomer
+        newcomer.endpoints = running(in: peers).map(\.member).voters.flatMap(\.clientURLs)
+        if let problem = try round.failure(of: .checkLogin(newcomer.endpoints)) {
+            return (
+                .noLogin,
+                "with users, set --join-user and --join-password-file; if the others demand "
+                    + "certificates, its own must permit client authentication, or "
+                    + "--client-cert-file must name one that does. \(problem)"
+            )
         }
-        round.local.logger.warning(
-            "starting with these files, because no other member can repair them",
-            metadata: ["finding": "\(damage)", "result": "\(result)"])
-        return .stop(.repaired)
+        if case .databaseBytes(let size) = try round.ask(.checkLogin(newcomer.endpoints)),
+            let lack = round.local.files.lackOfRoom(
+                databaseBytes: size, segmentBytes: round.settings.segmentBytes)
+        {
+            return (.damaged, lack)
+        }
+        newcomer.clusterID = rejoin.clusterID
+        // A learner at this address gives way without being named.
+        let isVoter = peers.contains { $0.members.voters.contains { $0.id == rejoin.formerID } }
+        newcomer.replaces = isVoter ? "\(rejoin.formerID)" : newcomer.name
+        newcomer.promotes = !rejoin.isLearner
+        newcomer.isDryRun = true
+        return try round.failure(of: .join(newcomer)).map {
+            ($0.obstacle ?? .wrongSettings, $0.description)
+        }
     }
 
     /// Throws if another process runs as the member. It may be using these very files.
@@ -211,34 +239,6 @@ struct Repair: AdmissionState {
             $0.isRunning && plan.isOwn($0) && !$0.holdings.history.differs(from: history)
         }
         return (own.first?.members ?? []).compactMap { member in own[member].map { (member, $0) } }
-    }
-
-    /// Tells the plan whether this member has keys that the running peers have never had.
-    ///
-    /// - Returns: whether one of them has had exactly its keys at its revision.
-    private mutating func compareKeys(with all: [PeerReport], _ round: Round) throws -> Bool {
-        let (origin, peers) = (plan.origin, running(in: all).map(\.peer))
-        /// Returns `nil` if no peer has a hash that can be compared.
-        func isShared(_ own: HashKVResponse?, at revision: Int64) throws -> Bool? {
-            guard let own else { return nil }
-            let theirs = try round.hashes(of: peers, at: revision).values
-                .filter { $0.compactRevision == own.compactRevision }
-            return theirs.isEmpty ? nil : theirs.contains { $0.hash == own.hash }
-        }
-        let isEqual = try isShared(origin.hash, at: origin.holdings.revision)
-        if damage.part == .database, damage.isFromPeers {
-            // That the keys differ is the finding itself. Another history differs from its first
-            // write on.
-            let value = origin.holdings.history.value
-            let isSameHistory = value != 0 && peers.contains { $0.holdings.history.value == value }
-            plan.hasOwnKeys =
-                try !isSameHistory
-                && isShared(origin.firstHash, at: RepairOrigin.firstWrite) == false
-        } else {
-            // Without keys there is nothing to keep, and the hash of etcd depends on its release.
-            plan.hasOwnKeys = isEqual == false && origin.holdings.keys != 0
-        }
-        return isEqual == true
     }
 
     /// Returns the members whose keys no other one contradicts, or that a majority of the voters
@@ -281,6 +281,10 @@ struct Repair: AdmissionState {
     private mutating func replaceDatabase(
         from sources: [Member], _ peers: [PeerReport], _ round: Round
     ) throws -> Admission.Transition {
+        // The first attempt gives nothing up, and the database of a peer may be smaller.
+        if failedFetches > 0, let lack = round.local.files.lackOfRoom() {
+            return wait(Self.loginMilliseconds, .damaged, lack)
+        }
         let (local, trusted) = (round.local, try agreeing(peers, round))
         let chosen = sources.filter { trusted.contains($0.id) }
         guard !chosen.isEmpty else {
@@ -296,7 +300,7 @@ struct Repair: AdmissionState {
             clusterID: clusterID)
         var problem: (any Error)? = try round.failure(of: .fetchDatabase(of: source, question))
         do {
-            if problem == nil { try local.change { try $0.checkReceived(member: localID) } }
+            if problem == nil { try local.files.checkReceived(member: localID) }
         } catch {
             problem = error
         }
@@ -313,7 +317,7 @@ struct Repair: AdmissionState {
     private mutating func fetchFailed(
         _ problem: any Error, at source: Member, _ peers: [PeerReport], _ round: Round
     ) throws -> Admission.Transition {
-        try? round.local.fileSystem.remove(round.local.change { $0.receivedDatabase })
+        try? round.local.fileSystem.remove(round.local.files.receivedDatabase)
         failedFetches += 1
         if failedFetches >= Self.fetchesMax {
             if plan.isMajorityDamaged(peers) {

@@ -1,4 +1,4 @@
-//  The states `starting` and `stopping`, which have only one round.
+//  The states `starting` and `stopping`, which do not wait.
 
 import EtcdDataDirectory
 import EtcdMembership
@@ -9,22 +9,25 @@ import RuntimeCore
 import Synchronization
 
 extension Round {
-    /// Completes a step that a crash has interrupted, and chooses the state for what is there.
+    /// Completes a step that a crash has interrupted.
+    func resume() throws -> Admission.Transition {
+        try checkRecord()
+        try local.change { files in
+            try files.resume()
+            try files.examineBusError()
+        }
+        return .enter(.starting(hasResumed: true))
+    }
+
+    /// Chooses the state for what the directory holds.
     func examineDirectory() throws -> Admission.Transition {
         let directory = settings.directory
-        if responses.isEmpty {
-            try checkRecord()
-            try local.change { files in
-                try files.resume()
-                try files.examineBusError()
-            }
-        }
         guard try Bootstrap.hasLog(directory, in: local.fileSystem) else {
             try Bootstrap.checkUnused(directory, in: local.fileSystem)
             return .enter(.empty(FirstStart()))
         }
         if local.isRepairing || local.record.damage != nil { try ignoreForceBesidePeers() }
-        if let failure = try recordedFailure() {
+        if let failure = try recordedFailure() ?? supersededFailure() {
             return .enter(.damaged(Repair(failure, in: self)))
         }
         do {
@@ -34,20 +37,31 @@ extension Round {
         }
     }
 
-    /// Opens or creates the files.
-    func open(_ mode: BootstrapMode) throws -> Admission.Transition {
+    /// Creates the files.
+    ///
+    /// - Parameter hasRun: whether the id may have voted in a directory that is gone.
+    func create(_ mode: BootstrapMode, hasRun: Bool = false) throws -> Admission.Transition {
+        try local.update { record in
+            record.abstention = hasRun ? .lostEntries : nil
+            record.conflict = nil
+        }
+        return try open(mode)
+    }
+
+    private func open(_ mode: BootstrapMode) throws -> Admission.Transition {
         guard case .opened(let opened) = try ask(.open(mode)) else {
             preconditionFailure("the files have not been opened")
         }
         if opened.summary.cluster.isRemoved(opened.id) { throw BootstrapError.removed }
         let isForced = mode == .restart(forcesNewCluster: true)
-        if isForced { try local.change { try $0.continueAlone() } }
+        // This also reads the record again, which a torn tail has changed.
+        try local.change { if isForced { try $0.continueAlone() } }
         try local.update { record in
             record.founder = nil
             // An operator has put the files of the former member back.
             if record.rejoin?.formerID == opened.id { record.rejoin = nil }
         }
-        return .enter(.unverified(Verification(opened, isForced: isForced)))
+        return .enter(.unverified(Verification(opened, isForced: isForced, at: now)))
     }
 
     /// A member with a log does without a record that fails its checksum, as etcd would. Without a
@@ -71,8 +85,8 @@ extension Round {
     /// operator has chosen these files for a cluster of their own. The usual checks apply then.
     private func recordedFailure() throws -> BootstrapError? {
         guard var damage = local.record.damage else { return nil }
-        let isAlone = local.forcesNewCluster || local.change { $0.origin() }.members.count == 1
-        if isAlone, !local.change({ $0.rebuilds(after: damage) }) {
+        let isAlone = local.forcesNewCluster || local.files.origin().members.count == 1
+        if isAlone, !local.files.rebuilds(after: damage) {
             try local.update { $0.damage = nil }
             return nil
         }
@@ -81,11 +95,42 @@ extension Round {
         return BootstrapError(description: "\(damage). \(remedy)", damage: damage)
     }
 
+    /// Returns the error of a start whose last run has ended with its removal, if it may return.
+    private func supersededFailure() throws -> BootstrapError? {
+        guard record.wasRemoved, settings.mayHealItself, !local.forcesNewCluster else { return nil }
+        let origin = local.files.origin()
+        guard let id = origin.localID, let clusterID = origin.clusterID else { return nil }
+        let peers = try survey(origin.peerURLs(settings), as: id, of: clusterID)
+        return supersession(of: id, in: clusterID, peers).map {
+            BootstrapError(description: $0.description, damage: $0)
+        }
+    }
+
+    /// Returns the finding if the directory is from before a return of the member under a new id,
+    /// as when a volume is mounted late: the cluster has a later member with its name and address.
+    private func supersession(of id: MemberID, in clusterID: UInt64, _ survey: Survey)
+        -> StorageDamage?
+    {
+        // A peer that lags may list an earlier member instead.
+        let informed = survey.reports.filter {
+            $0.clusterID == clusterID && ($0.isEtcd || $0.removed.contains(id))
+        }
+        let successor = informed.flatMap(\.members).first {
+            $0.name == settings.name && $0.hasAny(of: settings.peerURLs) && $0.id != id
+        }
+        return successor.map {
+            StorageDamage(
+                .log,
+                "the data directory is an older copy: it has the member id \(id), which "
+                    + "\($0.title) has replaced", evidence: .superseded)
+        }
+    }
+
     /// A supervisor starts a damaged member with the flags that it had. It must not remove intact
     /// members then, and an operator who means `--force-new-cluster` has stopped them.
     func ignoreForceBesidePeers() throws {
         guard local.forcesNewCluster, local.opened == nil else { return }
-        let origin = local.change { $0.origin() }
+        let origin = local.files.origin()
         let running = try survey(origin.peerURLs(settings)).reports.filter {
             $0.isRunning && $0.clusterID == origin.clusterID
         }
@@ -102,22 +147,13 @@ extension Round {
     func recordDamage(behind reason: StopReason) throws -> StopReason {
         guard let opened = local.opened else { preconditionFailure("no roles have run") }
         local.status.withLock { $0.state = .stopping }
-        var found = opened.replica.status.damage
-        if case .removed = reason { found = try rollback(ofRemoved: opened) }
-        guard let damage = found else { return reason }
+        if case .removed = reason { return try restartIfSuperseded(opened) ?? reason }
+        guard let damage = opened.replica.status.damage else { return reason }
         local.status.withLock { $0.hasFinding = true }
         // No read may be served from a database with wrong keys.
         if damage.part == .database { opened.replica.status.publishStopping() }
-        // A first member that has lost its data has formed its cluster again.
-        if damage.isFromPeers, opened.others.isEmpty {
-            throw BootstrapError(
-                description: "\(damage). Its files name no other member. If its data is elsewhere, "
-                    + "mount it. Otherwise move \(settings.directory.member) aside, and start with "
-                    + "--initial-cluster-state auto and all members in --initial-cluster",
-                obstacle: .missingFiles)
-        }
         if opened.cluster.members.map(\.id) == [opened.id],
-            local.prohibition != nil || !local.change({ $0.rebuilds(after: damage) })
+            local.prohibition != nil || !local.files.rebuilds(after: damage)
         {
             return reason
         }
@@ -131,33 +167,17 @@ extension Round {
         return .damaged(damage.description)
     }
 
-    /// Returns the proof if this member was removed because its directory is from before a change
-    /// of its id: the cluster has a later member with its name and address.
-    private func rollback(ofRemoved opened: OpenedMember) throws -> StorageDamage? {
-        guard settings.repairs else { return nil }
-        for peer in try survey(around: opened).reports where peer.clusterID == opened.clusterID {
-            let successor = peer.members.first {
-                $0.name == settings.name && $0.hasAny(of: settings.peerURLs) && $0.id != opened.id
-                    && !opened.cluster.isRemoved($0.id)
-            }
-            guard let successor else { continue }
-            return StorageDamage(
-                .log,
-                "the data directory is an older copy: it has the member id \(opened.id), which "
-                    + "\(successor.title) has replaced", evidence: peer.asEvidence)
-        }
-        return nil
+    private func restartIfSuperseded(_ opened: OpenedMember) throws -> StopReason? {
+        guard settings.mayHealItself,
+            let damage = supersession(
+                of: opened.id, in: opened.clusterID, try survey(around: opened))
+        else { return nil }
+        try local.update { $0.wasRemoved = true }
+        return .damaged(damage.description)
     }
 
     /// Asks the peers of a member whose files are open.
     func survey(around opened: OpenedMember, and further: [String] = []) throws -> Survey {
         try survey(opened.others.flatMap(\.peerURLs) + further, as: opened.id, of: opened.clusterID)
-    }
-}
-
-extension PeerReport {
-    /// For a finding that holds as long as a voter has come as far as this peer.
-    var asEvidence: StorageDamage.Evidence {
-        .peers(term: holdings.end?.term.rawValue ?? 0, index: holdings.end?.index.rawValue ?? 0)
     }
 }

@@ -2,8 +2,11 @@
 //  them.
 
 import EtcdDataDirectory
+import EtcdMVCC
 import EtcdMembership
+import EtcdProto
 import EtcdServer
+import EtcdStateMachine
 import Logging
 import Raft
 import RuntimeCore
@@ -18,24 +21,40 @@ struct Verification: AdmissionState {
     /// How long a new member waits for a majority that calls it, but does not respond. Names may
     /// resolve late, but etcd also works with connections in one direction only.
     private static let oneWaySeconds = 30
+    /// Members that list this address call it within this time.
+    private static let callSeconds = 2
 
     let opened: OpenedMember
     private let isForced: Bool
     /// The bytes that each process had received from this member in the previous round.
     private var traffic: [UInt64: Double]?
     private var calledSince: Instant?
+    private let began: Instant
+    /// The cluster for which the member waits, if it has formed a part of it a second time.
+    private var original: OriginalCluster?
+    /// Of the keys, once a conflict has needed it.
+    private var hash: HashKVResponse?
 
-    init(_ opened: OpenedMember, isForced: Bool) {
-        (self.opened, self.isForced) = (opened, isForced)
+    init(_ opened: OpenedMember, isForced: Bool, at now: Instant) {
+        self.opened = opened
+        self.isForced = isForced
+        began = now
     }
 
     mutating func step(_ round: Round) throws -> Admission.Transition {
+        if round.record.conflict != nil, round.seconds(since: began) < Self.callSeconds {
+            hash = hash ?? (try? opened.replica.v3.reader.hashKV(at: 0))
+            return .wait(milliseconds: Self.majorityPauseMilliseconds)
+        }
+        if let notice = try checkCallers(round) {
+            return .wait(milliseconds: Self.conflictPauseMilliseconds, notice)
+        }
         if opened.others.isEmpty {
             // Without peers there is no cluster to disturb, and the address is free to change.
             if opened.cluster.members.count == 1, !isForced { try checkJoinedCluster(round) }
             if opened.cluster.members.isEmpty { try checkNotRemoved(round) }
             round.local.status.withLock { $0.isIdentified = true }
-            return .admit
+            return admit(among: [], round)
         }
         // The members of a new log may all have been replaced by now, by those that call.
         let survey = try round.survey(
@@ -43,15 +62,61 @@ struct Verification: AdmissionState {
         let peers = survey.reports.filter { $0.clusterID == opened.clusterID }
         if let transition = try checkIdentity(peers, round) { return transition }
         if opened.summary.isNew { return try checkNewLog(peers, round) }
-        let history = opened.holdings.history
-        let damage = peers.filter { !$0.holdings.history.differs(from: history) }
-            .compactMap { $0.acknowledgement?.damage(in: opened.summary.end) }.first
-        return try damage.map { try withdraw($0, round) } ?? .admit
+        if round.record.conflict != nil, let notice = try checkKeys(survey, round) {
+            return .wait(milliseconds: Self.conflictPauseMilliseconds, notice)
+        }
+        return admit(among: peers, round)
     }
 
-    private func withdraw(_ damage: StorageDamage, _ round: Round) throws -> Admission.Transition {
-        try round.local.update { $0.damage = damage }
-        return .stop(.damaged(damage.description))
+    /// Lets the roles start. The member abstains if its record says so, or if a peer knows that it
+    /// has had more than its log has.
+    private func admit(among peers: [PeerReport], hasRun: Bool = false, _ round: Round)
+        -> Admission.Transition
+    {
+        let forgotten = peers.filter(opened.sharesHistory).compactMap(\.acknowledgement)
+            .filter { $0.isBeyond(opened.summary.end) }
+        opened.replica.status.recalledTerm = forgotten.map(\.term).max() ?? 0
+        if hasRun || !forgotten.isEmpty || round.record.abstention == .lostEntries {
+            round.local.abstain(.lostEntries)
+        } else if round.record.abstention == .tornTail, !opened.startedAlone {
+            round.local.abstain(.tornTail)
+        }
+        return .admit
+    }
+
+    /// Returns why the member waits if it is called by a cluster that it has formed a second time.
+    private mutating func checkCallers(_ round: Round) throws -> Notice? {
+        let survey = try round.survey(opened.strangers(among: round.callers))
+        let found = OriginalCluster(survey, of: opened, round)
+        if found?.excludesService == true {
+            original = found
+        } else if !opened.beganEmpty || found == nil && !survey.reports.isEmpty {
+            // An empty cluster does not begin to serve merely because the others are restarted.
+            original = nil
+        }
+        return original?.notice
+    }
+
+    /// Returns why the member waits if the conflict of an earlier start still exists. A snapshot of
+    /// the leader would replace its keys before any entry could show that.
+    private func checkKeys(_ survey: Survey, _ round: Round) throws -> Notice? {
+        let (members, own) = (opened.cluster.members, opened.holdings)
+        let silent = opened.others.voters.filter {
+            survey.reports[$0]?.clusterID != opened.clusterID
+        }
+        guard members.voters.count - silent.count >= members.quorum else {
+            return .noMajority(silent, survey, of: opened.clusterID)
+        }
+        let peers = try round.addingRevisions(
+            to: survey.reports.filter { opened.sharesHistory(with: $0) && !$0.members.isEmpty })
+        // Members that merely lag catch up with each other if they have a quorum.
+        let isAhead =
+            members.voters.count { peers[$0]?.isRunning == true } >= members.quorum
+            && peers.allSatisfy { $0.holdings.revision > 0 && $0.holdings.revision < own.revision }
+        guard try isAhead || round.hasOwnKeys(own, hash: hash, against: peers) == true else {
+            return nil
+        }
+        return try round.conflict(of: own, with: peers)
     }
 
     /// Rejects data that a single member of another cluster has left, such as a service that was
@@ -121,16 +186,18 @@ struct Verification: AdmissionState {
     private mutating func checkNewLog(_ responding: [PeerReport], _ round: Round) throws
         -> Admission.Transition
     {
-        // A cluster that has served may have other members by now.
-        let served = responding.first { $0.members.contains { !$0.clientURLs.isEmpty } }
-        let voters = (served?.members ?? opened.cluster.members).filter { !$0.isLearner }
+        // A cluster that has had a leader may have other members by now.
+        let served = responding.first { peer in
+            !peer.removed.isEmpty || peer.members.contains { !$0.clientURLs.isEmpty }
+        }
+        let voters = (served?.members ?? opened.cluster.members).voters
         let others = voters.filter { $0.id != opened.id }
         let survey = try round.survey(
             around: opened, and: round.callers + others.flatMap(\.peerURLs))
         let witnesses = survey.reports.filter {
             $0.clusterID == opened.clusterID && $0.knowsToHaveRun(opened.id)
         }
-        if let witness = witnesses.first {
+        if !witnesses.isEmpty {
             // The operator may be restoring one member after the other.
             if opened.summary.isRestored {
                 let notice = try round.conflict(of: opened.holdings, with: witnesses)
@@ -139,15 +206,16 @@ struct Verification: AdmissionState {
             if round.settings.clusterState == .new, !round.settings.joins {
                 throw BootstrapError.emptied(opened.id, round.settings)
             }
-            let text = "the log is new, but \(witness.title) knows that this member has run before"
-            return try withdraw(StorageDamage(.log, text, evidence: witness.asEvidence), round)
+            return admit(among: witnesses, hasRun: true, round)
         }
         // The transport rejects and reports the members of other clusters.
         let silent = others.filter { (survey.reports[$0]?.clusterID ?? 0) == 0 }
-        if 2 * silent.count < voters.count { return .admit }
+        if 2 * silent.count < voters.count { return admit(among: [], round) }
         let isCalled = 2 * silent.count { !$0.hasAny(of: round.callers) } < voters.count
         calledSince = isCalled ? calledSince ?? round.now : nil
-        if calledSince.map(round.seconds) ?? 0 >= Self.oneWaySeconds { return .admit }
+        if calledSince.map(round.seconds) ?? 0 >= Self.oneWaySeconds {
+            return admit(among: [], round)
+        }
         return .wait(
             milliseconds: Self.majorityPauseMilliseconds,
             .noMajority(silent, survey, of: opened.clusterID))

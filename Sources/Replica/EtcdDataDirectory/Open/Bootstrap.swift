@@ -62,7 +62,7 @@ package struct OpenedLog {
     package let snapshot: Snapshot?
     /// The incomplete write that was removed from the end of the log.
     package var tear: (path: String, offset: Int)?
-    /// Whether the database has come from a peer, and the log has not caught up with it.
+    /// See `StartPlan.isBehindDatabase`.
     package var isBehindDatabase = false
 
     package var snapshotMetadata: SnapshotMetadata {
@@ -158,11 +158,10 @@ package enum Bootstrap {
     /// Opens the log of a member that has run before. Changes no file unless log, snapshots and
     /// database fit together.
     ///
-    /// - Parameter removesInvalidEnd: whether invalid bytes after the last record are treated like
-    ///   a torn write. Otherwise they are damage, so that a repair can ask the peers first.
+    /// Truncates a torn tail, and keeps a copy. If that has invalid bytes, which may have replaced
+    /// records, it first records that the member abstains.
     package static func open(
         _ directory: DataDirectory, in fileSystem: any FileSystem & Sendable,
-        removesInvalidEnd: Bool = false,
         segmentBytes: Int = Limits.walSegmentBytes
     ) throws(BootstrapError) -> OpenedLog {
         let snapshotter = Snapshotter(fileSystem: fileSystem, directory: directory.snapshots)
@@ -184,11 +183,6 @@ package enum Bootstrap {
                 damage: StorageDamage(found: error))
         }
         guard let examined else { preconditionFailure("a plan without a log") }
-        if let error = plan.contents.invalidEnd, !removesInvalidEnd {
-            throw BootstrapError(
-                description: "\(error)",
-                damage: StorageDamage(.log, "\(error)", evidence: .invalidEnd))
-        }
         do {
             let metadata = try LogMetadata(decoding: plan.contents.metadata)
             guard metadata.nodeID != MemberID.none.rawValue else {
@@ -196,6 +190,11 @@ package enum Bootstrap {
             }
             try fileSystem.createDirectory(directory.snapshots, permissions: 0o700)
             try snapshotter.removeLeftOvers()
+            if plan.contents.invalidEnd != nil {
+                try RepairFiles(directory, in: fileSystem).update {
+                    $0.abstention = $0.abstention ?? .tornTail
+                }
+            }
             let tear = examined.tear
             let wal = try WAL.open(examined, segmentBytes: segmentBytes)
             if plan.isSnapshotRebuilt, let snapshot = plan.snapshot {

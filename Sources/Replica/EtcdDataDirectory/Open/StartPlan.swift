@@ -24,8 +24,8 @@ package struct StartPlan {
     private(set) var snapshot: Snapshot?
     /// Whether `snapshot` has no file, and was made from the membership in the database.
     private(set) var isSnapshotRebuilt = false
-    /// Whether a repair has fetched the database, and the log has not caught up with it. The last
-    /// entries of the log may then be ones that were never committed.
+    /// Whether the log has yet to reach `AdmissionRecord.fetchedIndex`, and so its database. The
+    /// last entries of the log may then be ones that were never committed.
     private(set) var isBehindDatabase = false
     /// The log after `snapshot`.
     private(set) var contents: WALContents
@@ -145,7 +145,8 @@ package struct StartPlan {
             throw StorageMismatch(
                 path: directory.snapshots,
                 description: "\(directory.snapshots) has no usable file for the snapshot at "
-                    + "\(newest.index), and the log does not contain the entries before it")
+                    + "\(newest.index), and the log does not contain the entries before it",
+                evidence: .unreadable)
         }
         return contents
     }
@@ -207,6 +208,8 @@ struct StoredDatabase {
     private(set) var cluster = Cluster()
     /// Why the v2 keys of a single member cannot be read. Other members get them from their peers.
     private(set) var v2KeysDamage: V2KeysDamage?
+    /// Whether a checksum error may be the reason for a database that is too old.
+    private var hasInvalidMeta = false
 
     init(_ backend: Backend) {
         path = backend.path
@@ -259,6 +262,7 @@ struct StoredDatabase {
     }
 
     private mutating func read(_ backend: Backend) {
+        hasInvalidMeta = backend.hasInvalidMeta
         applied = DatabaseRecords.appliedIndex(in: backend)
         appliedTerm = DatabaseRecords.appliedTerm(in: backend)
         cluster = DatabaseRecords.membership(in: backend, otherwise: Cluster())
@@ -308,7 +312,8 @@ struct StoredDatabase {
         StorageMismatch(
             path: path,
             description: "the database \(path) holds entries up to \(applied), but \(difference): "
-                + "a part of the files is lost, or they do not belong together", part: part)
+                + "a part of the files is lost, or they do not belong together", part: part,
+            evidence: part == .database && hasInvalidMeta ? .unreadable : .mismatch)
     }
 }
 

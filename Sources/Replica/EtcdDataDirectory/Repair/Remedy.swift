@@ -55,9 +55,8 @@ package struct Remedy: Sendable, CustomStringConvertible {
             StartPlan.hasShortLog(directory, in: fileSystem)
         {
             description =
-                "A start with --auto-repair repairs this by itself when the other members run. If "
-                + "they have a quorum, you can also move the files away and start with --join and "
-                + "--replace, which loses nothing. Without a quorum, the member can continue from "
+                "If the other members have a quorum, or all of them run, start the member: it "
+                + "catches up by itself. Otherwise it can continue from "
                 + "its database, in the same cluster: that keeps the writes in the database, and "
                 + "loses later ones. On each such member, run: \(Self.continuation(of: directory))"
         } else {
@@ -118,8 +117,9 @@ package struct Remedy: Sendable, CustomStringConvertible {
             isAlone
             ? "This is the only member.\(sameCluster) To make a new cluster of it, "
             : "If the other members have a quorum, replace this one, which loses nothing. A start "
-                + "with --auto-repair does that by itself if it finds a log; otherwise move its "
-                + "data directory and any --wal-dir away, and start it with --join and --replace. "
+                + "with --auto-repair does that by itself after a checksum error; otherwise move "
+                + "its data directory and any --wal-dir away, and start it with --join and "
+                + "--replace. "
                 + "Without a quorum, use `etcd-swift recover` on a member with sound files. If "
                 + "there is none, "
         return "\(others)\(step). For that, run: \(commands.joined(separator: " && "))"

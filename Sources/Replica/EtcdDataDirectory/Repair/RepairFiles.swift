@@ -56,7 +56,9 @@ package struct RepairFiles: Sendable {
     /// Changes the record, and writes it if it differs from the file then.
     package func update(_ change: (inout AdmissionRecord) -> Void) throws(FileError) {
         var record = try readRecord()
+        let wasValid = record.isValid
         change(&record)
+        precondition(record.isValid || !wasValid, "invalid admission record: \(record)")
         if try AdmissionRecord.read(from: directory, in: files) == record { return }
         try record.write(to: directory, in: files)
     }
@@ -72,7 +74,7 @@ package struct RepairFiles: Sendable {
         try move(from: directory.savedIndex, as: "index") { _ in true }
         try update {
             ($0.phase, $0.damage, $0.fetchedIndex) = (.returning, nil, nil)
-            ($0.conflict, $0.wasAhead, $0.wasRemoved) = (nil, false, false)
+            ($0.conflict, $0.abstention, $0.wasRemoved) = (nil, nil, false)
         }
     }
 
@@ -95,6 +97,27 @@ package struct RepairFiles: Sendable {
             }
         }
         try files.remove(busErrorMark)
+    }
+
+    /// Returns why new files would not fit beside the present ones; `nil` if they would.
+    ///
+    /// - Parameters:
+    ///   - databaseBytes: the size of the new database; by default that of the present one.
+    ///   - segmentBytes: the size of the two segments with which a new log begins; 0 for no log.
+    package func lackOfRoom(databaseBytes: Int? = nil, segmentBytes: Int = 0) -> String? {
+        let database = databaseBytes ?? (try? files.info(directory.database))?.size ?? 0
+        let log = 2 * segmentBytes
+        let needs =
+            directory.log.hasPrefix(directory.member)
+            ? [(directory.member, min(database, .max - log) + log)]
+            : [(directory.member, database), (directory.log, log)]
+        for (path, needed) in needs {
+            guard let free = files.availableBytes(at: path), free < needed else { continue }
+            return "the volume of \(path) has \(SizeText.text(free)) of free space, and the new "
+                + "files need \(SizeText.text(needed)) beside the present ones. Make room, for "
+                + "example by moving \(directory.member)/damaged to another volume"
+        }
+        return nil
     }
 
     // MARK: Without peers
@@ -133,30 +156,19 @@ package struct RepairFiles: Sendable {
         try move(from: directory.log, as: "wal", where: old.contains)
     }
 
-    /// Lets the next start use the files in spite of a finding for which `RepairPlan` permits that.
-    ///
-    /// - Returns: what has been done, for the log.
-    package func accept(_ damage: StorageDamage, segmentBytes: Int = Limits.walSegmentBytes) throws
-        -> String
-    {
-        switch damage.evidence {
-        case .invalidEnd:
-            let log = try Bootstrap.open(
-                directory, in: files, removesInvalidEnd: true, segmentBytes: segmentBytes)
-            log.wal.close()
-            return "the invalid bytes are removed; a copy is in \(log.tear?.path ?? "").broken"
-        case .shortLog:
-            let index = try Bootstrap.continueLog(
-                of: directory, in: files, segmentBytes: segmentBytes)
-            return "the log continues from the database, after entry \(index)"
-        case .peers:
-            try update { $0.damage = nil }
-            return "no voter has the entries any more that contradicted this member"
-        case .unreadable, .mismatch: throw damage
-        }
-    }
-
     // MARK: From peers
+
+    /// Lets the next start use a log that ends before its database, which has applied the entries
+    /// up to `applied`. The leader sends the lost ones again, and the member abstains meanwhile.
+    package func acceptShortLog(applied: LogIndex, segmentBytes: Int) throws {
+        try update { record in
+            record.fetchedIndex = applied
+            record.abstention = .lostEntries
+        }
+        // Without snapshot files, as after etcd 3.8, a start needs the log up to the database.
+        guard StartPlan.hasShortLog(directory, in: files) else { return }
+        _ = try Bootstrap.continueLog(of: directory, in: files, segmentBytes: segmentBytes)
+    }
 
     /// Throws unless `receivedDatabase` is intact, and of the cluster that has `member`. It must
     /// not be older than the newest snapshot in the log. The error for that is `StorageMismatch` if
@@ -236,6 +248,11 @@ package struct RepairFiles: Sendable {
                 description: "\(directory.root) names no other members. Move it aside, and start "
                     + "the member with --join. Nothing was changed.")
         }
+        if let lack = lackOfRoom(segmentBytes: Limits.walSegmentBytes) {
+            throw BootstrapError(
+                description: "\(lack). Or empty the directory yourself, and start the member with "
+                    + "--initial-cluster-state auto. Nothing was changed.")
+        }
         let isLearner = origin.members.contains { $0.id == origin.localID && $0.isLearner }
         var rejoin = Rejoin(
             formerID: .none, clusterID: clusterID, peerURLs: others.flatMap(\.peerURLs),
@@ -249,7 +266,7 @@ package struct RepairFiles: Sendable {
     /// Withdraws all findings, because an operator has made these files a cluster of their own.
     package func continueAlone() throws(FileError) {
         try update {
-            ($0.damage, $0.conflict, $0.wasAhead) = (nil, nil, false)
+            ($0.damage, $0.conflict, $0.abstention) = (nil, nil, nil)
             ($0.rejoin, $0.replacement, $0.wasRemoved) = (nil, nil, false)
         }
     }

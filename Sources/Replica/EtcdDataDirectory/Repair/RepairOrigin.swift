@@ -12,9 +12,6 @@ package import RuntimeCore
 
 /// What is left of a member's identity. Each part may be missing or outdated.
 package struct RepairOrigin: Sendable {
-    /// The revision of the first write.
-    package static let firstWrite: Int64 = 2
-
     package var localID: MemberID?
     package var clusterID: UInt64?
     package var members: [Member] = []
@@ -24,8 +21,6 @@ package struct RepairOrigin: Sendable {
     package var holdings = Holdings()
     /// Of the newest revision; `nil` until `countKeys` has found the database intact.
     package var hash: HashKVResponse?
-    /// Of the first write; `nil` also if there is none, or if it is compacted.
-    package var firstHash: HashKVResponse?
     /// The applied index of the database; 0 if it cannot be read.
     package var applied = LogIndex(0)
 }
@@ -74,6 +69,5 @@ extension RepairOrigin {
         else { return }
         (holdings.keys, holdings.revision) = (reader.keyCount, reader.currentRevision)
         hash = try? reader.hashKV(at: 0)
-        firstHash = reader.compactRevision > 0 ? nil : try? reader.hashKV(at: Self.firstWrite)
     }
 }

@@ -11,12 +11,11 @@ package import RuntimeCore
 
 /// Runs on every member. One that has started, has received a snapshot, or has not compared for a
 /// period proposes an entry, and all members of this program compare their state as of that entry.
-/// Reports damage of the database if a majority of the voters contradicts its keys twice in a row.
 ///
-/// A member judges only itself, and raises no alarm, so the cluster continues. A peer that has no
+/// A difference is only reported, in the log and in `ReplicaStatus.differingMembers`: the majority
+/// may be the side that is wrong, as when only one member was restored. A peer that has no
 /// comparable hash is asked for its status, which shows whether the same log has led to other
-/// revisions there. Differences in users, leases and v2 keys are only logged, because the database
-/// of a peer would not correct all of them.
+/// revisions there. Differences in users, leases and v2 keys are only logged.
 ///
 /// A database that has come from a peer would only repeat that peer's vote. It has none until a
 /// majority without such copies, or all voters, have agreed with it.
@@ -27,9 +26,13 @@ package struct KeyComparison: CoordinatedProcedure {
         case starting, sleeping, catchingUp, asking, confirming
     }
 
-    private enum Verdict {
-        case agrees, outvoted, unknown
-    }
+    private static let choices: Logger.MetadataValue = """
+        nothing is repaired, because the majority may be wrong. Read the keys from each member \
+        with --consistency=s. To keep those of the majority, stop each other member, and run \
+        `etcd-swift recover --from peers --data-dir DIRECTORY` on it. To keep those of one member, \
+        stop all, run `etcd-swift recover --data-dir DIRECTORY` on that one, and the first command \
+        on the rest
+        """
 
     package private(set) var wakeAt: Instant?
     private let periodMilliseconds: UInt64
@@ -37,12 +40,10 @@ package struct KeyComparison: CoordinatedProcedure {
     private let logger: Logger
     private var phase = Phase.starting
     private var nextRound = Instant(nanoseconds: 0)
-    /// The pause after the last round if that had no result; otherwise 0.
+    /// The pause after the last round if that has not found equal keys; otherwise 0.
     private var retryMilliseconds: UInt64 = 0
     /// The number of snapshots that the member had received when the last round began.
     private var snapshots = 0
-    /// Whether the last round with a result has outvoted this member.
-    private var wasOutvoted = false
     private var round: HashRound?
     /// The entry of the last round.
     private var comparedIndex = LogIndex(0)
@@ -55,7 +56,7 @@ package struct KeyComparison: CoordinatedProcedure {
         self.logger = logger
     }
 
-    /// The longest time from a start, a received snapshot or a lost vote to the next round.
+    /// The longest time from a start or a received snapshot to the next round.
     private var pauseMilliseconds: UInt64 { min(periodMilliseconds, 5_000) }
     private var reader: StoreReader { handler.v3.reader }
     private var hasNewDatabase: Bool { reader.compactionHashes.replacements != snapshots }
@@ -73,20 +74,21 @@ package struct KeyComparison: CoordinatedProcedure {
         case (.asking, _):
             if round?.ownHash == nil { hashedIndex = handler.status.committed }
             if let query = round?.take(event, now: now) { return .ask(query) }
-            guard round?.ownHash != nil else { return endRound(.unknown, now) }
+            guard round?.ownHash != nil else { return endRound(areEqual: false, now) }
             phase = .confirming
             return .ask(.replica(.barrier))
-        case (.confirming, .reply(.barrier)): return endRound(judge(), now)
-        default: return endRound(.unknown, now)
+        case (.confirming, .reply(.barrier)): return endRound(areEqual: judge(), now)
+        default: return endRound(areEqual: false, now)
         }
     }
 
     private mutating func beginRoundIfDue(_ now: Instant) -> CoordinatorStep<Never> {
+        if handler.members.list.count == 1 { handler.status.differingMembers = [] }
         let isBegun = !hasNewDatabase && handler.v3.comparisons.latest?.index ?? 0 > comparedIndex
         guard isBegun || now >= nextRound || hasNewDatabase, handler.members.list.count > 1,
             handler.status.leader != .none, handler.status.damage == nil
         else { return sleep(now) }
-        if hasNewDatabase { (wasOutvoted, retryMilliseconds) = (false, 0) }
+        if hasNewDatabase { retryMilliseconds = 0 }
         snapshots = reader.compactionHashes.replacements
         (phase, wakeAt) = (.catchingUp, nil)
         return .ask(.replica(isBegun ? .barrier : .beginComparison))
@@ -100,16 +102,11 @@ package struct KeyComparison: CoordinatedProcedure {
             revision: isCompacted ? 0 : point.revision, comparison: point.index.rawValue)
     }
 
-    private mutating func endRound(_ verdict: Verdict, _ now: Instant) -> CoordinatorStep<Never> {
-        if verdict == .unknown {
-            // Each round reads the databases of all members.
-            retryMilliseconds = min(
-                periodMilliseconds, max(pauseMilliseconds, 2 * retryMilliseconds))
-        } else {
-            (wasOutvoted, retryMilliseconds) = (verdict == .outvoted, 0)
-        }
-        nextRound = now.advanced(
-            byMilliseconds: verdict == .agrees ? periodMilliseconds : retryMilliseconds)
+    private mutating func endRound(areEqual: Bool, _ now: Instant) -> CoordinatorStep<Never> {
+        // Each round reads the databases of all members.
+        retryMilliseconds =
+            areEqual ? 0 : min(periodMilliseconds, max(pauseMilliseconds, 2 * retryMilliseconds))
+        nextRound = now.advanced(byMilliseconds: areEqual ? periodMilliseconds : retryMilliseconds)
         round = nil
         return sleep(now)
     }
@@ -120,39 +117,46 @@ package struct KeyComparison: CoordinatedProcedure {
         return .wait
     }
 
-    /// Logs the result of a round, and reports damage if it confirms the previous one.
-    private func judge() -> Verdict {
-        guard let round, let own = round.ownHash, !hasNewDatabase else { return .unknown }
+    /// Reports the result of a round. Returns whether a majority has taken part, and none differs.
+    private func judge() -> Bool {
+        guard let round, let own = round.ownHash, !hasNewDatabase else { return false }
         reportOtherParts(own, round)
-        let (comparison, revision) = (compare(own, round, abstaining: round.copies), own.revision)
+        let localID = handler.members.localID
+        let comparison = compare(own, round, abstaining: round.copies)
         switch comparison.result {
         case .equal:
             let all = compare(own, round, abstaining: [])
-            guard all.hasMajority else { return .unknown }
+            guard all.hasMajority else { return false }
             if comparison.hasMajority || all.isUnanimous { handler.v3.confirmCopy() }
+            // A member that could not be compared this time may still differ.
+            let open = Set(round.peers.map(\.id)).subtracting(round.comparable.map(\.peer.id))
+            handler.status.differingMembers.removeAll { !open.contains($0) }
+            logger.info(
+                "the keys agree with those of the majority",
+                metadata: ["revision": "\(own.revision)"])
+            return handler.status.differingMembers.isEmpty
         case .undecided:
-            logger.error(
-                "found data inconsistency; no majority shows which member is right",
-                metadata: ["revision": "\(revision)"])
-            return .unknown
-        case .differ(let wrong) where wrong.contains(handler.members.localID):
-            logger.error(
-                "found data inconsistency; this member differs from the majority",
-                metadata: ["revision": "\(revision)", "confirmed": "\(wasOutvoted)"])
-            let text = "the keys at revision \(revision) differ from those of the majority"
-            let evidence = StorageDamage.Evidence.peers(
-                term: handler.status.term.rawValue, index: hashedIndex.rawValue)
-            if wasOutvoted {
-                handler.status.report(StorageDamage(.database, text, evidence: evidence))
-            }
-            return .outvoted
+            let compared =
+                [localID] + round.comparable.map(\.peer.id) + round.statuses.map(\.peer.id)
+            report(compared.sorted(), "no majority shows which member is right", at: own.revision)
+        case .differ(let wrong) where wrong.contains(localID):
+            report(wrong, "this member differs from the majority", at: own.revision)
         case .differ(let wrong):
-            round.logOutvotedPeers(wrong)
+            report(wrong, "other members differ from the majority", at: own.revision)
             handler.v3.confirmCopy()
         }
-        logger.info(
-            "the keys agree with those of the majority", metadata: ["revision": "\(revision)"])
-        return .agrees
+        return false
+    }
+
+    private func report(_ differing: [MemberID], _ summary: String, at revision: Int64) {
+        handler.status.differingMembers = differing
+        let names = differing.compactMap { handler.members.member($0)?.name }
+        logger.error(
+            "found data inconsistency; \(summary)",
+            metadata: [
+                "member-ids": "\(differing)", "members": "\(names.joined(separator: ","))",
+                "revision": "\(revision)", "recommended": Self.choices,
+            ])
     }
 
     private func reportOtherParts(_ own: HashKVResponse, _ round: HashRound) {

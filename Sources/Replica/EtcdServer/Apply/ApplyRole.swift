@@ -129,6 +129,8 @@ package struct ApplyRole: Role {
                 metrics: metrics.applies, clock: clock,
                 slowMilliseconds: settings.slowApplyMilliseconds,
                 logger: logger))
+        // No leader has the term 1.
+        applier.startsAtRestore = start.term == 1
         appliedIndex = start.index
         appliedTerm = start.term
         snapshots = SnapshotSchedule(
@@ -199,7 +201,7 @@ package struct ApplyRole: Role {
         } catch {
             failUnlessFull(error, &outputs)
         }
-        if let failure = status.consensusFailure ?? databaseDamage { fail(failure, &outputs) }
+        if let failure = databaseDamage { fail(failure, &outputs) }
     }
 
     /// Set if a reader has met a corrupt page, and therefore received incomplete data. The next

@@ -83,6 +83,7 @@ package struct ConsensusRole: Role, ~Copyable {
     package mutating func run(
         _ inputs: [ConsensusInput], now: ClockReading, outputs: inout [ConsensusOutput]
     ) {
+        node.abstains = status.abstains || node.hasLostEntries
         for input in inputs {
             if case .propose(let proposal) = input, case .normal(let data) = proposal.payload {
                 take(proposal, data, &outputs)
@@ -140,6 +141,7 @@ package struct ConsensusRole: Role, ~Copyable {
                     // The leader sends the entries of a dropped append again.
                     node.step(message)
                     noteAcknowledgement(message)
+                    if node.hasLostEntries { status.abstains = true }
                 }
             }
         case .persisted(let number):
@@ -382,6 +384,7 @@ package struct ConsensusRole: Role, ~Copyable {
         // membership change, so a leader that is deposed then would still appear to lead.
         status.publish(leader: node.leader, raftState: node.raftState)
         status.publish(term: node.term, committed: node.commit)
+        status.publish(hasLostEntries: node.hasLostEntries)
         // The messages of this run are sent after it ends, so that a vote for another member cannot
         // have an effect while this is still set.
         status.publish(
@@ -443,10 +446,6 @@ package struct ConsensusRole: Role, ~Copyable {
         case .becameCandidate(let term): node.setOpeningEntry(sensors.openingEntry(term))
         case .startedEarlyElection(let term): status.publish(earlyElection: term)
         case .conflictingLeader(_, let term): status.publish(conflictingTerm: term)
-        case .lostEntries(let committed, let last):
-            let damage = StorageDamage(lost: committed, in: node.term, logEnd: last)
-            status.report(damage)
-            status.publish(consensusFailure: damage.description)
         default: break
         }
     }

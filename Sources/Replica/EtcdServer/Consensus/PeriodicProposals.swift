@@ -34,8 +34,8 @@ struct PeriodicProposals {
         now: ClockReading, v2State: V2State, members: MemberDirectory, status: ReplicaStatus,
         _ outputs: inout [ApplyOutput]
     ) {
-        // A log that lacks acknowledged entries may be an old copy, and the member will stop.
-        guard status.leader != .none, status.consensusFailure == nil else { return }
+        // A member that has lost entries would not receive its proposals back in this term.
+        guard status.leader != .none, !status.hasLostEntries else { return }
         announce(now, members, &outputs)
         endTTLs(now, v2State, members, status, &outputs)
     }

@@ -43,7 +43,7 @@ struct RaftEventLog {
         case .conflictingLeader(let leader, let term):
             logger.error("\(id) has committed entries that leader \(leader) of term \(term) lacks")
         case .lostEntries(let committed, let last):
-            logger.critical(
+            logger.error(
                 "\(id) has lost entries that it acknowledged",
                 metadata: ["committed": "\(committed)", "last-index": "\(last)"])
         }

@@ -45,6 +45,8 @@ package struct Applier {
     let maxLearners: Int
     /// The id of the request that publishes this member's attributes after this start.
     package var announcementID: UInt64?
+    /// Whether the first entry follows the snapshot of a restore.
+    package var startsAtRestore = false
     /// `nil` while a tool applies entries.
     package let timer: ApplyTimer?
 
@@ -110,6 +112,7 @@ package struct Applier {
                 var member = Member(id: MemberID(id), peerURLs: [])
                 member.name = attributes.name
                 member.clientURLs = attributes.clientURLs
+                try inheritVersion(at: entry.index)
                 try setAttributes(of: member, json: Bytes(member.attributesJSON), at: entry.index)
                 return announced(by: request.id)
             case .range(let range):
@@ -221,6 +224,17 @@ package struct Applier {
             try ClusterRecords.setAttributes(json, of: member.id, in: v2State, now: now.wall)
         }
         recordInDatabase(member.id, at: index)
+    }
+
+    /// Gives a restored cluster the version of its backup, if a member publishes itself before an
+    /// entry has set one. Only etcd from 3.6 on does that. It has the version from its database,
+    /// and so never proposes it.
+    private func inheritVersion(at index: LogIndex) throws {
+        // In any other replay, the version in the database is that of a later entry.
+        guard members.clusterVersion == nil, index > v3.appliedIndex || startsAtRestore,
+            let version = DatabaseRecords.clusterVersion(in: v3.backend)
+        else { return }
+        _ = try setVersion("\(version)", at: index)
     }
 
     func setVersion(_ version: String, at index: LogIndex) throws -> Outcome {

@@ -14,7 +14,7 @@ package import RuntimeCore
 package struct History: Sendable, Hashable {
     static let key = Bytes("history")
     /// The `HistoryID.origin` of a cluster that began without data: the digest of an empty state.
-    static let emptyOrigin: UInt64 = 1
+    package static let emptyOrigin: UInt64 = 1
     private static let keysPerRead: Int64 = 100
 
     package var id = HistoryID.unknown

@@ -43,24 +43,46 @@ extension Diagnosis {
         return "\(title) may have other keys than the other members"
     }
 
-    /// Reports members whose keys differ at the same revision.
+    /// Reports members whose keys differ at the same revision. Without such hashes, as in the
+    /// console or for large databases, it reports what the members have found themselves.
     static let contents: Rule = { measured in
-        comparisons(measured).compactMap { group, result in
-            let summary: String
+        let found = comparisons(measured).compactMap { group, result -> Finding? in
+            let evidence =
+                "at the same revision, their hashes are "
+                + group.map { "\($0.title) \($0.hash?.hash ?? 0)" }.joined(separator: ", ")
             switch result {
             case .equal: return nil
-            case .differ(let wrong):
-                summary =
-                    "the keys of \(wrong.map(measured.title).joined(separator: ", ")) differ "
-                    + "from those of the majority"
-            case .undecided: summary = "members have different keys, and no majority agrees"
+            case .differ(let wrong): return difference(of: wrong, evidence, measured)
+            case .undecided: return difference(of: [], evidence, measured)
             }
-            return Finding(
-                .problem, "contents-differ", summary,
-                evidence: "at the same revision, their hashes are "
-                    + group.map { "\($0.title) \($0.hash?.hash ?? 0)" }.joined(separator: ", "),
-                next: .client("endpoint hashkv --cluster"))
         }
+        let reported = measured.members.compactMap(\.metrics?.latest.differingMembers)
+        guard found.isEmpty, let ids = reported.first(where: { !$0.isEmpty }) else { return found }
+        let voters = measured.members.filter { !$0.isLearner }
+        let hasMajority = 2 * voters.count { !ids.contains($0.id) } > voters.count
+        let evidence =
+            "etcd_swift_hash_mismatch is 1 for \(ids.map(measured.title).joined(separator: ", "))"
+        return [difference(of: hasMajority ? ids : [], evidence, measured)]
+    }
+
+    /// - Parameter minority: empty if no majority agrees.
+    private static func difference(
+        of minority: [UInt64], _ evidence: String, _ measured: Measurements
+    ) -> Finding {
+        let titles = minority.map(measured.title).joined(separator: ", ")
+        return Finding(
+            .problem, "contents-differ",
+            minority.isEmpty
+                ? "members have different keys, and no majority agrees"
+                : "the keys of \(titles) differ from those of the majority", evidence: evidence,
+            step: "read the keys from each member with --consistency=s: a majority may be wrong, "
+                + "too. To give up the keys of a minority, stop it and use the first command. To "
+                + "keep those of one member, stop all, and use the second command on that one and "
+                + "the first on the rest (repair.md#members-with-different-keys)",
+            next: .host(
+                "etcd-swift recover --from peers --data-dir DIRECTORY",
+                member: "each member with wrong keys"),
+            .host("etcd-swift recover --data-dir DIRECTORY", member: "the member to keep"))
     }
 
     /// Compares the hashes in groups. Two hashes are comparable only if they begin at the same

@@ -72,6 +72,9 @@ extension Obstacle {
             "put the right directories back, restore the same backup on all members, or choose a "
                 + "side (repair.md#another-history)"
         case .peersDiffer: "choose the right peer, and recover from it (restore.md#lost-quorum)"
+        case .behind:
+            "mount its volume; if its data is lost or old, run `etcdctl move-leader`, or restart "
+                + "the leader (repair.md#a-member-that-is-behind)"
         case .lostQuorum:
             "start the other members; if they are lost, recover from the member with the newest "
                 + "log (restore.md#lost-quorum)"

@@ -1,12 +1,13 @@
 """Records data of released servers for tests that run without them: record.py DIRECTORY...
 
-Each directory has etcd and etcdctl of one release. The data is written beside this file, in a
+Each directory has etcd, etcdctl and etcdutl of one release. The data is written beside this file, in a
 folder with the version's name:
 
     member.zip    the data directory of a single member, with users and auth enabled
     lowered.zip   the same of a member that is ready for the release before
     cluster.zip   the directories of two voters and a learner, after a removal
     snapshot.zip  a file of `etcdctl snapshot save`
+    restored.zip  the directory of one of three restored members, before their first Raft snapshot
     streams.xz    what a leader sent to a member that joined, from its log and by a snapshot
     answers.xz    the requests of v3_table_*.py and the server's responses"""
 
@@ -26,6 +27,7 @@ import harness  # noqa: E402 (after the path)
 import peer_streams  # noqa: E402
 import recorded_data  # noqa: E402
 import recordings  # noqa: E402
+import releases  # noqa: E402
 import v3_content  # noqa: E402
 import v3_table_admin  # noqa: E402
 import v3_table_kv  # noqa: E402
@@ -116,6 +118,24 @@ def cluster(directory, target):
                            {"state": expected, "versions": versions})
 
 
+def restored(directory, target):
+    """The directory of a member whose cluster was restored from snapshot.zip."""
+    release = releases.Release(target.name, str(directory / "etcd"), str(directory / "etcdutl"))
+    with harness.Cluster(0) as running, tempfile.TemporaryDirectory() as folder:
+        recorded_data.unpack(target / "snapshot.zip", folder)
+        running.members = [harness.Member(f"m{number}", release.etcd, peer=f"http://127.36.2.{number}:2380")
+                           for number in (1, 2, 3)]
+        for one in running.members:
+            one.initial_cluster = ",".join(f"{m.name}={m.peer}" for m in running.members)
+            assert release.restore(f"{folder}/image.db", one)[0] == 0
+            one.start()
+        first = running.members[0]
+        harness.eventually(lambda: all(each["clientURLs"] for each in first.members()), 30, "all members")
+        version = first.cluster_version()
+        first.terminate()
+        recorded_data.pack(target / "restored.zip", first.data_dir, {"version": version})
+
+
 def streams(directory, target):
     seeds = itertools.count(1)
 
@@ -148,9 +168,10 @@ def main():
         about = subprocess.run([directory / "etcd", "--version"], capture_output=True, text=True)
         target = HERE / re.search(r"Version: (\S+)", about.stdout)[1]
         target.mkdir(exist_ok=True)
-        for record in (member, lowered, cluster, streams, answers):
+        for record in (member, lowered, cluster, restored, streams, answers):
             print(target.name, record.__name__, flush=True)
             record(directory, target)
 
 
-main()
+if __name__ == "__main__":
+    main()

@@ -197,8 +197,8 @@ struct CorruptionCheckerTests {
     }
 
     /// Runs a round of the comparison with the majority for each of `rounds`, on a follower with an
-    /// empty store that knows of 10 committed entries. Returns whether it has reported damage.
-    private func isOutvoted(_ rounds: [ScriptedHashes]) -> Bool {
+    /// empty store that knows of 10 committed entries. Returns the members that differ.
+    private func differing(_ rounds: [ScriptedHashes]) -> [MemberID] {
         let fixture = ReplicaFixture(members: cluster)
         fixture.follow(2)
         fixture.replica.status.publish(term: 2, committed: 10)
@@ -206,11 +206,11 @@ struct CorruptionCheckerTests {
             periodMilliseconds: 1_000, handler: fixture.handler, logger: log.logger)
         _ = check.run(.wake, now: ManualClock.start.monotonic)
         for var round in rounds { round.run(&check) }
-        #expect(alarms(of: fixture).isEmpty)
-        return fixture.replica.status.damage?.part == .database
+        #expect(alarms(of: fixture).isEmpty && fixture.replica.status.damage == nil)
+        return fixture.replica.status.differingMembers
     }
 
-    @Test("a member reports damage only if one majority contradicts it twice in a row")
+    @Test("different keys are reported until they agree again, and are never taken for damage")
     func outvoted() {
         func round(_ others: [MemberID: UInt32], compacted: Int64 = -1, own: Int64 = -1)
             -> ScriptedHashes
@@ -220,15 +220,19 @@ struct CorruptionCheckerTests {
                 others: others.mapValues { Self.hash($0, compacted: compacted, at: 1) })
         }
         let lost = round([2: 8, 3: 8])
-        #expect(isOutvoted([lost, lost]))
-        #expect(!isOutvoted([lost, round([2: 7]), lost]))
+        #expect(differing([lost, lost]) == [1])
+        #expect(log.count(containing: "this member differs from the majority") == 2)
+        #expect(differing([lost, round([2: 7, 3: 7])]).isEmpty)
+        #expect(differing([round([2: 7, 3: 8])]) == [3])
+        #expect(differing([round([2: 7, 3: 8]), round([2: 7])]) == [3])
+        #expect(differing([round([2: 8])]) == [1, 2])
+        #expect(differing([round([2: 8, 3: 9])]) == [1, 2, 3])
         for harmless in [
-            round([2: 7, 3: 8]), round([2: 8]), round([2: 8, 3: 9]),
             round([2: 8, 3: 8], compacted: 1),
             // Releases of etcd differ in the hash of a compacted store without keys.
             round([2: 8, 3: 8], compacted: 1, own: 1),
         ] {
-            #expect(!isOutvoted([harmless, harmless]))
+            #expect(differing([harmless, harmless]).isEmpty)
         }
     }
 
@@ -239,7 +243,7 @@ struct CorruptionCheckerTests {
         copied.isOfCopy = true
         let round = ScriptedHashes(
             own: [Self.hash(7, at: 1)], others: [2: Self.hash(8, at: 1), 3: copied])
-        #expect(!isOutvoted([round, round]))
+        #expect(differing([round, round]) == [1, 2, 3])
 
         func isConfirmed(by others: [MemberID: HashKVResponse]) throws -> Bool {
             let disk = SimulatedDisk()
@@ -270,7 +274,7 @@ struct CorruptionCheckerTests {
                 (status.header, status.raftAppliedIndex) = (header, applied)
                 round.statuses[MemberID(id)] = status
             }
-            return isOutvoted([round, round])
+            return differing([round, round]) == [1]
         }
         #expect(isLost(revision: 9, applied: 9) && isLost(revision: 1, applied: 10))
         #expect(!isLost(revision: 1, applied: 9) && !isLost(revision: 9, applied: 9, clusterID: 8))
@@ -301,10 +305,10 @@ struct CorruptionCheckerTests {
         // etcd tells no parts.
         let equal = ScriptedHashes(
             own: [hash(users: 1)], others: [2: hash(users: 1), 3: hash(users: nil)])
-        #expect(!isOutvoted([equal]) && log.count(containing: "beside the v3 keys") == 0)
+        #expect(differing([equal]).isEmpty && log.count(containing: "beside the v3 keys") == 0)
         let other = ScriptedHashes(
             own: [hash(users: 1)], others: [2: hash(users: 2), 3: hash(users: 2)])
-        #expect(!isOutvoted([other, other]) && log.count(containing: "beside the v3 keys") == 2)
+        #expect(differing([other, other]).isEmpty && log.count(containing: "beside the v3 keys") == 2)
     }
 
     @Test("a member reads its keys once for a comparison, and again for the next one")

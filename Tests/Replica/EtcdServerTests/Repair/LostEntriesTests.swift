@@ -2,7 +2,6 @@
 
 import Raft
 import RuntimeCore
-import Simulator
 import TestSupport
 import Testing
 
@@ -10,27 +9,38 @@ import Testing
 
 @Suite("Lost entries", .oneAtATime)
 struct LostEntriesTests {
-    @Test("a member without its acknowledged entries does not participate any more, and stops")
-    func ends() throws {
+    // etcd panics at the first heartbeat.
+    @Test("a member without its acknowledged entries abstains, and takes them from the next leader")
+    func abstains() {
         let bench = ConsensusBench()
-        let responses = bench.receive(Message(.heartbeat, from: 2, term: 2, commit: 50))
-        #expect(responses.sent.isEmpty)
-        let vote = Message(.vote, from: 3, term: 9, logTerm: 8, index: 60)
-        #expect(bench.receive(vote).sent.isEmpty)
+        #expect(bench.receive(Message(.heartbeat, from: 2, term: 2, commit: 50)).sent.isEmpty)
+        #expect(bench.status.hasLostEntries && bench.status.abstains && bench.status.damage == nil)
         for _ in 0..<40 { bench.tick() }
+        #expect(bench.status.leader == .none && !bench.status.hasLostEntries)
+        let vote = Message(.vote, from: 3, term: 9, logTerm: 8, index: 60)
+        for message in [vote, Message(.timeoutNow, from: 2, term: 2)] {
+            #expect(bench.receive(message).sent.isEmpty)
+        }
         #expect(bench.status.term == 2 && bench.status.raftState == .follower)
 
-        let reason = try #require(bench.status.consensusFailure)
-        #expect(reason.contains("it had entry 50") && reason.contains("ends at entry 1."))
-        let fixture = ReplicaFixture()
-        var role = fixture.replica.makeApplyRole(v3: fixture.v3)
-        fixture.replica.status.publish(consensusFailure: reason)
-        var outputs: [ApplyOutput] = []
-        role.run([], now: ManualClock.start, outputs: &outputs)
-        let events = outputs.compactMap { output -> ReplicaEvent? in
-            if case .event(let event) = output { event } else { nil }
-        }
-        #expect(events == [.failed(reason)])
+        let entries = (2...50).map { Entry(term: 2, index: LogIndex($0)) }
+        bench.receive(
+            Message(.append, from: 3, term: 3, logTerm: 1, index: 1, entries: entries, commit: 50))
+        for _ in 0..<40 { bench.tick() }
+        #expect(bench.status.committed == 50 && bench.receive(vote).sent.isEmpty)
+        bench.status.abstains = false
+        #expect(bench.receive(vote).sent.map(\.reject) == [false])
+    }
+
+    @Test("a heartbeat commits no entry of an older copy that the leader has replaced since")
+    func replacedEntries() {
+        let bench = ConsensusBench()
+        let entries = (2...9).map { Entry(term: 2, index: LogIndex($0)) }
+        bench.receive(
+            Message(.append, from: 2, term: 2, logTerm: 1, index: 1, entries: entries, commit: 4))
+        bench.status.abstains = true
+        bench.receive(Message(.heartbeat, from: 3, term: 3, commit: 7))
+        #expect(bench.status.committed == 4)
     }
 
     // etcd lets the leader's next snapshot replace them.

@@ -91,13 +91,10 @@ struct OwnRepairTests {
         }
     }
 
-    @Test("a database is not rebuilt if an operator may have put it there, or peers contradict it")
+    @Test("a database is not rebuilt if an operator may have put it there")
     func noRebuilding() throws {
         let disk = try SimulatedDisk.ofStoppedMember(keys: 40, snapshotCount: 15)
         let files = RepairFiles(directory, in: disk)
-        #expect(
-            !files.rebuilds(
-                after: StorageDamage(.database, "", evidence: .peers(term: 2, index: 9))))
         disk[directory.database] = try SimulatedDisk.ofStoppedMember(keys: 3)[directory.database]
         let older = try #require(finding(on: disk))
         #expect(older.description.contains("(snap: snapshot file doesn't exist)"))
@@ -107,7 +104,9 @@ struct OwnRepairTests {
     }
 
     // etcd starts with all keys.
-    @Test("invalid bytes after the last record are set aside", arguments: [false, true])
+    @Test(
+        "invalid bytes after the last record are set aside, and the member abstains",
+        arguments: [false, true])
     func invalidEnd(isRandom: Bool) throws {
         let disk = try SimulatedDisk.ofStoppedMember(keys: 40)
         let path = try #require(disk.segments.last)
@@ -116,11 +115,11 @@ struct OwnRepairTests {
         let bytes = (0..<4_096).map { _ in isRandom ? UInt8(random.below(256)) : 0xFF }
         let damaged = try disk.contents(of: path).prefix(end.usedBytes) + bytes
         disk[path] = Array(damaged)
-        let damage = try #require(finding(on: disk))
-        #expect(damage.evidence == .invalidEnd && disk[path] == Array(damaged))
-        _ = try RepairFiles(directory, in: disk).accept(
-            damage, segmentBytes: RunningMember.segmentBytes)
-        #expect(try keysAfterStart(on: disk) == 40 && disk["\(path).broken"] == Array(damaged))
+        for image in try disk.crashes(during: { _ = try keysAfterStart(on: disk) }) + [disk] {
+            #expect(try keysAfterStart(on: image) == 40)
+            #expect(image["\(path).broken"] == Array(damaged))
+            #expect(RepairFiles(directory, in: image).record.abstention == .tornTail)
+        }
     }
 
     // etcd starts with all keys, and then skips new writes until its log has caught up.
@@ -136,8 +135,8 @@ struct OwnRepairTests {
         let damage = try #require(finding(on: disk))
         #expect(damage.evidence == .shortLog && damage.description.contains("the log ends at"))
         func accept(on disk: SimulatedDisk) throws {
-            _ = try RepairFiles(directory, in: disk).accept(
-                damage, segmentBytes: RunningMember.segmentBytes)
+            _ = try Bootstrap.continueLog(
+                of: directory, in: disk, segmentBytes: RunningMember.segmentBytes)
         }
         for image in try disk.crashes(during: { try accept(on: disk) }) {
             if StartPlan.hasShortLog(directory, in: image) { try accept(on: image) }

@@ -22,10 +22,10 @@ struct RepairTests {
     @Test("an acknowledgement proves a rollback, unless a later term may have shortened the log")
     func acknowledgement() {
         let known = Acknowledgement(term: 3, index: 10)
-        #expect(known.damage(in: LogEnd(term: 3, index: 9)) != nil)
-        #expect(known.damage(in: LogEnd(term: 2, index: 11)) != nil)
-        #expect(known.damage(in: LogEnd(term: 3, index: 10)) == nil)
-        #expect(known.damage(in: LogEnd(term: 4, index: 9)) == nil)
+        #expect(known.isBeyond(LogEnd(term: 3, index: 9)))
+        #expect(known.isBeyond(LogEnd(term: 2, index: 11)))
+        #expect(!known.isBeyond(LogEnd(term: 3, index: 10)))
+        #expect(!known.isBeyond(LogEnd(term: 4, index: 9)))
     }
 
     private func makeDatabase(_ path: String, applied: LogIndex, on disk: SimulatedDisk) throws {

@@ -46,6 +46,7 @@ extension SimulatedCluster {
         ("rebuilding the database", .rebuiltDatabase),
         ("replaced the damaged database", .fetchedDatabase),
         ("moved the damaged files aside", .returnUnderNewID),
+        ("caught up with the cluster; voting again", .catchUp),
     ]
 
     /// Starts a process on a machine that runs none.
@@ -80,7 +81,7 @@ extension SimulatedCluster {
 
     func acceptClients(on member: SimulatedMember) {
         guard let local = member.start?.local else { return }
-        if local.hasFormerRole { return local.isServing = true }
+        if local.hasFormerRole { return local.noteServing() }
         host(member).after(Self.pollNanoseconds) { [unowned self] in acceptClients(on: member) }
     }
 
@@ -175,6 +176,7 @@ extension SimulatedCluster {
             if start.local.obstacle == .lostQuorum, member.damage.mayNeedOperator {
                 throw OperatorNeeded()
             }
+            if start.local.obstacle == .behind, plan.damage != nil { moveLeader(for: member) }
         }
     }
 

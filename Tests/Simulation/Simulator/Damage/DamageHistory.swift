@@ -1,5 +1,8 @@
 //  What the checks must know about the damage of one machine.
 
+import EtcdAdmission
+import EtcdDataDirectory
+import EtcdRequests
 import EtcdServer
 import Raft
 import RuntimeCore
@@ -25,9 +28,11 @@ extension SimulatedCluster {
         guard exchange(&member.damage.hasForgotten, with: false) else { return true }
         if member.damage.mayNeedOperator { throw OperatorNeeded() }
         guard
-            plan.damage?.isOnlyFault == true && plan.lossOneIn == 0 || othersAgree(without: member)
+            member.start?.local.abstention == .lostEntries
+                || plan.damage?.isOnlyFault == true && plan.lossOneIn == 0
+                || othersAgree(without: member)
         else { return false }
-        trace.add(time.now, member.number, "has forgotten what no peer relies on")
+        trace.add(time.now, member.number, "has forgotten promises")
         member.forgetPromises()
         return true
     }
@@ -40,6 +45,21 @@ extension SimulatedCluster {
         return leader.term >= member.promise.term
             && others.count { $0.term == leader.term && $0.committed >= checkers.highestCommitted }
                 > plan.memberCount / 2
+    }
+
+    /// Takes the step of the row `behind`, until the member no longer names it.
+    func moveLeader(for member: SimulatedMember) {
+        host(member).after(2_000_000_000) { [unowned self] in
+            guard member.obstacle == .behind, let id = member.process?.replica.status.leader
+            else { return }
+            let successor = running.filter { $0.isServing && $0.id != id }.randomElement(
+                using: &random)
+            if let successor {
+                trace.add(time.now, successor.number, "the operator moves the leader here")
+                self.member(id)?.process?.handler.proposer.transferLeadership(to: successor.id)
+            }
+            moveLeader(for: member)
+        }
     }
 
     /// Lets some members crash at one of the next operations of the healing of their log.

@@ -80,6 +80,8 @@ final class SimulatedDamage {
         affected.append(member.peerURL)
         member.damage.wasDamaged = true
         member.process?.mayBeDamaged = true
+        // Only a checksum error is repaired without the operator's permission.
+        member.settings.clusterState = older == nil ? .new : .auto
         if let older { rollBack(member, to: older) } else { damageSector(of: member) }
     }
 

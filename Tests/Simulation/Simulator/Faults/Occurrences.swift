@@ -64,6 +64,7 @@ package enum Occurrence: String, Sendable, CaseIterable {
     case rebuiltDatabase = "databases rebuilt from the log"
     case fetchedDatabase = "databases fetched from a peer"
     case returnUnderNewID = "returns under a new id"
+    case catchUp = "members that caught up without a vote"
     case crashInRepair = "crashes inside a repair"
     case agreedWithMajority = "comparisons with the majority"
 

@@ -2,6 +2,7 @@
 
 import EtcdAdmission
 import EtcdAuth
+import EtcdBackend
 import EtcdDataDirectory
 import EtcdMembership
 import EtcdProto
@@ -58,11 +59,14 @@ final class JoinEndpoints {
     // MARK: procedures
 
     func checkLogin(at urls: [String], _ done: @escaping SimulatedHost.Action<Admission.Event>) {
-        let works = cluster.members.contains {
+        let size = cluster.members.first {
             urls.contains($0.clientURL) && $0.isServing && link(to: $0).outbound
-        }
+        }?.process?.replica.v3.backend.sizeBytes
         host.after(latency()) { [isRefused] in
-            try done(works && !isRefused ? .done : .failed(BootstrapError(description: "no login")))
+            guard let size, !isRefused else {
+                return try done(.failed(BootstrapError(description: "no login")))
+            }
+            try done(.databaseBytes(size))
         }
     }
 
@@ -199,6 +203,7 @@ final class JoinEndpoints {
             survey.reports[member.id] = PeerTraffic(
                 member: member.id, receivedBytes: bytes.mapValues { Double($0.bytes) })
         }
+        survey.needsAllVoters = cluster.plan.isStrict
         silence = [:]
         for id in members.map(\.id) where survey.reports[id] == nil {
             guard let leader = cluster.member(survey.leader)?.process else { break }
@@ -269,6 +274,9 @@ final class JoinEndpoints {
     ) {
         guard let member else { return respond(.failure(.stopped), response) }
         cluster.trace.add(cluster.time.now, member.number, "the newcomer \(action)")
+        if let violation = cluster.custody?.lackOfPermission(of: local, for: action) {
+            return cluster.after(0) { throw violation }
+        }
         calls.send(to: member, request) { [self] result in
             var members: [Member] = []
             if case .success(.members(let changed)) = result {

@@ -20,6 +20,9 @@ final class Custody {
     typealias Keys = Set<Bytes>
 
     var acknowledged: Keys = []
+    /// The machines whose files have been broken, or given up with `recover`, and those that have
+    /// got a copy of such files.
+    var permitted: Set<Int> = []
     private unowned let cluster: SimulatedCluster
     /// By machine: the disk and the time at the last start.
     private var starts: [Int: (disk: SimulatedDisk, time: UInt64)] = [:]
@@ -114,10 +117,24 @@ final class Custody {
             start.local.record.count
                 != RepairFiles(SimulatedMember.directory, in: before).record.count
         else { return }
+        if let violation = lackOfPermission(of: member, start, for: "moves files aside") {
+            throw violation
+        }
         try check(keys(on: before, onlyCommitted: true), after: "a repair", on: member)
         if !member.hasLog, cluster.plan.hasUsers, !member.hasLogin {
             throw Violation(description: "m\(member.number) moves its log aside, and cannot return")
         }
+    }
+
+    /// With `new` and `existing`, a member moves files aside or changes the membership only after a
+    /// checksum or read error of its own. Returns the violation if this one has had none.
+    func lackOfPermission(
+        of member: SimulatedMember, _ start: SimulatedMember.Start? = nil, for action: String
+    ) -> Violation? {
+        let state = (start ?? member.start)?.local.settings.clusterState
+        if state == .auto || permitted.contains(member.number) { return nil }
+        return Violation(
+            description: "m\(member.number) \(action), although no checksum has failed")
     }
 
     // MARK: new clusters

@@ -57,6 +57,12 @@ extension OperatorSimulation {
                 return try takeDataOfPeers(on: [member])
             }
             try continueCluster(from: canContinue(member) && member !== learner ? member : nil)
+        case .behind:
+            guard let id = member.process?.replica.status.leader,
+                let leader = cluster.receiver(id, of: member)
+            else { return }
+            stop(leader)
+            try start([leader])
         case .peersDiffer, .lostQuorum, .noMajority: try continueCluster(from: nil)
         }
     }
@@ -113,6 +119,7 @@ extension OperatorSimulation {
         for member in machines {
             stop(member)
             member.release = .newest
+            custody.permitted.insert(member.number)
             let files = RepairFiles(SimulatedMember.directory, in: member.disk)
             if (try? files.giveUp(at: 0)) == nil {
                 guard member.hasLog else {
@@ -131,7 +138,7 @@ extension OperatorSimulation {
     private func logEnd(of member: SimulatedMember) -> (Term, LogIndex)? {
         let (disk, directory) = (SimulatedDisk(copying: member.disk), SimulatedMember.directory)
         let damage = RepairFiles(directory, in: disk).record.damage
-        guard damage?.isFromPeers != false,
+        guard damage == nil,
             let log = try? Bootstrap.open(
                 directory, in: disk, segmentBytes: cluster.plan.segmentBytes),
             !log.isBehindDatabase,

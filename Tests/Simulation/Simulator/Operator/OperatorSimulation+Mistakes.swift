@@ -60,6 +60,7 @@ extension OperatorSimulation {
         case .copiesDirectory:
             guard let source = others.randomElement(using: &random) else { return }
             disk.restore(from: source.disk)
+            if custody.permitted.contains(source.number) { custody.permitted.insert(number) }
             count(.copiedDirectory)
         case .putsOlderCopyBack:
             guard let older = olderCopies[number] else { return }
@@ -119,6 +120,7 @@ extension OperatorSimulation {
                 disk[path] = Array(bytes.replacing("write-".utf8, with: "wrote-".utf8))
             }
         }
+        custody.permitted.insert(member.number)
         count(.brokenFile)
     }
 

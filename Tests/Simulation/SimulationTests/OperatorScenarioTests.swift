@@ -1,0 +1,173 @@
+//  Mistakes after which a member must keep its id and its files, in the simulator.
+
+import EtcdAdmission
+import EtcdDataDirectory
+import EtcdMembership
+import EtcdRequests
+import EtcdServer
+import EtcdWAL
+import Raft
+import RuntimeCore
+import TestSupport
+import Testing
+
+@testable import Simulator
+
+extension OperatorSimulation {
+    /// Lets this member lead, and take some writes.
+    func moveLeader(to number: Int) throws {
+        let member = cluster.members[number]
+        try #require(
+            try wait {
+                member.process?.handler.proposer.transferLeadership(to: member.id)
+                return leader(of: [member]) != nil
+            })
+        try pass(1_000)
+    }
+
+    /// Restarts a member with invalid bytes after the last record of its WAL.
+    func tearTail(of number: Int) throws {
+        let (member, log) = (cluster.members[number], SimulatedMember.directory.log)
+        stop(member)
+        let last = try #require(WAL.survey(fileSystem: member.disk, directory: log).segments.last)
+        let records = try member.disk.contents(of: last.path).prefix(last.usedBytes)
+        member.disk[last.path] = records + [UInt8](repeating: 0xFF, count: 512)
+        try start([member])
+    }
+
+    fileprivate subscript(number: Int) -> SimulatedMember { cluster.members[number] }
+
+    fileprivate func expect(_ obstacle: Obstacle, of number: Int) throws {
+        try #require(try wait { self[number].obstacle == obstacle }, "\(states)")
+    }
+
+    /// Checks that the cluster becomes whole without a step, a new id or a moved file.
+    fileprivate func expectRecovery() throws {
+        try recover()
+        #expect(followed.isEmpty)
+        for member in cluster.members {
+            #expect(member.start?.local.record == AdmissionRecord())
+            #expect(member.process?.replica.members.snapshot.removed == [])
+        }
+    }
+}
+
+@Suite("Mistakes that need no repair", .oneAtATime)
+struct OperatorScenarioTests {
+    /// Returns a cluster with users, whose members have no login, and whose last member leads.
+    private func formed(_ state: AdmissionSettings.ClusterState = .existing, voters: Int = 3) throws
+        -> OperatorSimulation
+    {
+        var plan = OperatorPlan()
+        plan.clusterState = state
+        plan.voters = voters
+        plan.hasUsers = true
+        let run = try OperatorSimulation(plan, seed: 1)
+        try run.form()
+        for member in run.cluster.members { member.hasLogin = false }
+        try run.moveLeader(to: voters - 1)
+        return run
+    }
+
+    @Test(
+        "a member that is behind does not vote, also after a restart",
+        arguments: [Mistake.putsOlderCopyBack, .empties])
+    func abstention(mistake: Mistake) throws {
+        let run = try formed()
+        run[0].settings.repairs = false
+        // Only the first member and the leader get these writes.
+        run.stop(run[1])
+        try run.pass(1_000)
+        try run.make(mistake, on: [0])
+        try run.expect(.lostQuorum, of: 0)
+        run.cluster.members.forEach(run.stop)
+        try run.start([run[0], run[1]])
+        try run.pass(20_000)
+        #expect(run.leader(of: run.cluster.members) == nil && run[0].obstacle == .lostQuorum)
+        try run.start([run[2]])
+        try run.expectRecovery()
+    }
+
+    @Test("what the peers have said ends when they are put back, too")
+    func allArePutBack() throws {
+        let run = try formed()
+        for member in run.cluster.members { member.settings.repairs = false }
+        try run.make(.putsOlderCopyBack, on: [0, 1], inTurn: false)
+        try run.expect(.lostQuorum, of: 0)
+        run.cluster.members.forEach(run.stop)
+        try run.make(.putsOlderCopyBack, on: [2])
+        try run.start([run[0], run[1]])
+        try run.expectRecovery()
+    }
+
+    @Test("with auto, a member asks for the next term itself")
+    func transfer() throws {
+        let run = try formed(.auto)
+        try run.make(.putsOlderCopyBack, on: [0])
+        try run.expectRecovery()
+    }
+
+    @Test("one of two voters catches up", arguments: [Mistake.putsOlderCopyBack, .empties])
+    func twoVoters(mistake: Mistake) throws {
+        let run = try formed(voters: 2)
+        try run.make(mistake, on: [0])
+        try run.expectRecovery()
+    }
+
+    @Test("a torn tail keeps no member out while another one is down", arguments: [1, 3, 5])
+    func tornTail(voters: Int) throws {
+        let run = try formed(voters: voters)
+        if voters > 1 { run.stop(run[1]) }
+        try run.tearTail(of: 0)
+        #expect(try run.wait { run[0].isServing }, "\(run.states)")
+        try run.start(run.cluster.members)
+        try run.expectRecovery()
+    }
+
+    @Test("a repair waits for room", arguments: [Mistake.breaksLog, .breaksDatabase])
+    func room(mistake: Mistake) throws {
+        let run = try formed()
+        run.stop(run[0])
+        run[0].hasLogin = true
+        run[0].disk.capacity = run[0].disk.usedBytes + 1_000
+        try run.make(mistake, on: [0])
+        try run.expect(.damaged, of: 0)
+        #expect(run[0].lastReason.contains("of free space"))
+        #expect(run[0].start?.local.files.lastAside == nil)
+        run[0].disk.capacity = .max
+        try run.recover()
+        #expect(run.followed.isEmpty)
+    }
+
+    // etcd panics, or takes the entries of the others on top of its own.
+    @Test(
+        "an emptied first member that lists only itself stops serving when the others call",
+        arguments: [AdmissionSettings.ClusterState.new, .auto])
+    func secondCluster(state: AdmissionSettings.ClusterState) throws {
+        let run = try formed(state, voters: 1)
+        for _ in 0..<2 {
+            let machine = run.cluster.addMachine()
+            machine.settings.initialMembers = run.initialMembers(run.cluster.members)
+            machine.settings.clusterState = .auto
+            try run.start([machine])
+            try #require(
+                try run.wait { machine.isServing && machine.start?.local.record == .init() })
+        }
+        run.cluster.members.forEach(run.stop)
+        try run.make(.empties, on: [0])
+        try #require(try run.wait { run[0].isServing })
+        try run.start([run[1], run[2]])
+        try run.expect(.otherData, of: 0)
+        for restarted in [[run[0]], [run[1], run[2]]] {
+            restarted.forEach(run.stop)
+            try run.pass(2_000)
+            try run.start(restarted)
+            try run.pass(3_000)
+            #expect(run[0].start?.local.state == .unverified && run[0].obstacle == .otherData)
+        }
+        run[0].settings.clusterState = .existing
+        run[0].settings.initialMembers = run.initialMembers(run.cluster.members)
+        try run.make(.empties, on: [0])
+        try run.expectRecovery()
+    }
+}
