@@ -71,9 +71,6 @@ package struct Listeners: Sendable {
         return Listeners(all: all, tls: allTLS)
     }
 
-    /// For listeners with `startsClosed`.
-    package func startAccepting() { for listener in all { listener.startAccepting() } }
-
     package func stopAccepting() async { for listener in all { await listener.stopAccepting() } }
 
     /// Tells the clients of open connections to connect elsewhere.

@@ -39,6 +39,7 @@ package struct AdmissionDriver: Sendable {
 
     package let local: LocalMember
     package let delivery = ExpectedDelivery()
+    package let clients: WaitingPorts
     let config: ServerConfig
     let queries: ClusterQueries
     let systemd: ServiceManager
@@ -47,9 +48,11 @@ package struct AdmissionDriver: Sendable {
     /// - Parameter queries: must keep no connections, so that each request resolves the names
     ///   again.
     package init(
-        _ config: ServerConfig, queries: ClusterQueries, systemd: ServiceManager, logger: Logger
+        _ config: ServerConfig, queries: ClusterQueries, clients: WaitingPorts,
+        systemd: ServiceManager, logger: Logger
     ) {
         (self.config, self.queries, self.systemd) = (config, queries, systemd)
+        self.clients = clients
         local = LocalMember(
             AdmissionSettings(config), files: PosixFileSystem(), clock: SystemClock(),
             seed: SystemEntropy.seed(), logger: logger)
@@ -121,6 +124,8 @@ package struct AdmissionDriver: Sendable {
         case .announce(let text):
             // The text is repeated each minute.
             systemd.starting(status: text, moreSeconds: 120)
+            // Clients wait for a majority, as they do with etcd.
+            if local.obstacle != .noMajority { clients.refuseConnections() }
             return nil
         case .listen, .open, .fetchDatabase: preconditionFailure("\(query) needs a host")
         }

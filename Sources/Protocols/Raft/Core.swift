@@ -182,6 +182,8 @@ struct Core: ~Copyable {
         if abstains && (message.kind == .vote || message.kind == .preVote) { return }
         // A response from outside the configuration is outdated.
         if message.kind.isResponse && !tracker.contains(message.from) { return }
+        // No other member can have added one that the only voter does not know.
+        if raftState == .leader && isOnlyVoter && !tracker.contains(message.from) { return }
         if isPremature(message) { return }
         if message.term == 0 {
             // These requests come from clients and are valid in any term.

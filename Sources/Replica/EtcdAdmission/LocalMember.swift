@@ -90,7 +90,7 @@ package final class LocalMember: Sendable {
         var waitingPeers: [PeerReport] = []
     }
 
-    private static let callersMax = 16
+    static let callersMax = 16
 
     package let settings: AdmissionSettings
     package let logger: Logger

@@ -4,6 +4,7 @@ ETCD_SWIFT_DAMAGE_SECONDS makes test_under_load damage members at random for so 
 shows the times. ETCD_SWIFT_DAMAGE_PEERS names the program of two of its three members."""
 
 import contextlib
+import errno
 import itertools
 import json
 import os
@@ -262,8 +263,10 @@ def test_rollback(closing):
     wait_for_log(member.start(["--listen-metrics-urls=http://%s:%d" % probes]), LOST_QUORUM)
     assert [rawhttp.request(probes, "GET", path).status for path in ("/livez", "/readyz")] == [200, 503]
     # A gRPC client would keep calling an endpoint that accepts its connection.
-    with pytest.raises(ConnectionRefusedError):
-        socket.create_connection(member.address)
+    def is_refused():
+        with socket.socket() as client:
+            return client.connect_ex(member.address) == errno.ECONNREFUSED
+    harness.eventually(is_refused, SECONDS, "a closed port")
     absent.start()
     cluster.wait_whole()
 

@@ -115,7 +115,8 @@ struct StartPlanTests {
         try makeLog()
         try makeDatabase(applied: 30)
         disk[try #require(try segments().last)] = nil
-        try expectRejection("holds entries up to 30, but the log ends at")
+        try expectRejection(
+            "holds entries up to 30, but the log ends at", advice: "catches up by itself")
     }
 
     @Test("a torn end is not removed if the database has applied it")
@@ -125,7 +126,8 @@ struct StartPlanTests {
         let path = try #require(try segments().last)
         let content = try #require(disk[path])
         disk[path] = Array(content.prefix(try #require(content.lastIndex { $0 != 0 }) - 200))
-        try expectRejection("holds entries up to 30, but the log ends at 29")
+        try expectRejection(
+            "holds entries up to 30, but the log ends at 29", advice: "catches up by itself")
     }
 
     @Test("a database from before the snapshot is rejected")

@@ -70,6 +70,12 @@ package struct BoundSocket: Sendable {
         }
     }
 
+    /// Resets the queued connections, and refuses new ones until the next `listen`. Has no effect
+    /// on unix sockets, which cannot listen again, nor on those of systemd.
+    package func stopListening() {
+        if case .tcp = address { shutdown(descriptor, CInt(SHUT_RD)) }
+    }
+
     /// Returns the same socket with another descriptor, for a temporary listener. When that closes,
     /// this socket stays bound and queues connections.
     package func duplicate() throws(ListenError) -> BoundSocket {

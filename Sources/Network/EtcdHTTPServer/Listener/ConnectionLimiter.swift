@@ -16,19 +16,11 @@ final class ConnectionLimiter: ChannelDuplexHandler {
     private(set) var connections = 0
     private var holdsRead = false
     private var isRetrying = false
-    private var isClosed: Bool
     private var whenEmpty: [() -> Void] = []
 
-    init(maxConnections: Int, startsClosed: Bool, balancer: ConnectionBalancer?) {
+    init(maxConnections: Int, balancer: ConnectionBalancer?) {
         self.maxConnections = maxConnections
         self.balancer = balancer
-        isClosed = startsClosed
-    }
-
-    /// Starts accepting, for a limiter with `startsClosed`.
-    func open() {
-        isClosed = false
-        resume()
     }
 
     func handlerAdded(context: ChannelHandlerContext) { self.context = context }
@@ -36,7 +28,7 @@ final class ConnectionLimiter: ChannelDuplexHandler {
     func handlerRemoved(context: ChannelHandlerContext) { self.context = nil }
 
     func read(context: ChannelHandlerContext) {
-        if connections >= maxConnections || isRetrying || isClosed {
+        if connections >= maxConnections || isRetrying {
             holdsRead = true
         } else {
             context.read()
@@ -84,7 +76,7 @@ final class ConnectionLimiter: ChannelDuplexHandler {
     }
 
     private func resume() {
-        guard holdsRead, !isRetrying, !isClosed, connections < maxConnections, let context else {
+        guard holdsRead, !isRetrying, connections < maxConnections, let context else {
             return
         }
         holdsRead = false

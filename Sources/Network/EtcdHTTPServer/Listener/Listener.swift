@@ -74,7 +74,6 @@ package final class Listener: Sendable {
             NIOLoopBound(
                 ConnectionLimiter(
                     maxConnections: settings.maxConnections,
-                    startsClosed: settings.startsClosed,
                     balancer: settings.usesFirstLoop ? nil : ConnectionBalancer(loops)),
                 eventLoop: acceptLoop)
         }.get()
@@ -121,12 +120,6 @@ package final class Listener: Sendable {
             .writeBufferWaterMark,
             value: .init(
                 low: HTTPServerLimits.outputLowWater, high: HTTPServerLimits.outputHighWater))
-    }
-
-    /// Starts accepting, for a listener with `startsClosed`.
-    package func startAccepting() {
-        let limiter = limiter
-        channel.eventLoop.execute { limiter.value.open() }
     }
 
     // MARK: Ending

@@ -10,8 +10,6 @@ package struct ListenerSettings: Sendable {
     package var maxConnections: Int
     /// Timeout for the rest of a request head after its first bytes.
     package var headerTimeout: TimeAmount
-    /// Whether connections wait in the kernel's accept queue until `Listener.startAccepting`.
-    package var startsClosed = false
     package var http2 = HTTP2Settings()
     /// `nil` for plain text only.
     package var tls: ListenerTLS?

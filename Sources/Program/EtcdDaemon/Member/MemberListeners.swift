@@ -23,20 +23,21 @@ final class MemberListeners: Sendable {
 
     private let peers: Listeners
     /// Opened when the member can serve requests.
-    private let clients: Listeners
+    private let openedClients = Mutex<Listeners?>(nil)
+    private let waiting: WaitingPorts
+    private let openClients: @Sendable () async throws -> Listeners
     private let metrics: Listeners
     private let dispatchers: ReplyDispatchers
-    private let isOpen = Atomic<Bool>(false)
 
     /// Serves the peer and metrics ports. Clients wait until `open` is called.
     init(
-        _ ports: ReservedPorts, _ config: ServerConfig, handlers: Handlers, loops: EventLoops,
+        _ ports: ReservedPorts, clients waiting: WaitingPorts, _ config: ServerConfig,
+        handlers: Handlers, loops: EventLoops,
         tls: MemberTLS, logger: Logger
     ) async throws {
         dispatchers = handlers.dispatchers
         let shares = ConnectionShares(descriptors: FileDescriptors.limit)
         var clientSettings = ListenerSettings(clientsOf: config, maxConnections: shares.clients)
-        clientSettings.startsClosed = true
         clientSettings.memoryMonitor = handlers.memoryMonitor
         var peerSettings = ListenerSettings(maxConnections: shares.peers)
         // Web pages never need the peer port, so it rejects even the origins of `--cors`.
@@ -47,11 +48,15 @@ final class MemberListeners: Sendable {
             ports.peers, loops: loops, settings: peerSettings,
             heldBytesMax: Listeners.peerHeldBytesMax, tls: { tls.forPeers($0) },
             handler: handlers.peers, what: "peer", logger: logger)
-        clients = try await Listeners.open(
-            ports.clients, loops: loops, settings: clientSettings,
-            heldBytesMax: Listeners.clientHeldBytesMax(requestBytes: config.maxRequestBytes),
-            tls: { tls.forClients($0) },
-            handler: handlers.clients, what: "client", logger: logger)
+        self.waiting = waiting
+        try waiting.queueConnections()
+        openClients = { [clientSettings] in
+            try await Listeners.open(
+                waiting.take(), loops: loops, settings: clientSettings,
+                heldBytesMax: Listeners.clientHeldBytesMax(requestBytes: config.maxRequestBytes),
+                tls: { tls.forClients($0) },
+                handler: handlers.clients, what: "client", logger: logger)
+        }
         metrics = try await Listeners.open(
             ports.metrics, loops: loops,
             settings: ListenerSettings(config, maxConnections: shares.metrics),
@@ -60,17 +65,18 @@ final class MemberListeners: Sendable {
             handler: handlers.metrics, what: "metrics", logger: logger)
     }
 
-    var acceptsClients: Bool { isOpen.load(ordering: .acquiring) }
+    private var clients: Listeners? { openedClients.withLock { $0 } }
+    var acceptsClients: Bool { clients != nil }
 
-    /// Accepts clients. Returns false if they are already accepted.
-    func open() -> Bool {
-        guard !isOpen.exchange(true, ordering: .sequentiallyConsistent) else { return false }
-        clients.startAccepting()
-        return true
+    /// Accepts clients. Call it once.
+    func open() async throws {
+        let clients = try await openClients()
+        openedClients.withLock { $0 = clients }
     }
 
     /// Logs the client addresses and whether they are secure.
     func logClients(_ logger: Logger) {
+        guard let clients else { return }
         for (listener, tls) in zip(clients.all, clients.tls) {
             let metadata: Logger.Metadata = [
                 "traffic": "grpc+http", "address": "\(listener.localAddress)",
@@ -86,14 +92,17 @@ final class MemberListeners: Sendable {
         }
     }
 
-    func stopAcceptingClients() async { await clients.stopAccepting() }
+    func stopAcceptingClients() async {
+        waiting.close()
+        await clients?.stopAccepting()
+    }
 
     /// Waits for requests to finish. Ends open streams only after their connections have announced
     /// their own end, so that clients reconnect to another member.
     func drainClients(graceMilliseconds: UInt64) async {
-        clients.startDraining()
+        clients?.startDraining()
         dispatchers.memberStops()
-        await clients.drain(graceMilliseconds: graceMilliseconds)
+        await clients?.drain(graceMilliseconds: graceMilliseconds)
         await metrics.drain(graceMilliseconds: 0)
     }
 

@@ -107,7 +107,7 @@ final class MemberService: Sendable {
                 while !parts.admission.local.hasFormerRole {
                     guard (try? await Task.sleep(for: .milliseconds(100))) != nil else { return }
                 }
-                published()
+                if !listeners.acceptsClients { await published() }
             }
         }
         group.addTask { [self] in await parts.preloadDatabase() }
@@ -187,11 +187,16 @@ final class MemberService: Sendable {
     }
 
     /// Accepts clients, once the cluster has applied the name and the URLs of this member.
-    private func published() {
+    private func published() async {
         // The timeline needs a record from before the first write, to give that write a time.
-        if !listeners.acceptsClients { parts.recorder.observe() }
-        guard listeners.open() else { return }
+        parts.recorder.observe()
         parts.admission.local.noteServing()
+        do {
+            try await listeners.open()
+        } catch {
+            stop.yield(.failed(BootstrapError(description: "\(error)")))
+            return
+        }
         logger.info(
             "published local member to cluster through raft",
             metadata: [

@@ -87,7 +87,9 @@ struct MemberStart: AdmissionHost {
             client: HTTPClient(
                 loops: loops, tls: tls.peer, idleConnectionsMax: 0, localAddress: source),
             loop: loops.next())
-        admission = AdmissionDriver(config, queries: queries, systemd: systemd, logger: logger)
+        admission = AdmissionDriver(
+            config, queries: queries, clients: WaitingPorts(ports.clients), systemd: systemd,
+            logger: logger)
     }
 
     /// Returns when the roles may start. Throws `ProcessRestart` if the files have changed.
@@ -180,7 +182,8 @@ struct MemberStart: AdmissionHost {
     /// Serves the peer and metrics ports, and warns about weak protection of the users.
     private func listen(_ parts: MemberComponents) async throws -> MemberListeners {
         let listeners = try await MemberListeners(
-            ports, config, handlers: parts.listenerHandlers(), loops: loops, tls: tls,
+            ports, clients: admission.clients, config, handlers: parts.listenerHandlers(),
+            loops: loops, tls: tls,
             logger: logger)
         let auth = parts.replica.v3.auth
         auth.warnAboutSimpleTokens(logger)

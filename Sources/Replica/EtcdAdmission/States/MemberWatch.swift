@@ -1,9 +1,12 @@
 //  The state `member`: the roles run, and the member looks out for reasons to stop them.
 
 import EtcdDataDirectory
+import EtcdMVCC
 import EtcdMembership
+import EtcdProto
 import EtcdRequests
 import EtcdServer
+import EtcdStateMachine
 import Logging
 import Raft
 import RuntimeCore
@@ -35,6 +38,8 @@ struct MemberWatch: AdmissionState {
     /// The callers that were no members at the last survey.
     private var strangers: Set<String> = []
     private var lastTransfer: Instant?
+    /// When a conflict with the leader was noticed, and the hash of the keys then.
+    private var conflict: (since: Instant, hash: HashKVResponse?)?
 
     init(_ opened: OpenedMember, _ local: LocalMember) {
         (self.opened, isReturning) = (opened, local.record.phase != .idle)
@@ -53,9 +58,15 @@ struct MemberWatch: AdmissionState {
             return .stop(.repaired)
         }
         followAbstention(local)
+        if status.conflictsWithLeader != (conflict != nil) {
+            conflict =
+                conflict == nil ? (round.now, try? opened.replica.v3.reader.hashKV(at: 0)) : nil
+            return .wait(milliseconds: 0, notice)
+        }
         if nextSurvey.map({ $0 <= round.now }) == true
             || !opened.strangers(among: round.callers).isSubset(of: strangers)
         {
+            if try hasConflictEnded(round) { return .stop(.repaired) }
             if let conflict = try askPeers(round) {
                 local.recordConflict(conflict)
                 return .stop(.otherHistory)
@@ -97,7 +108,7 @@ struct MemberWatch: AdmissionState {
             _ = try round.identity(of: opened, listed: opened.cluster.members)
         }
         strangers = opened.strangers(among: round.callers)
-        let original = OriginalCluster(try round.survey(strangers), of: opened, round)
+        let original = OriginalCluster(try round.surveyCallers(of: opened), of: opened, round)
         if let original, original.excludesService { return original.notice }
         let conflictsWithLeader = opened.replica.status.conflictsWithLeader
         // A learner never campaigns, and so keeps the id of a leader that is gone.
@@ -139,6 +150,17 @@ struct MemberWatch: AdmissionState {
         let waiting = peers.filter { differs($0) || $0.obstacle == .otherData }
         warn(about: status.isServing ? waiting : [], original, round)
         return nil
+    }
+
+    /// Returns whether the right directories are back, and their leader happens to have the term of
+    /// the one with which this member has had a conflict. Only a restart lets it follow that term.
+    private func hasConflictEnded(_ round: Round) throws -> Bool {
+        let replica = opened.replica
+        guard let (since, hash) = conflict,
+            let connected = opened.peers.activeSince(replica.status.leader), connected > since
+        else { return false }
+        let peers = try round.survey(around: opened).reports.filter(\.isRunning)
+        return try round.hasOwnKeys(opened.holdings, hash: hash, against: peers) == false
     }
 
     /// - Parameter waiting: the peers that take no part while this member serves.

@@ -61,7 +61,7 @@ extension Round {
             // An operator has put the files of the former member back.
             if record.rejoin?.formerID == opened.id { record.rejoin = nil }
         }
-        return .enter(.unverified(Verification(opened, isForced: isForced, at: now)))
+        return .enter(.unverified(Verification(opened, isForced: isForced)))
     }
 
     /// A member with a log does without a record that fails its checksum, as etcd would. Without a

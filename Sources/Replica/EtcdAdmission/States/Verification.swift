@@ -29,19 +29,20 @@ struct Verification: AdmissionState {
     /// The bytes that each process had received from this member in the previous round.
     private var traffic: [UInt64: Double]?
     private var calledSince: Instant?
-    private let began: Instant
+    private var began: Instant?
     /// The cluster for which the member waits, if it has formed a part of it a second time.
     private var original: OriginalCluster?
     /// Of the keys, once a conflict has needed it.
     private var hash: HashKVResponse?
 
-    init(_ opened: OpenedMember, isForced: Bool, at now: Instant) {
+    init(_ opened: OpenedMember, isForced: Bool) {
         self.opened = opened
         self.isForced = isForced
-        began = now
     }
 
     mutating func step(_ round: Round) throws -> Admission.Transition {
+        let began = began ?? round.now
+        self.began = began
         if round.record.conflict != nil, round.seconds(since: began) < Self.callSeconds {
             hash = hash ?? (try? opened.replica.v3.reader.hashKV(at: 0))
             return .wait(milliseconds: Self.majorityPauseMilliseconds)
@@ -86,7 +87,7 @@ struct Verification: AdmissionState {
 
     /// Returns why the member waits if it is called by a cluster that it has formed a second time.
     private mutating func checkCallers(_ round: Round) throws -> Notice? {
-        let survey = try round.survey(opened.strangers(among: round.callers))
+        let survey = try round.surveyCallers(of: opened)
         let found = OriginalCluster(survey, of: opened, round)
         if found?.excludesService == true {
             original = found

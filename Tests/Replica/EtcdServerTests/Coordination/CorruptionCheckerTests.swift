@@ -239,10 +239,11 @@ struct CorruptionCheckerTests {
     // With etcd, the wrong value stays on one member and the right one on the other.
     @Test("a copy of a database is no second witness until a comparison has confirmed it")
     func copy() throws {
-        var copied = Self.hash(8, at: 1)
+        var copied = Self.hash(8, compacted: -1, at: 1)
+        let source = copied
         copied.isOfCopy = true
         let round = ScriptedHashes(
-            own: [Self.hash(7, at: 1)], others: [2: Self.hash(8, at: 1), 3: copied])
+            own: [Self.hash(7, compacted: -1, at: 1)], others: [2: source, 3: copied])
         #expect(differing([round, round]) == [1, 2, 3])
 
         func isConfirmed(by others: [MemberID: HashKVResponse]) throws -> Bool {
@@ -260,8 +261,8 @@ struct CorruptionCheckerTests {
             round.run(&check)
             return !fixture.handler.v3.isCopy
         }
-        #expect(try !isConfirmed(by: [2: Self.hash(8, at: 1)]))
-        #expect(try isConfirmed(by: [2: Self.hash(8, at: 1), 3: copied]))
+        #expect(try !isConfirmed(by: [2: source]))
+        #expect(try isConfirmed(by: [2: source, 3: copied]))
     }
 
     @Test("other revisions outvote a member, unless the peers lag or belong to another cluster")
@@ -308,7 +309,8 @@ struct CorruptionCheckerTests {
         #expect(differing([equal]).isEmpty && log.count(containing: "beside the v3 keys") == 0)
         let other = ScriptedHashes(
             own: [hash(users: 1)], others: [2: hash(users: 2), 3: hash(users: 2)])
-        #expect(differing([other, other]).isEmpty && log.count(containing: "beside the v3 keys") == 2)
+        #expect(
+            differing([other, other]).isEmpty && log.count(containing: "beside the v3 keys") == 2)
     }
 
     @Test("a member reads its keys once for a comparison, and again for the next one")

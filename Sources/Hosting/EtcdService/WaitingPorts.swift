@@ -1,0 +1,26 @@
+//  The client ports of a member that does not serve yet.
+
+package import EtcdHTTPServer
+import Synchronization
+
+/// Holds the ports until their listeners open. Callable from any thread.
+package final class WaitingPorts: Sendable {
+    private let ports: Mutex<[ReservedPorts.Port]>
+
+    package init(_ ports: [ReservedPorts.Port]) { self.ports = Mutex(ports) }
+
+    /// Lets connections wait in the kernel's accept queue, as they do while etcd starts.
+    package func queueConnections() throws(ListenError) {
+        for port in ports.withLock({ $0 }) { try port.socket.listen() }
+    }
+
+    /// For a wait that may be long: proxies and clients keep using a port that takes connections.
+    package func refuseConnections() {
+        ports.withLock { for port in $0 { port.socket.stopListening() } }
+    }
+
+    /// Returns the ports for their listeners. The other methods have no effect afterwards.
+    package func take() -> [ReservedPorts.Port] { ports.withLock { exchange(&$0, with: []) } }
+
+    package func close() { for port in take() { port.socket.close() } }
+}
