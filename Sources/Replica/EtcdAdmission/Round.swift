@@ -67,6 +67,14 @@ struct Round: Sendable {
         try survey(Question(urls: Set(urls).sorted(), member: id, clusterID: clusterID))
     }
 
+    /// Asks the callers, and the other members of their cluster, except at the URLs of `known`.
+    func surveyCallers(except known: [Member]) throws -> Survey {
+        let urls = known.flatMap(\.peerURLs)
+        let first = try survey(Set(callers).subtracting(urls)).reports.first
+        let listed = first?.members.prefix(LocalMember.callersMax).compactMap(\.peerURLs.first)
+        return try survey(Set(callers + (listed ?? [])).subtracting(urls))
+    }
+
     /// Returns, by URL, whether the process that runs as this member there is this one.
     func processes(of id: MemberID, in clusterID: UInt64, at urls: [String]) throws -> [String:
         Bool]

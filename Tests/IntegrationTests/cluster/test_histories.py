@@ -152,9 +152,8 @@ def test_empty_cluster_of_etcd_has_overtaken(closing, reference, was_replaced):
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("state, peers, others_run", [
-    ("new", "ours", False), ("auto", "ours", False), ("new", "etcd", False), ("new", "ours", True)])
-def test_first_member_of_a_grown_cluster_is_emptied(closing, reference, state, peers, others_run):
+@pytest.mark.parametrize("state, peers", [("new", "ours"), ("auto", "ours"), ("new", "etcd")])
+def test_first_member_of_a_grown_cluster_is_emptied(closing, reference, state, peers):
     """Its list has only itself, so it forms its cluster again. etcd: panics."""
     program = reference if peers == "etcd" else harness.OURS
     cluster = closing(harness.Cluster(binaries=[program])).start()
@@ -163,14 +162,11 @@ def test_first_member_of_a_grown_cluster_is_emptied(closing, reference, state, p
     keys = fill(first, 5)
     unmount(first)
     first.binary, first.state = harness.OURS, state
-    if others_run:
-        first.start()
-    else:
-        for member in others:
-            member.kill()
-        fill(first.start().wait_ready(), 3, "other")
-        for member in others:
-            member.start()
+    for member in others:
+        member.kill()
+    fill(first.start().wait_ready(), 3, "other")
+    for member in others:
+        member.start()
     settings = conflict(first).rpartition("start it with ")[2].split()
     first.kill()
     os.rename(first.data_dir, first.data_dir + ".new")

@@ -139,11 +139,8 @@ struct OperatorScenarioTests {
         #expect(run.followed.isEmpty)
     }
 
-    // etcd panics, or takes the entries of the others on top of its own.
-    @Test(
-        "an emptied first member that lists only itself stops serving when the others call",
-        arguments: [AdmissionSettings.ClusterState.new, .auto])
-    func secondCluster(state: AdmissionSettings.ClusterState) throws {
+    /// Returns three members, of which the first lists only itself, and leads.
+    private func grown(_ state: AdmissionSettings.ClusterState) throws -> OperatorSimulation {
         let run = try formed(state, voters: 1)
         for _ in 0..<2 {
             let machine = run.cluster.addMachine()
@@ -153,6 +150,22 @@ struct OperatorScenarioTests {
             try #require(
                 try run.wait { machine.isServing && machine.start?.local.record == .init() })
         }
+        return run
+    }
+
+    @Test("an emptied first member that lists only itself catches up if the others run")
+    func firstMember() throws {
+        let run = try grown(.new)
+        try run.make(.empties, on: [0])
+        try run.expectRecovery()
+    }
+
+    // etcd panics, or takes the entries of the others on top of its own.
+    @Test(
+        "an emptied first member that lists only itself stops serving when the others call",
+        arguments: [AdmissionSettings.ClusterState.new, .auto])
+    func secondCluster(state: AdmissionSettings.ClusterState) throws {
+        let run = try grown(state)
         run.cluster.members.forEach(run.stop)
         try run.make(.empties, on: [0])
         try #require(try run.wait { run[0].isServing })

@@ -62,13 +62,3 @@ struct OriginalCluster: Sendable {
                 + "existing --initial-cluster \(list.joined(separator: ","))")
     }
 }
-
-extension Round {
-    /// Asks the callers that are no members, and the other members of their cluster.
-    func surveyCallers(of opened: OpenedMember) throws -> Survey {
-        let callers = opened.strangers(among: callers)
-        let listed = try survey(callers).reports.first?.members.prefix(LocalMember.callersMax) ?? []
-        return try survey(
-            callers.union(opened.strangers(among: listed.compactMap(\.peerURLs.first))))
-    }
-}

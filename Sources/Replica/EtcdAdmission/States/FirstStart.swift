@@ -13,9 +13,12 @@ struct FirstStart: AdmissionState {
     private static let pauseMilliseconds: UInt64 = 500
     /// A failed join may have cost the cluster the check of a password.
     private static let pauseAfterJoinMilliseconds: UInt64 = 3_000
+    /// Twice the interval at which members dial a peer that is down.
+    private static let callMilliseconds: UInt64 = 200
 
     /// Set once the peers are to decide, with `auto` or for a return under a new id.
     private var plan: FormationPlan?
+    private var hasWaitedForCalls = false
 
     mutating func step(_ round: Round) throws -> Admission.Transition {
         let (local, settings) = (round.local, round.settings)
@@ -40,6 +43,8 @@ struct FirstStart: AdmissionState {
         }
         let (own, configured) = try initialMembers(round)
         switch settings.clusterState {
+        case .new where configured.count == 1 && !settings.discovers:
+            return try returnToCallers(own, round) ?? create(own, configured, round)
         case .new: return try create(own, configured, round)
         case .existing: return try take(own, configured, round)
         case .auto:
@@ -71,6 +76,26 @@ struct FirstStart: AdmissionState {
     }
 
     // MARK: etcd's settings
+
+    /// A member that lists only itself may be the first one of a cluster that has grown. If a
+    /// quorum of that cluster calls, the member catches up with it; otherwise this returns `nil`.
+    private mutating func returnToCallers(_ own: Member, _ round: Round) throws
+        -> Admission.Transition?
+    {
+        try round.ask(.listen)
+        guard exchange(&hasWaitedForCalls, with: true) else {
+            return .wait(milliseconds: Self.callMilliseconds)
+        }
+        let witnesses = try round.surveyCallers(except: [own]).reports.filter {
+            $0.clusterID == clusterID(of: [own.id]) && $0.knowsToHaveRun(own.id)
+        }
+        guard let cluster = witnesses.first?.cluster,
+            cluster.members.voters.count(where: { witnesses[$0] != nil }) >= cluster.members.quorum
+        else { return nil }
+        try checkNotRunning(own, of: cluster.clusterID, round)
+        return try enter(
+            as: own, among: cluster.members, of: cluster.clusterID, hasRun: true, round)
+    }
 
     /// Starts an initial member, unless a peer knows that its id has run.
     private func create(_ own: Member, _ configured: [Member], _ round: Round) throws

@@ -108,7 +108,8 @@ struct MemberWatch: AdmissionState {
             _ = try round.identity(of: opened, listed: opened.cluster.members)
         }
         strangers = opened.strangers(among: round.callers)
-        let original = OriginalCluster(try round.surveyCallers(of: opened), of: opened, round)
+        let original = OriginalCluster(
+            try round.surveyCallers(except: opened.cluster.members), of: opened, round)
         if let original, original.excludesService { return original.notice }
         let conflictsWithLeader = opened.replica.status.conflictsWithLeader
         // A learner never campaigns, and so keeps the id of a leader that is gone.

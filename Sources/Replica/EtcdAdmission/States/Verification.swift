@@ -87,7 +87,7 @@ struct Verification: AdmissionState {
 
     /// Returns why the member waits if it is called by a cluster that it has formed a second time.
     private mutating func checkCallers(_ round: Round) throws -> Notice? {
-        let survey = try round.surveyCallers(of: opened)
+        let survey = try round.surveyCallers(except: opened.cluster.members)
         let found = OriginalCluster(survey, of: opened, round)
         if found?.excludesService == true {
             original = found

@@ -8,7 +8,7 @@ import Raft
 import RuntimeCore
 
 extension SimulatedCluster {
-    private static let dialNanoseconds: UInt64 = 200_000_000
+    private static let dialNanoseconds: UInt64 = 100_000_000
 
     /// Returns the machine that receives the messages of `sender` for this id.
     func receiver(_ id: MemberID, of sender: SimulatedMember) -> SimulatedMember? {
