@@ -112,7 +112,7 @@ package struct AdmissionDriver: Sendable {
         case .resolve(let urls):
             return .resolved(await HostNames.comparison(of: urls, logger: local.logger))
         case .checkRelease(let urls): try await checkRelease(of: urls)
-        case .checkLogin(let urls): return .databaseBytes(try await checkLogin(at: urls))
+        case .checkLogin(let urls): return await attempt { try await checkLogin(at: urls) }
         case .clusterOfJoin:
             let status = try? await JoinClient.withClient(
                 config.joining, config, loop: queries.loop

@@ -232,6 +232,7 @@ extension Core {
         }
         leader = .none
         hasLostEntries = false
+        rejectedIndex = 0
         electionElapsed = 0
         heartbeatElapsed = 0
         drawElectionTimeout()

@@ -336,6 +336,7 @@ extension Core {
             return
         }
         guard log.contains(LogPosition(index: append.index, term: append.logTerm)) else {
+            rejectedIndex = append.index
             let hint = log.lastPosition(atOrBelow: append.index, termAtMost: append.logTerm)
             send(
                 Message(
@@ -348,6 +349,7 @@ extension Core {
             return
         }
         refusesSnapshots = false
+        rejectedIndex = 0
         let last = append.index + append.entries.count
         // This append proves the match only up to `last`. Later entries may be those of an earlier
         // leader, and must be neither committed nor acknowledged.
@@ -356,7 +358,9 @@ extension Core {
     }
 
     mutating func handleHeartbeat(_ heartbeat: Message) {
-        guard heartbeat.commit <= log.lastIndex else {
+        // An older copy of the log may also have other entries than those that were acknowledged.
+        let hasOthers = rejectedIndex > log.committed && rejectedIndex <= heartbeat.commit
+        guard heartbeat.commit <= log.lastIndex, !hasOthers else {
             // A leader sends at most the index that this member has acknowledged in this term, and
             // committed entries are never replaced. So this member has lost entries, and its vote
             // could elect a leader without them.
@@ -368,7 +372,6 @@ extension Core {
             return
         }
         hasLostEntries = false
-        // An older copy of the log may have other entries than those that were acknowledged.
         if !abstains || log.term(at: heartbeat.commit) == term { log.commit(to: heartbeat.commit) }
         send(Message(.heartbeatResponse, to: heartbeat.from, context: heartbeat.context))
     }

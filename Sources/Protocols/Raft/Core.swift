@@ -49,6 +49,10 @@ struct Core: ~Copyable {
     /// This member may have forgotten votes or acknowledged entries. It takes entries from a
     /// leader, but neither votes nor campaigns.
     var abstains = false
+    /// False while the log may end at a time when this member was the only voter.
+    var mayLeadAlone = true
+    /// The index of the last append that did not match, until one does; otherwise 0.
+    var rejectedIndex = LogIndex(0)
     /// The leader counts on entries that this member no longer has, and does not send them again in
     /// its term. The member does not respond to it, so that it steps down if it has no other
     /// quorum.
@@ -110,6 +114,7 @@ struct Core: ~Copyable {
     /// configuration would then be those of a state that it neither has on disk nor has applied.
     var isPromotable: Bool {
         tracker.configuration.isVoter(id) && log.unpersistedSnapshot == nil && !abstains
+            && (mayLeadAlone || !isOnlyVoter)
     }
 
     /// Whether a vote for itself would become durable. If not, campaigning would only separate this

@@ -115,6 +115,15 @@ package struct RawNode: ~Copyable {
         set { core.abstains = newValue }
     }
 
+    /// Whether this member may campaign while its configuration has no other voter.
+    package var mayLeadAlone: Bool {
+        get { core.mayLeadAlone }
+        set { core.mayLeadAlone = newValue }
+    }
+
+    /// Refuses snapshots until the log of a leader has matched this one, as after a conflict.
+    package mutating func refuseSnapshots() { core.refusesSnapshots = true }
+
     /// Reports that this member has had `term` before, so that it follows no leader of an earlier
     /// one.
     package mutating func recall(_ term: Term) {

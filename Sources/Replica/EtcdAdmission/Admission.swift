@@ -50,7 +50,7 @@ package struct Admission: Procedure {
         /// Check that this release can join the members at these peer URLs. Response: `done`.
         case checkRelease([String])
         /// Check that one of these client URLs would let this member change the membership.
-        /// Response: `databaseBytes`.
+        /// Response: `done`.
         case checkLogin([String])
         /// Ask the client URLs of `--join` for the id of their cluster. Response: `clusterID`.
         case clusterOfJoin
@@ -79,8 +79,6 @@ package struct Admission: Procedure {
         case resolved(@Sendable (String, String) -> Bool)
         /// `nil` if no member responds.
         case clusterID(UInt64?)
-        /// The size of the database of the member that has responded.
-        case databaseBytes(Int)
         case joined(JoinProcedure.Entry)
         case opened(OpenedMember)
         case failed(BootstrapError)

@@ -56,7 +56,7 @@ package struct OpenedMember: Sendable {
     }
 
     var holdings: Holdings {
-        Holdings(replica, start: summary.end, changedAt: timeline?.lastChange?.time ?? 0)
+        Holdings(replica, start: summary, changedAt: timeline?.lastChange?.time ?? 0)
     }
 }
 
@@ -141,10 +141,20 @@ package final class LocalMember: Sendable {
     /// Reports that the member accepts clients. It has applied an entry that this process has
     /// proposed, and so has caught up with its leader.
     package func noteServing() {
-        status.withLock { $0.isServing = true }
-        endAbstention("caught up with the cluster; voting again")
-        // `MemberWatch` tries again.
+        opened?.replica.status.abstains = false
+        opened?.replica.status.mayLeadAlone = true
+        let wasBehind = status.withLock { status in
+            status.isServing = true
+            return status.abstention.take() != nil
+        }
+        recordService()
+        if wasBehind { logger.info("caught up with the cluster; voting again") }
+    }
+
+    /// Removes from the record what ends when the member serves. After an error, call it again.
+    func recordService() {
         try? update { record in
+            record.abstention = nil
             record.fetchedIndex = nil
             record.conflict = nil
             record.wasRemoved = false
@@ -159,18 +169,12 @@ package final class LocalMember: Sendable {
     /// Its files must be open.
     func abstain(_ reason: AdmissionRecord.Abstention) {
         opened?.replica.status.abstains = true
+        opened?.replica.status.mayLeadAlone = reason == .tornTail
         status.withLock { $0.abstention = reason }
         try? update { $0.abstention = reason }
         logger.warning(
             "this member may lack entries that it acknowledged; not voting until it has caught up",
             metadata: ["reason": "\(reason.rawValue)", "data-dir": "\(settings.directory.root)"])
-    }
-
-    /// Lets the member vote, and logs the message if it has abstained.
-    func endAbstention(_ message: Logger.Message) {
-        opened?.replica.status.abstains = false
-        try? update { $0.abstention = nil }
-        if status.withLock({ $0.abstention.take() }) != nil { logger.info(message) }
     }
 
     // MARK: Files
@@ -203,7 +207,11 @@ package final class LocalMember: Sendable {
 
     /// Records the notice if it is about other data. The log has it in any case.
     func recordConflict(_ notice: Notice) {
-        if notice.obstacle == .otherData { try? update { $0.conflict = notice.reason } }
+        guard notice.obstacle == .otherData else { return }
+        let isWithLeader =
+            opened?.replica.status.conflictsWithLeader == true
+            || record.conflict?.isWithLeader == true
+        try? update { $0.conflict = Conflict(notice.reason, isWithLeader: isWithLeader) }
     }
 
     /// Why no files may be replaced, whatever the peers say.
@@ -276,12 +284,19 @@ package final class LocalMember: Sendable {
         (report.holdings, report.obstacle, report.canWrite) = (
             status.holdings, status.obstacle, false
         )
+        // A volume may have been mounted since the last round.
+        if status.offer != nil, (try? Bootstrap.hasLog(settings.directory, in: fileSystem)) != false
+        {
+            report.offer = nil
+        }
         guard let opened = status.opened else { return report }
         let (cluster, replica) = (opened.cluster, opened.replica.status)
         (report.member, report.clusterID) = (opened.id, opened.clusterID)
         (report.members, report.removed) = (cluster.members, cluster.removed)
         report.holdings = opened.holdings
-        if replica.abstains || status.record.abstention != nil { report.state = .behind }
+        if replica.abstains || status.state == .unverified && status.record.abstention != nil {
+            report.state = .behind
+        }
         report.canWrite = replica.leader != .none && opened.handler.writeFault == nil
         if clusterID == opened.clusterID {
             report.acknowledgement = replica.acknowledgement(of: caller)

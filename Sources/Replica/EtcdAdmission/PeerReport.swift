@@ -105,6 +105,10 @@ package struct PeerReport: Sendable {
 
     package var isEtcd: Bool { process == 0 }
     package var isRunning: Bool { state == .member && !members.isEmpty }
+    /// Whether it is replacing its member, and waits for nothing but other members.
+    package var isLeaving: Bool {
+        (state == .needsNewID || state == .empty) && obstacle ?? .noMajority == .noMajority
+    }
 
     package var cluster: RunningCluster? {
         members.isEmpty ? nil : RunningCluster(members: members, clusterID: clusterID)
@@ -117,7 +121,7 @@ package struct PeerReport: Sendable {
 }
 
 extension [PeerReport] {
-    subscript(member: Member) -> PeerReport? { first { member.peerURLs.contains($0.url) } }
+    package subscript(member: Member) -> PeerReport? { first { member.peerURLs.contains($0.url) } }
 }
 
 extension [Member] {
@@ -149,6 +153,7 @@ extension PeerReport {
         lines.add("changed", holdings.changedAt)
         lines.add("term", holdings.end?.term.rawValue)
         lines.add("index", holdings.end?.index.rawValue)
+        lines.add("last-term", holdings.lastTerm.rawValue)
         lines.add("writes", canWrite)
         lines.add("situation", obstacle?.rawValue)
         lines.add("your-term", acknowledgement?.term.rawValue)
@@ -176,6 +181,7 @@ extension PeerReport {
         if let term: UInt64 = lines["term"], let index: UInt64 = lines["index"] {
             holdings.end = LogEnd(term: Term(term), index: LogIndex(index))
         }
+        holdings.lastTerm = Term(lines["last-term"] ?? UInt64(0))
         canWrite = lines["writes"] ?? false
         obstacle = Obstacle(rawValue: lines["situation"] ?? "")
         if let term: UInt64 = lines["your-term"], let index: UInt64 = lines["your-index"],

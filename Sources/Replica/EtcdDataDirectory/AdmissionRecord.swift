@@ -49,9 +49,7 @@ package struct AdmissionRecord: Sendable, Equatable {
     /// the own one beside a log that has lost its end.
     package var fetchedIndex: LogIndex?
     package var abstention: Abstention?
-    /// What this member and its peers have held when the two did not fit together, until it serves
-    /// again. It is for `diagnose`, and makes the next start compare them again.
-    package var conflict: String?
+    package var conflict: Conflict?
     /// Whether a run has ended with the removal of the member, which has not served since.
     package var wasRemoved = false
 
@@ -79,6 +77,20 @@ package struct AdmissionRecord: Sendable, Equatable {
     /// Whether the finding only shows that a rebuilt database has not reached the last snapshot.
     package func isInterruptedRebuild(_ damage: StorageDamage) -> Bool {
         phase == .rebuilding && damage.part == .database && damage.evidence == .mismatch
+    }
+}
+
+/// That a member and its peers have not fitted together. It is recorded until the member serves
+/// again, and makes the next start compare them before anything can be overwritten.
+package struct Conflict: Sendable, Hashable {
+    /// What each side has held, for `diagnose`.
+    package let description: String
+    /// Whether a leader has lacked committed entries, which its snapshot would not show again.
+    package let isWithLeader: Bool
+
+    package init(_ description: String, isWithLeader: Bool) {
+        self.description = description
+        self.isWithLeader = isWithLeader
     }
 }
 
@@ -185,7 +197,8 @@ extension AdmissionRecord {
         lines.add("repairs", count)
         for time in times { lines.add("repair-time", time) }
         lines.add("fetched", fetchedIndex?.rawValue)
-        lines.add("conflict", conflict)
+        lines.add("conflict", conflict?.description)
+        lines.add("conflict-with-leader", conflict?.isWithLeader)
         lines.add("abstains", abstention?.rawValue)
         lines.add("was-removed", wasRemoved)
         return lines
@@ -217,7 +230,9 @@ extension AdmissionRecord {
         count = lines["repairs"] ?? 0
         times = lines.all("repair-time").compactMap { Int($0) }
         fetchedIndex = (lines["fetched"] as UInt64?).map { LogIndex($0) }
-        conflict = lines["conflict"]
+        conflict = lines["conflict"].map {
+            Conflict($0, isWithLeader: lines["conflict-with-leader"] ?? false)
+        }
         abstention = Abstention(rawValue: lines["abstains"] ?? "")
         wasRemoved = lines["was-removed"] ?? false
     }

@@ -34,6 +34,8 @@ package struct ReplicaConfiguration: Sendable {
     package var serverVersion: SemanticVersion
     /// Whether the member serves the v2 API.
     package var servesV2 = true
+    /// Whether a snapshot is refused until the log of a leader has matched that of this member.
+    package var refusesSnapshots = false
     /// A member with a higher value is preferred as leader.
     package var leaderPriority: Int8 = 0
     /// Whether the leader changes also where etcd's would stay.
@@ -140,6 +142,7 @@ package final class Replica: Sendable {
         var node = RawNode(
             configuration: raft, random: random, hardState: start.hardState,
             snapshot: start.snapshot, entries: start.entries, applied: start.snapshot.index)
+        if configuration.refusesSnapshots { node.refuseSnapshots() }
         node.recall(status.recalledTerm)
         let now = clock.now()
         return ConsensusRole(

@@ -31,6 +31,7 @@ package final class ReplicaStatus: Sendable {
     private let durableLogValue = Mutex<DurableLog?>(nil)
     private let watchBacklogValue = Atomic<Int>(0)
     private let abstainsValue = Atomic(false)
+    private let leadsAloneValue = Atomic(true)
     private let lostEntriesValue = Atomic(false)
     private let recalledTermValue = Atomic<UInt64>(0)
     private let differingValue = Mutex<[MemberID]>([])
@@ -138,6 +139,13 @@ package final class ReplicaStatus: Sendable {
     package var abstains: Bool {
         get { abstainsValue.load(ordering: .acquiring) }
         set { abstainsValue.store(newValue, ordering: .releasing) }
+    }
+
+    /// False until a member that has lost entries has caught up: its log may end at a time when it
+    /// was the only voter. The admission sets it.
+    package var mayLeadAlone: Bool {
+        get { leadsAloneValue.load(ordering: .acquiring) }
+        set { leadsAloneValue.store(newValue, ordering: .releasing) }
     }
 
     /// Whether the present leader counts on entries that this member no longer has.

@@ -24,7 +24,9 @@ struct AdmissionRecordTests {
         record.replacement = Replacement(setting: "a name", lost: 2, voters: 3)
         record.damage = StorageDamage(.database, "a page")
         (record.phase, record.count, record.times) = (.installing, 2, [5, 6])
-        (record.fetchedIndex, record.conflict, record.abstention) = (9, "ä text", .tornTail)
+        record.fetchedIndex = 9
+        record.conflict = Conflict("ä text", isWithLeader: true)
+        record.abstention = .tornTail
         try record.write(to: directory, in: disk)
     }
 

@@ -23,6 +23,7 @@ private func holdings(
     var holdings = Holdings()
     (holdings.history.value, holdings.revision) = (history, revision)
     holdings.end = LogEnd(term: term, index: index)
+    holdings.lastTerm = term
     return holdings
 }
 
@@ -152,10 +153,13 @@ struct RepairPlanTests {
 
     private func votes(
         _ reason: AdmissionRecord.Abstention, _ peers: [PeerReport], index: LogIndex = 60,
-        seconds: Int = 0, voters: Int = 3
+        seconds: Int = 0, voters: Int = 3, isContradicted: Bool = false
     ) -> Bool {
-        Electorate(localID: 2, members: Array(members.prefix(voters)), peers: peers)
-            .permitsVote(despite: reason, end: LogEnd(term: 2, index: index), seconds: seconds)
+        Electorate(
+            localID: 2, own: holdings(index: index), members: Array(members.prefix(voters)),
+            peers: peers
+        )
+        .permitsVote(despite: reason, isContradicted: isContradicted, seconds: seconds)
     }
 
     @Test("a member that has lost entries votes only if that can lose nothing which a voter has")
@@ -163,10 +167,10 @@ struct RepairPlanTests {
         let shorter = peer(3, .behind, holdings(index: 59))
         #expect(votes(.lostEntries, [peer(1), shorter]))
         #expect(votes(.lostEntries, [peer(1)], index: 0, voters: 2))
-        var witness = peer(1)
-        witness.acknowledgement = Acknowledgement(term: 2, index: 61)
+        #expect(!votes(.lostEntries, [peer(1), shorter], isContradicted: true))
         for peers in [
-            [peer(1)], [peer(1), peer(3)], [witness, shorter], [peer(1), peer(3, .empty)],
+            [peer(1)], [peer(1), peer(3)], [peer(1), peer(3, .needsNewID)],
+            [peer(1), peer(3, .behind, holdings(term: 3, index: 59))], [peer(1), peer(3, .empty)],
             [peer(1), peer(3, .behind, holdings(index: 0))],
             [peer(1), peer(3, .behind, holdings(index: 61))],
         ] {

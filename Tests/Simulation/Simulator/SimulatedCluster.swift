@@ -258,6 +258,7 @@ final class SimulatedCluster {
         }
         let takesSnapshot = inputs.contains { if case .restore = $0 { true } else { false } }
         let replaced = takesSnapshot ? custody?.keys(of: process) : nil
+        let history = takesSnapshot ? process.replica.v3.historyID : .unknown
         let moment = sabotage(&inputs, of: member, at: member.clock.now())
         let received = try interpret(&inputs, by: member)
         process.roles.apply.run(inputs, now: moment, outputs: &outputs)
@@ -268,7 +269,12 @@ final class SimulatedCluster {
         interruptHealing(of: member, outputs)
         process.router.route(try outputs.map { try member.release.translate($0) })
         try dispatch(from: member, process)
-        if let replaced { try custody?.check(replaced, after: "a snapshot", on: member) }
+        if let replaced {
+            let isOwn =
+                history.value == process.replica.v3.historyID.value
+                && !process.replica.configuration.refusesSnapshots
+            try custody?.check(replaced, after: "a snapshot", on: member, isByLeader: isOwn)
+        }
         if plan.hasOneHistory {
             try checkApplied(by: member, process, takesSnapshot: takesSnapshot)
         }

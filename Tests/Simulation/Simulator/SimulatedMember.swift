@@ -305,6 +305,7 @@ final class SimulatedMember {
         }
         var configuration = ReplicaConfiguration(
             name: name, clientURLs: [clientURL])
+        configuration.refusesSnapshots = start?.local.record.conflict?.isWithLeader == true
         configuration.maxLearners = settings.newcomer.maxLearners
         configuration.snapshotCount = plan.snapshotCount
         configuration.snapshotCatchUpEntries = plan.catchUpEntries

@@ -14,6 +14,8 @@ import TestSupport
 package struct SimulationOutcome: Sendable {
     package let seed: UInt64
     package let violation: String?
+    /// Set if the run has ended at a limit that the manual names.
+    package var limit: String?
     /// Equal for equal seeds and code.
     package let digest: UInt64
     package let answered: Int

@@ -99,6 +99,9 @@ enum SimCommand {
                 isVerbose: options.isVerbose)
         } take: { outcome in
             totals.add(outcome)
+            if let limit = outcome.limit {
+                print("documented limit in seed \(outcome.seed): \(limit)")
+            }
             guard let violation = outcome.violation else { return }
             print("\(command) --seed \(outcome.seed): \(violation.prefix(1_000))")
             if totals.failed <= 3 { for line in outcome.tail.suffix(40) { print("    \(line)") } }
@@ -116,7 +119,8 @@ enum SimCommand {
             }
         }
         if !missing.isEmpty { print("these seeds have no", missing.map(\.rawValue).listed) }
-        print("\(totals.ran - totals.failed) passed, \(totals.failed) failed")
+        if totals.limits > 0 { print("\(totals.limits) seeds have ended at a documented limit") }
+        print("\(totals.ran - totals.failed - totals.limits) passed, \(totals.failed) failed")
         return totals.failed == 0 && missing.isEmpty
     }
 

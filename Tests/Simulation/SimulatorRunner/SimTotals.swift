@@ -5,6 +5,7 @@ import Simulator
 struct SimTotals {
     private(set) var ran = 0
     private(set) var failed = 0
+    private(set) var limits = 0
     private(set) var occurrences = OccurrenceCounts()
     private var answered = 0
     private var expiries = 0
@@ -18,6 +19,7 @@ struct SimTotals {
     mutating func add(_ outcome: SimulationOutcome) {
         ran += 1
         if outcome.violation != nil { failed += 1 }
+        if outcome.limit != nil { limits += 1 }
         occurrences += outcome.occurrences
         answered += outcome.answered
         expiries += outcome.expiries

@@ -37,9 +37,7 @@ extension AdmissionDriver {
     }
 
     /// Throws unless this member could change the membership through one of these client URLs.
-    ///
-    /// - Returns: the size of the database there, in bytes.
-    func checkLogin(at urls: [String]) async throws(BootstrapError) -> Int {
+    func checkLogin(at urls: [String]) async throws {
         var problem = "no member has a client URL"
         for url in urls {
             do {
@@ -51,7 +49,6 @@ extension AdmissionDriver {
                 return try await JoinClient.withClient(join, config, loop: queries.loop) {
                     try await $0.checkPermission()
                     _ = try await $0.members(linearizable: true)
-                    return Int(clamping: try await $0.status().dbSize)
                 }
             } catch {
                 problem = "\(url): \(error)"

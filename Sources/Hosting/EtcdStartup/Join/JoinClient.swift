@@ -110,15 +110,18 @@ struct JoinClient: Sendable {
         var survey = JoinSurvey(
             time: began, cluster: cluster, leader: leader, reports: await reported, links: linked,
             hasLearners: version >= .etcd34)
+        survey.databaseBytes = Int(clamping: endpoint.dbSize)
         if release.addsOnlyWithAllVoters, survey.reports.count < cluster.members.count - 1 {
+            let states = await peers.survey(Question(urls: cluster.members.flatMap(\.peerURLs)))
+                .reports
             // This program reports the release that it emulates, but needs only a quorum.
-            let called = cluster.members.filter { member in
-                member.id.rawValue == endpoint.header?.memberID
-                    || survey.reports[member.id] != nil
-                        && member.clientURLs.contains(where: endpoints.contains)
+            survey.needsAllVoters = !cluster.members.contains { member in
+                let isCalled =
+                    member.id.rawValue == endpoint.header?.memberID
+                    || member.clientURLs.contains(where: endpoints.contains)
+                return isCalled && states[member].map { $0.isRunning && !$0.isEtcd } == true
             }
-            survey.needsAllVoters = await peers.survey(Question(urls: called.flatMap(\.peerURLs)))
-                .reports.allSatisfy(\.isEtcd)
+            survey.leaving = cluster.members.filter { states[$0]?.isLeaving == true }.map(\.id)
         }
         survey.time = SystemClock().monotonic()
         return survey

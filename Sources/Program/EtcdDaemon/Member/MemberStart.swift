@@ -151,8 +151,10 @@ struct MemberStart: AdmissionHost {
     /// Creates the replica, the transport and the APIs. None of them runs yet.
     private func assemble(_ member: OpenedFiles) throws -> MemberComponents {
         let (mailboxes, threads, v2State) = (RoleMailboxes(), MemberThreads(), member.v2State)
+        var configuration = ReplicaConfiguration(config, release: member.release)
+        configuration.refusesSnapshots = admission.local.record.conflict?.isWithLeader == true
         let replica = Replica(
-            configuration: ReplicaConfiguration(config, release: member.release),
+            configuration: configuration,
             localID: member.localID, clusterID: member.clusterID,
             snapshot: member.snapshot.metadata, v2State: v2State, v3: member.v3,
             cluster: member.snapshot.cluster, clock: clock, logger: logger)

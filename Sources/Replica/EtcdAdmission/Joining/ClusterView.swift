@@ -18,8 +18,12 @@ package struct JoinSurvey: Sendable {
     package var links: [MemberID: PeerLink]
     /// False at cluster version 3.3, where a member that is added as a learner is a voter.
     var hasLearners: Bool
+    /// The size of the endpoint's database.
+    package var databaseBytes = 0
     /// Whether the endpoints add a member only while all voters run, as older releases of etcd do.
     package var needsAllVoters = false
+    /// The members that are about to remove themselves; known only with `needsAllVoters`.
+    package var leaving: [MemberID] = []
 
     var members: [Member] { cluster.members }
 

@@ -107,7 +107,9 @@ struct JoinPlan: Sendable {
         if isFull, let reason = try obstacle(learners, replacing: lost, survey) {
             return .wait(reason)
         }
-        let down = others.voters.filter { view.state(of: $0.id) != .running }
+        let down = others.voters.filter {
+            view.state(of: $0.id) != .running && !survey.leaving.contains($0.id)
+        }
         if survey.needsAllVoters, let first = down.first, lost != nil || abandoned != nil {
             return .waitForVoters(
                 "this release of etcd adds no member while a voter is down. Start \(list(down)), "

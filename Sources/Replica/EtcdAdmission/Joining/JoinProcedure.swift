@@ -201,6 +201,11 @@ package struct JoinProcedure: Procedure {
         case .start(let member):
             return .finish(.success(Entry(member: member, cluster: survey.cluster)))
         case .remove(let member):
+            if let lack = local.files.lackOfRoom(
+                databaseBytes: survey.databaseBytes, segmentBytes: local.settings.segmentBytes)
+            {
+                throw BootstrapError(description: lack, obstacle: .damaged)
+            }
             phase = .preparingRemoval(member, survey.cluster)
         case .addVoter:
             phase = .preparingAddition(isLearner: false)

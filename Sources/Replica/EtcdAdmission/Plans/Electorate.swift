@@ -15,6 +15,7 @@ struct Electorate: Sendable {
     private static let electionSeconds = 15
 
     let localID: MemberID
+    let own: Holdings
     let members: [Member]
     /// The responses of the members that have the same history.
     let peers: [PeerReport]
@@ -25,8 +26,9 @@ struct Electorate: Sendable {
 
     /// Returns whether a member that abstains, and has had no leader for so many seconds, may vote.
     ///
-    /// - Parameter end: the end of its log.
-    func permitsVote(despite reason: AdmissionRecord.Abstention, end: LogEnd, seconds: Int) -> Bool
+    /// - Parameter isContradicted: whether a peer remembers more of it than its log has.
+    func permitsVote(despite reason: AdmissionRecord.Abstention, isContradicted: Bool, seconds: Int)
+        -> Bool
     {
         // Nothing shows that a torn tail has cost a record, and etcd would have voted at once.
         if reason == .tornTail {
@@ -36,31 +38,36 @@ struct Electorate: Sendable {
         }
         // Of two voters, each has every committed entry, and is needed for every election.
         if members.voters.count == 2, others.count == 1, voting.count == 1 { return true }
-        // An empty member, or one that a peer contradicts, may have its real data elsewhere.
-        return end.index > 0 && !peers.contains { $0.acknowledgement?.isBeyond(end) == true }
-            && needsMember(endingAt: end.index)
+        // A member that is contradicted may have its real data elsewhere, and a peer with a damaged
+        // log may have the last copy of a write in its database.
+        return !isContradicted && !peers.contains { $0.state == .needsNewID } && needsMember
     }
 
-    /// Returns whether the quorum needs this member, and its vote can lose no entry that any voter
+    /// Whether the quorum needs this member, and its vote can lose no entry that any voter
     /// still has. That is false while a voter is silent or empty, and so may have anything.
     ///
     /// Of the members that may have forgotten, only as many vote as the quorum lacks, and those
     /// with the most entries. Each of them is then needed for an election, which the longest log
     /// wins.
-    func needsMember(endingAt index: LogIndex) -> Bool {
-        var doubtful: [(index: LogIndex, id: MemberID)] = []
+    var needsMember: Bool {
+        var doubtful = [(id: localID, holdings: own)]
         var lacking = members.quorum
         for voter in others {
             guard let peer = peers[voter] else { return false }
             switch peer.state {
             case .empty: return false
-            case .behind, .hasShortLog: doubtful.append((peer.holdings.end?.index ?? 0, voter.id))
+            case .behind, .hasShortLog: doubtful.append((voter.id, peer.holdings))
             case .unverified, .member, .stopping, .needsDatabase: lacking -= 1
             case .needsNewID: break
             }
         }
+        // Databases before 3.5 do not record the term of their last entry.
+        let hasTerms = doubtful.allSatisfy { $0.holdings.lastTerm > 0 }
+        let ranks = doubtful.map { id, holdings in
+            (term: hasTerms ? holdings.lastTerm : 0, index: holdings.end?.index ?? 0, id: id)
+        }
         return !others.isEmpty && members.voters.contains { $0.id == localID }
-            && doubtful.allSatisfy { $0.index > 0 } && lacking <= doubtful.count + 1
-            && doubtful.count { $0 > (index, localID) } < lacking
+            && ranks.allSatisfy { $0.index > 0 } && lacking <= ranks.count
+            && ranks.count { $0 > ranks[0] } < lacking
     }
 }

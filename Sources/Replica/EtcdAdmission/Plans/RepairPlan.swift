@@ -49,8 +49,9 @@ package struct RepairPlan: Sendable {
         let foreign = all.filter { $0.holdings.history.differs(from: history) }
         let peers = all.filter { !$0.holdings.history.differs(from: history) }
         let electorate = Electorate(
-            localID: origin.localID ?? .none, members: origin.members, peers: peers)
-        if damage.evidence == .shortLog, electorate.needsMember(endingAt: origin.applied) {
+            localID: origin.localID ?? .none, own: origin.holdings, members: origin.members,
+            peers: peers)
+        if damage.evidence == .shortLog, electorate.needsMember {
             return .continueLog
         }
         let step = replacement(for: damage, peers)

@@ -78,7 +78,7 @@ struct FirstStart: AdmissionState {
     // MARK: etcd's settings
 
     /// A member that lists only itself may be the first one of a cluster that has grown. If a
-    /// quorum of that cluster calls, the member catches up with it; otherwise this returns `nil`.
+    /// quorum of that cluster calls, the member catches up with it. Returns `nil` if none calls.
     private mutating func returnToCallers(_ own: Member, _ round: Round) throws
         -> Admission.Transition?
     {
@@ -89,9 +89,10 @@ struct FirstStart: AdmissionState {
         let witnesses = try round.surveyCallers(except: [own]).reports.filter {
             $0.clusterID == clusterID(of: [own.id]) && $0.knowsToHaveRun(own.id)
         }
-        guard let cluster = witnesses.first?.cluster,
+        guard let cluster = witnesses.first?.cluster else { return nil }
+        guard
             cluster.members.voters.count(where: { witnesses[$0] != nil }) >= cluster.members.quorum
-        else { return nil }
+        else { throw BootstrapError.emptied(own.id, round.settings) }
         try checkNotRunning(own, of: cluster.clusterID, round)
         return try enter(
             as: own, among: cluster.members, of: cluster.clusterID, hasRun: true, round)
@@ -275,7 +276,8 @@ extension BootstrapError {
             description: "member \(id) has already been bootstrapped: the other members know it, "
                 + "but \(settings.directory.root) has none of its data. If that is elsewhere, "
                 + "mount it or set --data-dir. If it is lost, start with --initial-cluster-state "
-                + "auto or existing, or with --join and the client URL of another member, and "
+                + "auto or existing and all members in --initial-cluster, "
+                + "or with --join and the client URL of another member, and "
                 + "--replace \(settings.name), in place of --initial-cluster: it then receives all "
                 + "keys from the others", obstacle: .emptied)
     }

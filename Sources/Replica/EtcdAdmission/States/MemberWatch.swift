@@ -38,6 +38,8 @@ struct MemberWatch: AdmissionState {
     /// The callers that were no members at the last survey.
     private var strangers: Set<String> = []
     private var lastTransfer: Instant?
+    /// Whether the log ends before the database, and the quorum that was to refill it is gone.
+    private var needsRepair = false
     /// When a conflict with the leader was noticed, and the hash of the keys then.
     private var conflict: (since: Instant, hash: HashKVResponse?)?
 
@@ -57,6 +59,11 @@ struct MemberWatch: AdmissionState {
             local.logger.info("the data directory has changed; starting with it")
             return .stop(.repaired)
         }
+        if local.isServing, status.abstains {
+            // Its machine has been reverted with its memory. The next start catches up.
+            local.abstain(.lostEntries)
+            return .stop(.repaired)
+        }
         followAbstention(local)
         if status.conflictsWithLeader != (conflict != nil) {
             conflict =
@@ -66,10 +73,17 @@ struct MemberWatch: AdmissionState {
         if nextSurvey.map({ $0 <= round.now }) == true
             || !opened.strangers(among: round.callers).isSubset(of: strangers)
         {
-            if try hasConflictEnded(round) { return .stop(.repaired) }
+            if try hasConflictEnded(round) {
+                try local.update { $0.conflict = nil }
+                return .stop(.repaired)
+            }
             if let conflict = try askPeers(round) {
                 local.recordConflict(conflict)
                 return .stop(.otherHistory)
+            }
+            if needsRepair {
+                try local.update { $0.fetchedIndex = nil }
+                return .stop(.repaired)
             }
             // A member that still lists this address calls again before the next survey.
             local.status.withLock { $0.callers = [] }
@@ -153,12 +167,14 @@ struct MemberWatch: AdmissionState {
         return nil
     }
 
-    /// Returns whether the right directories are back, and their leader happens to have the term of
-    /// the one with which this member has had a conflict. Only a restart lets it follow that term.
+    /// Returns whether the right directories are back, so that a peer has had exactly the keys of
+    /// this member. It may still refuse their snapshot, or a leader that has the term of the
+    /// conflict, until it restarts.
     private func hasConflictEnded(_ round: Round) throws -> Bool {
         let replica = opened.replica
         guard let (since, hash) = conflict,
-            let connected = opened.peers.activeSince(replica.status.leader), connected > since
+            let connected = opened.peers.activeSince(replica.status.leader),
+            connected > since || replica.configuration.refusesSnapshots
         else { return false }
         let peers = try round.survey(around: opened).reports.filter(\.isRunning)
         return try round.hasOwnKeys(opened.holdings, hash: hash, against: peers) == false
@@ -193,7 +209,7 @@ struct MemberWatch: AdmissionState {
     private func followAbstention(_ local: LocalMember) {
         let status = opened.replica.status
         if local.isServing {
-            if !status.hasLostEntries { local.noteServing() }
+            local.recordService()
         } else if opened.startedAlone, local.abstention == nil {
             // The only voter has no leader but itself: that was one of an `OriginalCluster`.
             status.abstains = status.hasLostEntries
@@ -206,18 +222,28 @@ struct MemberWatch: AdmissionState {
 
     /// Returns what keeps a member that abstains from catching up, or lets it vote.
     private mutating func waitBehind(_ responses: [PeerReport], _ round: Round) -> Notice? {
-        let status = opened.replica.status
+        let (local, status) = (round.local, opened.replica.status)
         let peers = responses.filter(opened.sharesHistory)
         let electorate = Electorate(
-            localID: opened.id,
+            localID: opened.id, own: opened.holdings,
             members: peers.first(where: \.isRunning)?.members ?? opened.cluster.members,
             peers: peers)
         if status.hasLostEntries { return waitForNextTerm(electorate, round) }
-        guard status.leader == .none, let reason = round.local.abstention else { return nil }
+        guard status.leader == .none, var reason = local.abstention else { return nil }
         let seconds = leaderlessSince.map(round.seconds) ?? 0
-        let end = LogEnd(term: opened.summary.end.term, index: opened.holdings.end?.index ?? 0)
-        if electorate.permitsVote(despite: reason, end: end, seconds: seconds) {
-            round.local.endAbstention("the others need this member for their quorum; voting again")
+        let end = LogEnd(term: opened.summary.end.term, index: electorate.own.end?.index ?? 0)
+        let isContradicted = peers.contains { $0.acknowledgement?.isBeyond(end) == true }
+        if isContradicted, exchange(&reason, with: .lostEntries) == .tornTail {
+            local.abstain(reason)
+        }
+        if round.record.phase == .idle, round.record.fetchedIndex ?? 0 > end.index {
+            // A leader that it elected with this short log could lack entries of its database.
+            needsRepair = electorate.voting.count < electorate.members.quorum
+        } else if electorate.permitsVote(
+            despite: reason, isContradicted: isContradicted, seconds: seconds)
+        {
+            status.abstains = false
+            local.logger.info("the others need this member for their quorum; voting again")
             return nil
         }
         guard reason == .lostEntries, seconds >= Self.quorumSeconds else { return notice }

@@ -205,12 +205,6 @@ struct Repair: AdmissionState {
                     + "--client-cert-file must name one that does. \(problem)"
             )
         }
-        if case .databaseBytes(let size) = try round.ask(.checkLogin(newcomer.endpoints)),
-            let lack = round.local.files.lackOfRoom(
-                databaseBytes: size, segmentBytes: round.settings.segmentBytes)
-        {
-            return (.damaged, lack)
-        }
         newcomer.clusterID = rejoin.clusterID
         // A learner at this address gives way without being named.
         let isVoter = peers.contains { $0.members.voters.contains { $0.id == rejoin.formerID } }

@@ -79,6 +79,8 @@ extension Round {
         local.logger.warning(
             "ignoring a file that fails its checksum; check the disk",
             metadata: ["path": "\(directory.admission)"])
+        // It may have said that the member is behind.
+        try local.update { $0.abstention = .tornTail }
     }
 
     /// Returns the error of a start with recorded damage; `nil` if there is none, or if the

@@ -2,11 +2,8 @@
 //  them.
 
 import EtcdDataDirectory
-import EtcdMVCC
 import EtcdMembership
-import EtcdProto
 import EtcdServer
-import EtcdStateMachine
 import Logging
 import Raft
 import RuntimeCore
@@ -32,8 +29,6 @@ struct Verification: AdmissionState {
     private var began: Instant?
     /// The cluster for which the member waits, if it has formed a part of it a second time.
     private var original: OriginalCluster?
-    /// Of the keys, once a conflict has needed it.
-    private var hash: HashKVResponse?
 
     init(_ opened: OpenedMember, isForced: Bool) {
         self.opened = opened
@@ -44,7 +39,6 @@ struct Verification: AdmissionState {
         let began = began ?? round.now
         self.began = began
         if round.record.conflict != nil, round.seconds(since: began) < Self.callSeconds {
-            hash = hash ?? (try? opened.replica.v3.reader.hashKV(at: 0))
             return .wait(milliseconds: Self.majorityPauseMilliseconds)
         }
         if let notice = try checkCallers(round) {
@@ -63,9 +57,6 @@ struct Verification: AdmissionState {
         let peers = survey.reports.filter { $0.clusterID == opened.clusterID }
         if let transition = try checkIdentity(peers, round) { return transition }
         if opened.summary.isNew { return try checkNewLog(peers, round) }
-        if round.record.conflict != nil, let notice = try checkKeys(survey, round) {
-            return .wait(milliseconds: Self.conflictPauseMilliseconds, notice)
-        }
         return admit(among: peers, round)
     }
 
@@ -96,28 +87,6 @@ struct Verification: AdmissionState {
             original = nil
         }
         return original?.notice
-    }
-
-    /// Returns why the member waits if the conflict of an earlier start still exists. A snapshot of
-    /// the leader would replace its keys before any entry could show that.
-    private func checkKeys(_ survey: Survey, _ round: Round) throws -> Notice? {
-        let (members, own) = (opened.cluster.members, opened.holdings)
-        let silent = opened.others.voters.filter {
-            survey.reports[$0]?.clusterID != opened.clusterID
-        }
-        guard members.voters.count - silent.count >= members.quorum else {
-            return .noMajority(silent, survey, of: opened.clusterID)
-        }
-        let peers = try round.addingRevisions(
-            to: survey.reports.filter { opened.sharesHistory(with: $0) && !$0.members.isEmpty })
-        // Members that merely lag catch up with each other if they have a quorum.
-        let isAhead =
-            members.voters.count { peers[$0]?.isRunning == true } >= members.quorum
-            && peers.allSatisfy { $0.holdings.revision > 0 && $0.holdings.revision < own.revision }
-        guard try isAhead || round.hasOwnKeys(own, hash: hash, against: peers) == true else {
-            return nil
-        }
-        return try round.conflict(of: own, with: peers)
     }
 
     /// Rejects data that a single member of another cluster has left, such as a service that was

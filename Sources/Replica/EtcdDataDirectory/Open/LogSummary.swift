@@ -12,6 +12,8 @@ package struct LogSummary: Sendable {
     package private(set) var cluster: Cluster
     package let commit: LogIndex
     package let end: LogEnd
+    /// The term of the last entry.
+    let lastTerm: Term
     /// Whether the log is that of an initial member which has never heard of an election. Initial
     /// entries have the term 1, and every election has a higher one.
     package let isNew: Bool
@@ -27,6 +29,7 @@ package struct LogSummary: Sendable {
         end = LogEnd(
             term: max(log.hardState.term, log.entries.last?.term ?? 0, log.snapshotMetadata.term),
             index: log.entries.last?.index ?? log.snapshotMetadata.index)
+        lastTerm = log.entries.last?.term ?? log.snapshotMetadata.term
         isNew = end.term == 1
         isRestored = isNew && log.snapshot != nil
         cluster = snapshot.applying(log.entries, upTo: commit)

@@ -12,8 +12,8 @@ extension Bootstrap {
     /// Ends the log with a snapshot of the database, as if a leader had sent it. The member keeps
     /// its ids, its peers and all v3 keys; it lacks the v2 writes of the lost entries.
     ///
-    /// The member may have voted or acknowledged entries after that snapshot. So this is only for a
-    /// cluster that has no sound majority to repair it from. A crash leaves the log as short as it
+    /// The member may have voted or acknowledged entries after that snapshot. So it must abstain,
+    /// unless the others have no majority without it. A crash leaves the log as short as it
     /// was.
     ///
     /// - Returns: the last entry in the database.

@@ -5,7 +5,7 @@ package import EtcdMembership
 import EtcdProto
 package import EtcdServer
 import EtcdStateMachine
-import Raft
+package import Raft
 import RuntimeCore
 
 /// How much data a member has, and of which history.
@@ -20,16 +20,20 @@ package struct Holdings: Sendable, Hashable, CustomStringConvertible {
     package var changedAt: Int64 = 0
     /// How far its log is known to reach; `nil` for a member of etcd.
     package var end: LogEnd?
+    /// The term of the last entry that it has had at its start; 0 if it is not known.
+    package var lastTerm = Term(0)
 
     package init() {}
 
     /// - Parameter start: where the log ended when the member started. Its commit index may be
     ///   lower.
-    package init(_ replica: Replica, start: LogEnd, changedAt: Int64) {
+    package init(_ replica: Replica, start: LogSummary, changedAt: Int64) {
         let (reader, status) = (replica.v3.reader, replica.status)
         (history, keys, revision) = (replica.v3.historyID, reader.keyCount, reader.currentRevision)
         self.changedAt = changedAt
-        end = LogEnd(term: max(start.term, status.term), index: max(start.index, status.committed))
+        lastTerm = start.lastTerm
+        end = LogEnd(
+            term: max(start.end.term, status.term), index: max(start.end.index, status.committed))
     }
 
     package var description: String {

@@ -109,8 +109,8 @@ package struct RepairFiles: Sendable {
         let log = 2 * segmentBytes
         let needs =
             directory.log.hasPrefix(directory.member)
-            ? [(directory.member, min(database, .max - log) + log)]
-            : [(directory.member, database), (directory.log, log)]
+            ? [(directory.root, min(database, .max - log) + log)]
+            : [(directory.root, database), (directory.log, log)]
         for (path, needed) in needs {
             guard let free = files.availableBytes(at: path), free < needed else { continue }
             return "the volume of \(path) has \(SizeText.text(free)) of free space, and the new "

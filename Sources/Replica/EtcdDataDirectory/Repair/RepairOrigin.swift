@@ -46,6 +46,8 @@ extension RepairOrigin {
         }
         let applied = database?.applied ?? 0
         holdings.end = LogEnd(term: log.hardState.term, index: log.entries.last?.index ?? applied)
+        holdings.lastTerm =
+            database.flatMap { $0.recordsTerm ? $0.appliedTerm : nil } ?? 0
         holdings.changedAt = Timeline(path: directory.times, in: files).lastChange?.time ?? 0
         let members = cluster.applying(log.entries, upTo: LogIndex(UInt64.max)).members
         let wasVoter =

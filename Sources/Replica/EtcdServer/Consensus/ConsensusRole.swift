@@ -84,6 +84,7 @@ package struct ConsensusRole: Role, ~Copyable {
         _ inputs: [ConsensusInput], now: ClockReading, outputs: inout [ConsensusOutput]
     ) {
         node.abstains = status.abstains || node.hasLostEntries
+        node.mayLeadAlone = status.mayLeadAlone
         for input in inputs {
             if case .propose(let proposal) = input, case .normal(let data) = proposal.payload {
                 take(proposal, data, &outputs)

@@ -41,6 +41,9 @@ struct LostEntriesTests {
         bench.status.abstains = true
         bench.receive(Message(.heartbeat, from: 3, term: 3, commit: 7))
         #expect(bench.status.committed == 4)
+        bench.receive(Message(.append, from: 3, term: 3, logTerm: 3, index: 7, commit: 20))
+        bench.receive(Message(.heartbeat, from: 3, term: 3, commit: 7))
+        #expect(bench.status.hasLostEntries)
     }
 
     // etcd lets the leader's next snapshot replace them.

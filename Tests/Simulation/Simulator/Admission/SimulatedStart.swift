@@ -128,6 +128,7 @@ extension SimulatedCluster {
         for (level, text) in member.start?.log.lines.takeAll() ?? [] {
             trace.add(time.now, member.number, String(text.prefix(300)))
             member.logged.insert(text)
+            if text.hasPrefix("the others need this member") { custody?.noteVoting(member) }
             for (message, occurrence) in Self.occurrences where text.hasPrefix(message) {
                 occurrences[occurrence] += 1
             }
@@ -213,6 +214,7 @@ extension SimulatedCluster {
             member.kill()
             return planRestart(of: member)
         }
+        if start.local.abstention == nil { custody?.noteVoting(member) }
         process.startRoles(diskFaults: member.diskFaults, random: member.random.split())
         (member.process, member.refusal) = (process, nil)
         trace.add(time.now, member.number, "starts as \(member.id)")

@@ -59,14 +59,11 @@ final class JoinEndpoints {
     // MARK: procedures
 
     func checkLogin(at urls: [String], _ done: @escaping SimulatedHost.Action<Admission.Event>) {
-        let size = cluster.members.first {
+        let works = cluster.members.contains {
             urls.contains($0.clientURL) && $0.isServing && link(to: $0).outbound
-        }?.process?.replica.v3.backend.sizeBytes
+        }
         host.after(latency()) { [isRefused] in
-            guard let size, !isRefused else {
-                return try done(.failed(BootstrapError(description: "no login")))
-            }
-            try done(.databaseBytes(size))
+            try done(works && !isRefused ? .done : .failed(BootstrapError(description: "no login")))
         }
     }
 
@@ -203,7 +200,12 @@ final class JoinEndpoints {
             survey.reports[member.id] = PeerTraffic(
                 member: member.id, receivedBytes: bytes.mapValues { Double($0.bytes) })
         }
+        survey.databaseBytes = endpoint?.process?.replica.v3.backend.sizeBytes ?? 0
         survey.needsAllVoters = cluster.plan.isStrict
+        survey.leaving = members.filter {
+            cluster.machine(at: $0.peerURLs)?.start?.local.report(for: .none, of: 0).isLeaving
+                == true
+        }.map(\.id)
         silence = [:]
         for id in members.map(\.id) where survey.reports[id] == nil {
             guard let leader = cluster.member(survey.leader)?.process else { break }

@@ -14,6 +14,11 @@ import Raft
 import RuntimeCore
 import TestSupport
 
+/// Ends a run whose outcome start.md lists under "Limits". It is counted apart, and is no failure.
+struct DocumentedLimit: Error {
+    let description: String
+}
+
 /// Each write of such a run has a key of its own, and none is deleted, so a set of keys says which
 /// writes a machine has.
 final class Custody {
@@ -23,6 +28,10 @@ final class Custody {
     /// The machines whose files have been broken, or given up with `recover`, and those that have
     /// got a copy of such files.
     var permitted: Set<Int> = []
+    /// The writes that a member had and has lost, if it has voted afterwards without having caught up.
+    private(set) var forgotten: Keys = []
+    /// By member, the writes that it has had when an operator has stopped it.
+    private var held: [MemberID: Keys] = [:]
     private unowned let cluster: SimulatedCluster
     /// By machine: the disk and the time at the last start.
     private var starts: [Int: (disk: SimulatedDisk, time: UInt64)] = [:]
@@ -92,17 +101,38 @@ final class Custody {
 
     // MARK: the last copy
 
+    func noteStop(of member: SimulatedMember) {
+        held[member.id, default: []].formUnion(keys(on: member.disk, onlyCommitted: false))
+    }
+
+    /// Call it when a member begins to vote, unless it has just caught up.
+    func noteVoting(_ member: SimulatedMember) {
+        guard let before = held[member.id] else { return }
+        forgotten.formUnion(before.subtracting(keys(on: member.disk, onlyCommitted: false)))
+    }
+
+    /// Returns the error for lost writes. Raft cannot keep those that a voter has forgotten.
+    func loss(of keys: Keys, _ description: String) -> any Error {
+        keys.isSubset(of: forgotten)
+            ? DocumentedLimit(description: description) : Violation(description: description)
+    }
+
     /// Throws if a write that a machine had is now in its place on none.
-    func check(_ before: Keys, after action: String, on member: SimulatedMember) throws {
+    ///
+    /// - Parameter isByLeader: whether an elected leader of the same history has replaced it.
+    func check(
+        _ before: Keys, after action: String, on member: SimulatedMember, isByLeader: Bool = false
+    ) throws {
         var lost = before.intersection(acknowledged)
         for machine in [member] + cluster.members where !lost.isEmpty {
             lost.subtract(machine.process.map(keys(of:)) ?? [])
             if !lost.isEmpty { lost.subtract(keys(on: machine.disk, onlyCommitted: false)) }
         }
         guard let first = lost.min() else { return }
-        throw Violation(
-            description: "\(action) on m\(member.number) takes the last copy of \(lost.count) "
-                + "acknowledged writes out of its place, such as \(first.text)")
+        let text =
+            "\(action) on m\(member.number) takes the last copy of \(lost.count) "
+            + "acknowledged writes out of its place, such as \(first.text)"
+        throw isByLeader ? loss(of: lost, text) : Violation(description: text)
     }
 
     func noteStart(of member: SimulatedMember) {

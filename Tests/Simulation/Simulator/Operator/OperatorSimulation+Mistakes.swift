@@ -32,6 +32,7 @@ extension OperatorSimulation {
         for member in machines {
             cluster.trace.add(cluster.time.now, member.number, "the operator: \(mistake)")
             stop(member)
+            custody.noteStop(of: member)
             let chosen =
                 mistake == .restoresOneBackup ? backup : backups.randomElement(using: &random)
             try make(mistake, on: member, backup: chosen, token: token)
@@ -155,6 +156,7 @@ extension OperatorSimulation {
                 continue
             }
             stop(member)
+            custody.noteStop(of: member)
             if let volume { member.disk.restore(from: volume) }
             if var settings, settings.newcomer.peerURLs == [member.peerURL] {
                 settings.forcesNewCluster = false

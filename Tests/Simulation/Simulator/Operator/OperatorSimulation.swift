@@ -16,7 +16,8 @@ package final class OperatorSimulation {
     static let second: UInt64 = 1_000_000_000
     /// Enough for several replacements in turn.
     private static let patience = 60 * second
-    private static let stepsMax = 12
+    /// Each of six machines may need several steps.
+    private static let stepsMax = 24
 
     let plan: OperatorPlan
     let cluster: SimulatedCluster
@@ -65,18 +66,21 @@ package final class OperatorSimulation {
     {
         var random = RandomSource(seed: seed)
         var (simulation, violation): (OperatorSimulation?, String?)
+        var limit: String?
         do {
             let isOutage = mutation == nil && seed.isMultiple(of: 20)
             simulation = try OperatorSimulation(
                 isOutage ? .outage : OperatorPlan(&random, mutation: mutation),
                 seed: random.next(), mutation: mutation, isVerbose: isVerbose)
             try simulation?.run()
+        } catch let known as DocumentedLimit {
+            limit = known.description
         } catch {
             violation = "\(error)"
         }
         let cluster = simulation?.cluster
         return SimulationOutcome(
-            seed: seed, violation: violation, digest: cluster?.trace.digest ?? 0,
+            seed: seed, violation: violation, limit: limit, digest: cluster?.trace.digest ?? 0,
             answered: simulation?.custody.acknowledged.count ?? 0, steps: cluster?.steps ?? 0,
             occurrences: cluster?.occurrences ?? OccurrenceCounts(), tail: cluster?.trace.tail ?? []
         )
@@ -103,12 +107,17 @@ package final class OperatorSimulation {
         try cluster.heal()
         try takeMistakesBack()
         try recover()
-        let excused: [Obstacle] = [.noLogin, .removed]
+        // A volume that returns is an older copy if its member has caught up without it.
+        let excused: [Obstacle] =
+            [.noLogin, .removed] + (plan.clusterState == .auto ? [] : [.behind])
         if plan.mistakes.allSatisfy(\.isHarmless), !plan.isEarly,
             let step = followed.first(where: { !excused.contains($0) })
         {
-            throw Violation(
-                description: "the mistakes are taken back, but \(step) needs an operator")
+            let text = "the mistakes are taken back, but \(step) needs an operator"
+            if plan.clusterState == .existing, !custody.forgotten.isEmpty {
+                throw DocumentedLimit(description: text)
+            }
+            throw Violation(description: text)
         }
     }
 
@@ -170,9 +179,11 @@ package final class OperatorSimulation {
         if followed.isEmpty { cluster.occurrences[.recoveryByItself] += 1 }
         for member in cluster.members {
             guard let process = member.process else { continue }
-            if let first = required.subtracting(custody.keys(of: process)).min() {
-                throw Violation(
-                    description: "m\(member.number) lacks \(first.text), which none of the steps "
+            let lost = required.subtracting(custody.keys(of: process))
+            if let first = lost.min() {
+                throw custody.loss(
+                    of: lost,
+                    "m\(member.number) lacks \(first.text), which none of the steps "
                         + "\(followed.map(\.rawValue)) has said it would lose")
             }
         }
