@@ -116,6 +116,7 @@ def test_login_without_leader(visit):
         ours, other = cluster.members
         enable_users(ours)
         page = visit(ours)
+        page.expects_failed_requests = True
         page.wait("document.querySelector('.login')")
         other.kill()
         harness.eventually(lambda: b"\netcd_server_has_leader 0" in ours.request("GET", "/metrics").body,
@@ -127,7 +128,6 @@ def test_login_without_leader(visit):
         page.wait_text("The login has failed")
         ours.kill()
         poll_until(page, "No connection")
-        page.problems.clear()
 
 
 @pytest.mark.long
@@ -136,8 +136,8 @@ def test_login_page_names_an_alarm(start, visit):
     member.gateway("maintenance/alarm", action="ACTIVATE", memberID=str(int(member.id(), 16)), alarm="NOSPACE")
     enable_users(member)
     page = visit(member)
+    page.expects_failed_requests = True
     page.wait_text("The alarm NOSPACE is active.")
-    page.problems.clear()
 
 
 def commands(name, word):

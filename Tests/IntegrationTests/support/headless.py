@@ -105,6 +105,8 @@ class Page:
     def __init__(self, browser, url, language="en", size=(1280, 800), scheme="light"):
         self.browser = browser
         self.problems, self.requests = [], []
+        # The browser reports each failed request, and a page keeps polling until it is closed.
+        self.expects_failed_requests = False
         self.context = browser.call("Target.createBrowserContext")["browserContextId"]
         target = browser.call(
             "Target.createTarget", url="about:blank", browserContextId=self.context)
@@ -138,7 +140,8 @@ class Page:
         elif kind == "Runtime.consoleAPICalled" and details["type"] in ("error", "warning", "assert"):
             self.problems.append(details["args"])
         elif kind == "Log.entryAdded" and details["entry"]["level"] in ("error", "warning"):
-            self.problems.append(details["entry"])
+            if not (self.expects_failed_requests and details["entry"]["source"] == "network"):
+                self.problems.append(details["entry"])
 
     def evaluate(self, script):
         """The value of an expression, which may be a promise."""

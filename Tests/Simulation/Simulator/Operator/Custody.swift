@@ -28,7 +28,7 @@ final class Custody {
     /// The machines whose files have been broken, or given up with `recover`, and those that have
     /// got a copy of such files.
     var permitted: Set<Int> = []
-    /// The writes that a member had and has lost, if it has voted afterwards without having caught up.
+    /// The writes that a member has lost, if it has voted afterwards without having caught up.
     private(set) var forgotten: Keys = []
     /// By member, the writes that it has had when an operator has stopped it.
     private var held: [MemberID: Keys] = [:]
