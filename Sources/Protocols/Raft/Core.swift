@@ -187,8 +187,10 @@ struct Core: ~Copyable {
         if abstains && (message.kind == .vote || message.kind == .preVote) { return }
         // A response from outside the configuration is outdated.
         if message.kind.isResponse && !tracker.contains(message.from) { return }
-        // No other member can have added one that the only voter does not know.
-        if raftState == .leader && isOnlyVoter && !tracker.contains(message.from) { return }
+        // No other member can have added one that the only voter does not know. A pre-vote changes
+        // no state, and a joining member tests its connections with one.
+        let isForeign = raftState == .leader && isOnlyVoter && !tracker.contains(message.from)
+        if isForeign && message.kind != .preVote { return }
         if isPremature(message) { return }
         if message.term == 0 {
             // These requests come from clients and are valid in any term.
