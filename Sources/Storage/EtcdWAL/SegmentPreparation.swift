@@ -35,8 +35,8 @@ struct SegmentPreparation {
             ? stepZeros : [UInt8](repeating: 0, count: max(0, end - offset))
     }
 
-    func isReady(_ segmentBytes: Int) -> Bool {
-        current.map { $0.zeroedBytes >= segmentBytes } ?? false
+    func isZeroed(to offset: Int) -> Bool {
+        current.map { $0.zeroedBytes >= offset } ?? false
     }
 
     /// Whether there is a prepared file, complete or not.

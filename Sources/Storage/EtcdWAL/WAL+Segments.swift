@@ -13,19 +13,31 @@ extension WAL {
     /// - Returns: whether there is more to do.
     package func prepareNextSegment() throws(WALError) -> Bool {
         try checkUsable()
-        if max(tail.offset, tail.zeroedBytes) < segmentBytes {
+        if max(tail.offset, tail.zeroedBytes) < zeroingGoal.tail {
             try zeroAhead()
             return true
         }
         try withFileErrors { () throws(FileError) in
             try nextSegment.advance(in: directory, segmentBytes: segmentBytes)
         }
-        return !nextSegment.isReady(segmentBytes)
+        return canPrepareNextSegment
     }
 
     /// Whether `prepareNextSegment` has work to do.
     package var canPrepareNextSegment: Bool {
-        max(tail.offset, tail.zeroedBytes) < segmentBytes || !nextSegment.isReady(segmentBytes)
+        let goal = zeroingGoal
+        return max(tail.offset, tail.zeroedBytes) < goal.tail
+            || !nextSegment.isZeroed(to: goal.next)
+    }
+
+    /// The offsets up to which the current and the next segment get zeros. Each gets one step until
+    /// appends have used half of the first, so that a start alone does not write two segments.
+    private var zeroingGoal: (tail: Int, next: Int) {
+        let step = SegmentPreparation.stepBytes
+        guard tail.segment.name.sequence == initialEnd.segment,
+            tail.offset < initialEnd.offset + step / 2
+        else { return (segmentBytes, segmentBytes) }
+        return (min(initialEnd.offset + step, segmentBytes), min(step, segmentBytes))
     }
 
     private func zeroAhead() throws(WALError) {

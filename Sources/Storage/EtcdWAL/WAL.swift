@@ -48,6 +48,8 @@ package final class WAL {
     /// Whether all written entries, terms and votes are durable, so that they may be acknowledged.
     package private(set) var isDurable = true
     var nextSegment = SegmentPreparation()
+    /// The end of the log when it was opened.
+    let initialEnd: LogPosition
     /// Why the log is unusable.
     private(set) var failure: WALError?
 
@@ -65,6 +67,7 @@ package final class WAL {
         self.hardState = hardState
         syncedEnd = LogPosition(
             segment: tail.segment.name.sequence, offset: tail.offset, checksum: checksum)
+        initialEnd = syncedEnd
     }
 
     deinit { closeFiles() }

@@ -63,6 +63,7 @@ import Testing
         let large = SegmentPreparation.stepBytes * 2
         let fixture = LogFixture(segmentBytes: large)
         let wal = try fixture.create()
+        try wal.append(entries: [entry(1, bytes: large / 4)], hardState: nil, mustSync: true)
         var steps = 0
         while fixture.prepared == nil {
             #expect(try wal.prepareNextSegment())
@@ -70,7 +71,7 @@ import Testing
         }
         #expect(steps == 3)
         let prepared = try #require(fixture.prepared)
-        try wal.append(entries: [entry(1, bytes: large)], hardState: nil, mustSync: true)
+        try wal.append(entries: [entry(2, bytes: large)], hardState: nil, mustSync: true)
         #expect(fixture.segments.count == 2)
         #expect(fixture.disk.inode(fixture.path(fixture.segments[1])) === prepared)
         #expect(prepared.current.count == large)
@@ -80,6 +81,24 @@ import Testing
         #expect(fixture.prepared != nil)
         wal.close()
         #expect(try fixture.disk.list(LogFixture.directory) == fixture.segments)
+    }
+
+    @Test func wholeSegmentsAreZeroedOnlyOnceTheLogGrows() throws {
+        let step = SegmentPreparation.stepBytes
+        let fixture = LogFixture(segmentBytes: 3 * step)
+        let wal = try fixture.create()
+        while try wal.prepareNextSegment() {}
+        #expect(wal.tail.zeroedBytes == wal.tail.offset + step)
+        #expect(wal.nextSegment.current?.zeroedBytes == step)
+        // The space is reserved all the same.
+        #expect(fixture.prepared?.current.count == 3 * step)
+        try wal.append(entries: [entry(1, bytes: 90)], hardState: nil, mustSync: true)
+        #expect(!wal.canPrepareNextSegment)
+
+        try wal.append(entries: [entry(2, bytes: step / 2)], hardState: nil, mustSync: true)
+        while wal.canPrepareNextSegment { _ = try wal.prepareNextSegment() }
+        #expect(wal.tail.zeroedBytes == 3 * step)
+        #expect(wal.nextSegment.current?.zeroedBytes == 3 * step)
     }
 
     @Test func leftOverPreparationsAreRemovedAtTheStart() throws {
