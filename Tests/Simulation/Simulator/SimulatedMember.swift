@@ -454,11 +454,13 @@ final class SimulatedMember {
     /// The time of the run from which on a role has work and can do it; `nil` if it has none.
     func readyAt(_ role: RoleName) -> UInt64? {
         guard let process else { return nil }
+        // Reading the property directly would copy the whole role, at every step of a run.
+        func wakeAt(_ role: inout some Role) -> Instant? { role.wakeAt }
         let (hasMail, wake) =
             switch role {
             case .consensus: (!process.mailboxes.consensus.isEmpty, process.roles.consensus.wakeAt)
-            case .log: (!process.mailboxes.log.isEmpty, process.roles.log.wakeAt)
-            case .apply: (!process.mailboxes.apply.isEmpty, process.roles.apply.wakeAt)
+            case .log: (!process.mailboxes.log.isEmpty, wakeAt(&process.roles.log))
+            case .apply: (!process.mailboxes.apply.isEmpty, wakeAt(&process.roles.apply))
             }
         let due = hasMail ? 0 : wake.map(clock.time(of:))
         return due.map { max($0, process.blockedUntil[role.rawValue]) }
