@@ -13,6 +13,7 @@ attempt. What this machine cannot run is left out and named; with CI=true, that 
   quick        the lint and most Swift tests; installs nothing
   threads      the Swift tests of concurrent code with the thread sanitizer; only on request"""
 
+import concurrent.futures
 import contextlib
 import os
 import shutil
@@ -53,12 +54,21 @@ class Run:
         if self.builds and machine.missing("--build"):
             self.report.fail("libraries are missing, so nothing can be built", "scripts/install.sh --build")
             return
-        if self.chosen & {"swift", "quick"}:
-            self.test_swift()
+        # A release build often has work for only one core, so tests run beside the next build. The
+        # integration tests need the whole machine.
+        with concurrent.futures.ThreadPoolExecutor(1) as background:
+            tests = []
+            if self.chosen & {"swift", "quick"} and self.build_for("the Swift tests", "debug build", "--build-tests"):
+                tests.append(background.submit(self.test_swift))
+            if "simulation" in self.chosen and self.build_for(
+                    "the simulator's runs", "simulator build", "-c", "release", "--product", "etcd-sim"):
+                tests.append(background.submit(self.simulate))
+            if self.folders:
+                self.build_program()
+            for each in tests:
+                each.result()
         if self.folders:
             self.test_program()
-        if "simulation" in self.chosen:
-            self.simulate()
         if "threads" in self.chosen:
             with self.report.stage("threads") as stage:
                 commands.step(stage, "scripts/threads.sh")
@@ -104,22 +114,23 @@ class Run:
         with self.report.stage(name) as stage:
             return commands.step(stage, *words)
 
+    def build_for(self, tests, name, *options):
+        """Like `build`, with options of `swift build`. After a failure, notes that `tests` are left out."""
+        is_built = self.build(name, "scripts/swift.sh", "build", *options)
+        if not is_built:
+            self.report.omissions.append(f"{tests}, because their build has failed")
+        return is_built
+
     def test_swift(self):
-        if not self.build("debug build", "scripts/swift.sh", "build", "--build-tests"):
-            self.report.omissions.append("the Swift tests, because their build has failed")
-            return
         with self.report.stage("Swift tests") as stage:
             swift_tests.run(stage, [] if "swift" in self.chosen else ["SimulationTests", "Fuzzers"])
             swift_tests.run_programs(stage)
 
     def simulate(self):
-        if not self.build("simulator build", "scripts/swift.sh", "build", "-c", "release", "--product", "etcd-sim"):
-            self.report.omissions.append("the simulator, because its build has failed")
-            return
         with self.report.stage("simulator") as stage:
             simulation.run(stage)
 
-    def test_program(self):
+    def build_program(self):
         if self.program:
             self.report.omissions.append(f"the release build, because ETCD_SWIFT_BINARY names {self.program}")
             self.program, is_built = os.path.abspath(self.program), True
@@ -134,7 +145,8 @@ class Run:
                 "release build", "scripts/swift.sh", "build", "-c", "release", "--product", "etcd-swift")
         if not is_built:
             self.omit_integration("the build of the program has failed")
-            return
+
+    def test_program(self):
         environment = {"ETCD_SWIFT_BINARY": self.program} if self.program else {}
         with self.report.stage("integration tests") as stage:
             markers = "not alone" if self.has_long_tests else "not long and not alone"

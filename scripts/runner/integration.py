@@ -9,7 +9,7 @@ import commands
 FOLDER = "Tests/IntegrationTests"
 PYTEST = ".build/venv/bin/pytest"
 # Most tests wait much of their time, for elections, timeouts and ends of leases.
-SIDE_BY_SIDE = ["-n", str(min(5 * commands.CORES, 16)), "--dist", "loadgroup", "--no-loadscope-reorder",
+SIDE_BY_SIDE = ["-n", str(min(4 * commands.CORES, 16)), "--dist", "loadgroup", "--no-loadscope-reorder",
                 # A new process would give a second attempt to the test that has killed the old one.
                 "--max-worker-restart=0"]
 # The exit code of pytest if no test has the chosen markers.

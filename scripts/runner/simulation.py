@@ -8,7 +8,7 @@ import commands
 PROGRAM = ".build/release/etcd-sim"
 RUNS = ["--mutations --seeds 150", "--found-bugs --seeds 40", "--seeds 300", "--damage --seeds 200",
         "--operator --seeds 200"]
-# A run takes a minute at most, unless a seed hangs.
+# A run takes a minute, and several beside a build on a slow machine, unless a seed hangs.
 RUN_SECONDS = 900
 
 

@@ -18,7 +18,7 @@ import rawhttp
 import tls_certs
 import tls_member
 import v3_reference
-from fault_tools import OF_LOAD, strace
+from fault_tools import CHEAP_PASSWORDS, OF_LOAD, strace
 from v3_client import Client, done
 
 pytestmark = pytest.mark.skipif(harness.TESTING_REFERENCE, reason="etcd has no such command")
@@ -118,7 +118,7 @@ def test_users(cluster):
 
 def test_without_a_login_or_a_leader():
     """The lost member's volume is missing, so it waits; as does one that is to join."""
-    with harness.Cluster(3) as cluster:
+    with harness.Cluster(3, flags=CHEAP_PASSWORDS) as cluster:
         survivor, lost, dead = cluster.members
         with Client(survivor.client) as client:
             done(client.call("UserAdd", name="root", password="secret"))

@@ -389,9 +389,11 @@ def test_several_names_of_an_address(world, closing, tmp_path):
                      ca=world.ca.cert, pair=pair) for last in (1, 3, 4)] == [200, 200, None]
 
 
-def test_generated_certificates(closing):
+# The Go of our etcd 3.5 needs so long for P-521 that its handshakes can time out on a busy machine.
+@pytest.mark.parametrize("etcd", ["3.4", pytest.param("3.5", marks=pytest.mark.alone)])
+def test_generated_certificates(closing, etcd):
     """--auto-tls and --peer-auto-tls: made once, shared by nobody, trusted by members."""
-    programs = [PROGRAMS.get(name, harness.OURS) for name in ("ours", "ours", "3.5")]
+    programs = [PROGRAMS.get(name, harness.OURS) for name in ("ours", "ours", etcd)]
     cluster = harness.Cluster(0)
     closing(cluster)
     cluster.members = [
