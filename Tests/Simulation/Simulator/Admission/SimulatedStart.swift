@@ -81,7 +81,10 @@ extension SimulatedCluster {
 
     func acceptClients(on member: SimulatedMember) {
         guard let local = member.start?.local else { return }
-        if local.hasFormerRole { return local.noteServing() }
+        if local.hasFormerRole {
+            custody?.noteServing(member)
+            return local.noteServing()
+        }
         host(member).after(Self.pollNanoseconds) { [unowned self] in acceptClients(on: member) }
     }
 
@@ -128,7 +131,7 @@ extension SimulatedCluster {
         for (level, text) in member.start?.log.lines.takeAll() ?? [] {
             trace.add(time.now, member.number, String(text.prefix(300)))
             member.logged.insert(text)
-            if text.hasPrefix("the others need this member") { custody?.noteVoting(member) }
+            if text.hasPrefix("the others need this member") { custody?.noteNeeded(member) }
             for (message, occurrence) in Self.occurrences where text.hasPrefix(message) {
                 occurrences[occurrence] += 1
             }
@@ -214,7 +217,7 @@ extension SimulatedCluster {
             member.kill()
             return planRestart(of: member)
         }
-        if start.local.abstention == nil { custody?.noteVoting(member) }
+        try custody?.checkVoting(of: member, start.local)
         process.startRoles(diskFaults: member.diskFaults, random: member.random.split())
         (member.process, member.refusal) = (process, nil)
         trace.add(time.now, member.number, "starts as \(member.id)")

@@ -28,10 +28,13 @@ final class Custody {
     /// The machines whose files have been broken, or given up with `recover`, and those that have
     /// got a copy of such files.
     var permitted: Set<Int> = []
-    /// The writes that a member has lost, if it has voted afterwards without having caught up.
+    /// The writes that a member has lost, if it has voted afterwards without having caught up, and
+    /// start.md lists that as a limit.
     private(set) var forgotten: Keys = []
     /// By member, the writes that it has had when an operator has stopped it.
     private var held: [MemberID: Keys] = [:]
+    /// The machines that know that they have lost entries, and have not caught up.
+    private var behind: Set<Int> = []
     private unowned let cluster: SimulatedCluster
     /// By machine: the disk and the time at the last start.
     private var starts: [Int: (disk: SimulatedDisk, time: UInt64)] = [:]
@@ -101,14 +104,36 @@ final class Custody {
 
     // MARK: the last copy
 
+    /// Call it before an operator changes the files of a machine.
     func noteStop(of member: SimulatedMember) {
         held[member.id, default: []].formUnion(keys(on: member.disk, onlyCommitted: false))
+        behind.remove(member.number)
     }
 
-    /// Call it when a member begins to vote, unless it has just caught up.
-    func noteVoting(_ member: SimulatedMember) {
-        guard let before = held[member.id] else { return }
-        forgotten.formUnion(before.subtracting(keys(on: member.disk, onlyCommitted: false)))
+    /// Call it when the roles start. An older copy that no peer has noticed votes at once, but a
+    /// member that has once known better must not.
+    func checkVoting(of member: SimulatedMember, _ local: LocalMember) throws {
+        if let abstention = local.abstention {
+            if abstention == .lostEntries { behind.insert(member.number) }
+            return
+        }
+        if behind.contains(member.number) {
+            throw Violation(description: "m\(member.number) votes after a restart, but is behind")
+        }
+        forgotten.formUnion(lostKeys(of: member))
+    }
+
+    /// Call it when a member that is behind votes because the quorum needs it. That may lose only
+    /// writes which no voter has.
+    func noteNeeded(_ member: SimulatedMember) {
+        let voters = cluster.members.filter { $0.process?.replica.members.isLocalLearner == false }
+        forgotten.formUnion(lostKeys(of: member).subtracting(keys(of: voters)))
+    }
+
+    func noteServing(_ member: SimulatedMember) { behind.remove(member.number) }
+
+    private func lostKeys(of member: SimulatedMember) -> Keys {
+        held[member.id]?.subtracting(keys(on: member.disk, onlyCommitted: false)) ?? []
     }
 
     /// Returns the error for lost writes. Raft cannot keep those that a voter has forgotten.
@@ -181,6 +206,8 @@ final class Custody {
 
     func noteOpened(_ mode: BootstrapMode, by member: SimulatedMember) {
         if mode == .restart(forcesNewCluster: true) { forced.insert(member.number) }
+        // These files are of another member, or of a cluster of their own.
+        if mode != .restart(forcesNewCluster: false) { behind.remove(member.number) }
     }
 
     /// Checks the files that a process is about to open or create.
@@ -204,6 +231,15 @@ final class Custody {
     }
 
     // MARK: one history
+
+    /// Whether two members that run have begun together, and have parted since. That takes a leader
+    /// which lacks committed entries.
+    var hasForked: Bool {
+        let histories = cluster.members.compactMap(\.process?.replica.v3.historyID)
+        return histories.contains { one in
+            histories.contains { $0.value == one.value && $0.differs(from: one) }
+        }
+    }
 
     /// Throws if a member serves other keys than its leader had at the same revision. One
     /// that has noticed it is about to stop serving.

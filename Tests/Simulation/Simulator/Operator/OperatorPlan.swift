@@ -39,6 +39,8 @@ struct OperatorPlan: Sendable {
     var mistakes: [Mistake] = []
     /// Whether each mistake happens on all machines at once, and is taken back slowly.
     var isOutage = false
+    /// Whether members keep so few entries that one which was down needs a snapshot.
+    var needsSnapshots = false
 
     /// All machines boot without their volumes, and serve as an empty cluster with the same ids.
     /// Few drawn plans get that far.
@@ -74,6 +76,7 @@ struct OperatorPlan: Sendable {
         plan.latencyMicrosecondsMax = min(plan.latencyMicrosecondsMax, 20_000)
         plan.diskMicrosecondsMax = min(plan.diskMicrosecondsMax, 20_000)
         plan.interruptions.diskErrors = false
+        if needsSnapshots { (plan.snapshotCount, plan.catchUpEntries) = (10, 0) }
         if !hasFaults { (plan.lossOneIn, plan.interruptions) = (0, InterruptionPlan()) }
         return plan
     }

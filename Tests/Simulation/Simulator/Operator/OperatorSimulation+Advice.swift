@@ -23,21 +23,24 @@ extension OperatorSimulation {
         cluster.trace.add(
             cluster.time.now, member.number, "the operator follows \(obstacle.rawValue): \(states)")
         followed.append(obstacle)
+        // As `diagnose` shows it. The log repeats a reason only each minute.
+        let present = member.start?.local.wait?.reason ?? ""
+        let reason = present.isEmpty ? member.lastReason : present
         switch obstacle {
         case .noLogin:
             for machine in cluster.members { machine.hasLogin = true }
-        case .wrongSettings where member.lastReason.contains("--max-learners"):
+        case .wrongSettings where reason.contains("--max-learners"):
             for machine in cluster.members {
                 stop(machine)
                 machine.settings.newcomer.maxLearners = cluster.members.count
             }
             try start(cluster.members)
-        case .wrongSettings where member.lastReason.contains("add the members of that cluster"):
+        case .wrongSettings where reason.contains("add the members of that cluster"):
             try restartWithAuto([member], listsLearner: true)
-        case .wrongSettings where member.lastReason.contains("cannot connect to the peer URLs"):
+        case .wrongSettings where reason.contains("cannot connect to the peer URLs"):
             for moved in cluster.members where try updateAddress(of: moved) { return }
             try restartWithAuto([member])
-        case .wrongSettings where member.lastReason.contains("has another --name"):
+        case .wrongSettings where reason.contains("has another --name"):
             try restartWithAuto(cluster.members.filter { !$0.hasLog })
         case .wrongSettings, .emptied: try restartWithAuto([member])
         case .moved where formerName(of: member).hasPrefix("m\(member.number)"):
@@ -52,6 +55,7 @@ extension OperatorSimulation {
             try restartWithAuto([member])
         case .removed: try takeDataOfPeers(on: [member])
         case .otherData:
+            hasForked = hasForked || custody.hasForked
             let serves = leader(of: cluster.members.filter { $0 !== member }) != nil
             if serves, random.oneIn(2) || member === learner {
                 return try takeDataOfPeers(on: [member])
@@ -128,6 +132,11 @@ extension OperatorSimulation {
                 member.disk.restore(from: SimulatedDisk())
                 try restartWithAuto([member])
             }
+            if copies.contains(member.number),
+                files.record.rejoin?.isLearner == (member !== learner)
+            {
+                throw DocumentedLimit(description: "m\(member.number) takes the role of a copy")
+            }
         }
         try start(machines)
     }
@@ -158,6 +167,7 @@ extension OperatorSimulation {
     /// database or backup.
     private func continueCluster(from chosen: SimulatedMember?) throws {
         cluster.members.forEach(stop)
+        cluster.members.forEach(custody.noteStop)
         let candidates = cluster.members.compactMap { member in
             logEnd(of: member).map { (member, $0) }
         }

@@ -62,6 +62,7 @@ extension OperatorSimulation {
             guard let source = others.randomElement(using: &random) else { return }
             disk.restore(from: source.disk)
             if custody.permitted.contains(source.number) { custody.permitted.insert(number) }
+            copies.insert(number)
             count(.copiedDirectory)
         case .putsOlderCopyBack:
             guard let older = olderCopies[number] else { return }

@@ -27,6 +27,10 @@ package final class OperatorSimulation {
     var backups: [[UInt8]] = []
     /// By machine, a copy of its directory from an earlier time.
     var olderCopies: [Int: SimulatedDisk] = [:]
+    /// The machines that have got the directory of another one.
+    var copies: Set<Int> = []
+    /// Whether the operator has had to choose between two continuations of one history.
+    var hasForked = false
     /// By machine, the volume that it has booted without.
     var volumes: [Int: SimulatedDisk] = [:]
     /// By machine, the settings from before a mistake.
@@ -108,15 +112,16 @@ package final class OperatorSimulation {
         try takeMistakesBack()
         try recover()
         // A volume that returns is an older copy if its member has caught up without it.
-        let excused: [Obstacle] =
-            [.noLogin, .removed] + (plan.clusterState == .auto ? [] : [.behind])
+        var excused: [Obstacle] = [.noLogin, .removed]
+        if plan.clusterState != .auto { excused.append(.behind) }
+        if plan.clusterState == .existing, cluster.occurrences[.catchUp] > 0 {
+            excused.append(.lostQuorum)
+        }
         if plan.mistakes.allSatisfy(\.isHarmless), !plan.isEarly,
             let step = followed.first(where: { !excused.contains($0) })
         {
             let text = "the mistakes are taken back, but \(step) needs an operator"
-            if plan.clusterState == .existing, !custody.forgotten.isEmpty {
-                throw DocumentedLimit(description: text)
-            }
+            if hasForked, !custody.forgotten.isEmpty { throw DocumentedLimit(description: text) }
             throw Violation(description: text)
         }
     }
