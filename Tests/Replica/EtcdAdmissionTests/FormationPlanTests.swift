@@ -91,6 +91,14 @@ struct FormationPlanTests {
         #expect(step([url(1): foreign, url(2): running()]).hasPrefix("join"))
     }
 
+    @Test("an initial member is replaced if any peer still knows its name", arguments: [1, 2])
+    func nameless(peer: Int) {
+        var states = [url(1): running(), url(2): running()]
+        for url in states.keys { states[url]?.members[0].clientURLs = [] }
+        states[url(peer)]?.members[0].name = ""
+        #expect(step(states).contains("replaces: \"\(expected[0].name)\""))
+    }
+
     @Test("an id that has run is not used again, even if its file has come back")
     func rolledBackFounder() {
         #expect(step([url(1): running()], origin: .empty(expected[0].id)).hasPrefix("join"))

@@ -83,9 +83,12 @@ package struct FormationPlan: Sendable {
                 "the peers are in different clusters: \(list.joined(separator: ", ")). Stop those "
                     + "of the wrong one, and move their data aside")
         }
-        let newest = found.max {
-            ($0.removed.count, $0.cluster.members.count)
-                < ($1.removed.count, $1.cluster.members.count)
+        // A snapshot lacks the name of an initial member that has never served, so a peer that has
+        // started from one may take it for a member that was just added.
+        let newest = found.max { one, other in
+            let (first, second) = (one.cluster.members, other.cluster.members)
+            return (one.removed.count, first.count, first.count(where: \.isStarted))
+                < (other.removed.count, second.count, second.count(where: \.isStarted))
         }
         if let newest { return join(newest.cluster, via: found.map(\.url)) }
         guard let offer else {
