@@ -37,6 +37,20 @@ tests:
     alert_rule_test:
       - {eval_time: 20m, alertname: EtcdMajorityAtRisk}
 
+  - name: a member is behind, and waits for an election
+    interval: 1m
+    input_series:
+      - {series: 'etcd_swift_waiting{job="etcd", instance="c", situation="behind"}', values: "1x10"}
+    alert_rule_test:
+      - {eval_time: 2m, alertname: EtcdMemberWaiting}
+      - eval_time: 5m
+        alertname: EtcdMemberWaiting
+        exp_alerts:
+          - exp_labels: {severity: warning, job: etcd, instance: c, situation: behind}
+            exp_annotations:
+              summary: "etcd member c runs, but serves no clients: behind"
+              action: Its log and etcd-swift diagnose name the next step.
+
   - name: no leader
     interval: 1m
     input_series:

@@ -11,6 +11,14 @@ groups:
           summary: "etcd member {{ $labels.instance }} cannot be scraped"
           action: "Check the service and its log on that host."
 
+      - alert: EtcdMemberWaiting
+        expr: etcd_swift_waiting{job=~".*etcd.*"} > 0
+        for: 3m
+        labels: {severity: warning}
+        annotations:
+          summary: "etcd member {{ $labels.instance }} runs, but serves no clients: {{ $labels.situation }}"
+          action: "Its log and etcd-swift diagnose name the next step."
+
       - alert: EtcdMajorityAtRisk
         expr: count by (job) (up{job=~".*etcd.*"} == 0) >= floor((count by (job) (up{job=~".*etcd.*"}) - 1) / 2) > 0
         for: 3m

@@ -41,8 +41,9 @@ package struct AdmissionSettings: Sendable {
     /// Whether `--join` is set.
     var joins: Bool { !newcomer.endpoints.isEmpty }
     /// Whether the operator permits the member to act without a checksum error of its own: to
-    /// replace intact files, and to ask for another leader.
-    var mayHealItself: Bool { repairs && (clusterState == .auto || !newcomer.replaces.isEmpty) }
+    /// replace intact files, and to ask for another leader. `--replace` does not: it concerns only
+    /// a member without data, and may stay in the settings for years.
+    var mayHealItself: Bool { repairs && clusterState == .auto }
 }
 
 extension Cluster {

@@ -207,11 +207,7 @@ package final class LocalMember: Sendable {
 
     /// Records the notice if it is about other data. The log has it in any case.
     func recordConflict(_ notice: Notice) {
-        guard notice.obstacle == .otherData else { return }
-        let isWithLeader =
-            opened?.replica.status.conflictsWithLeader == true
-            || record.conflict?.isWithLeader == true
-        try? update { $0.conflict = Conflict(notice.reason, isWithLeader: isWithLeader) }
+        if notice.obstacle == .otherData { try? update { $0.conflict = notice.reason } }
     }
 
     /// Why no files may be replaced, whatever the peers say.
@@ -318,6 +314,12 @@ package final class LocalMember: Sendable {
         text.gauge(
             "etcd_swift_repair_last_timestamp_seconds",
             "When the last repair began; 0 if there was none.", Double(record.times.last ?? 0))
+        if let situation = wait?.obstacle {
+            text.family(
+                "etcd_swift_waiting",
+                "1 while this member serves no clients and waits, with its situation in the manual.",
+                type: "gauge", [("situation=\"\(situation.rawValue)\"", 1)])
+        }
         if let replica = opened?.replica {
             let differing = replica.status.differingMembers
             text.family(

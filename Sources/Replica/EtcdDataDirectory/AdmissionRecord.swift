@@ -49,7 +49,9 @@ package struct AdmissionRecord: Sendable, Equatable {
     /// the own one beside a log that has lost its end.
     package var fetchedIndex: LogIndex?
     package var abstention: Abstention?
-    package var conflict: Conflict?
+    /// What the member and its peers have held when they did not fit together, for `diagnose`. Until
+    /// the member serves again, each start compares them anew before it takes a snapshot.
+    package var conflict: String?
     /// Whether a run has ended with the removal of the member, which has not served since.
     package var wasRemoved = false
 
@@ -77,20 +79,6 @@ package struct AdmissionRecord: Sendable, Equatable {
     /// Whether the finding only shows that a rebuilt database has not reached the last snapshot.
     package func isInterruptedRebuild(_ damage: StorageDamage) -> Bool {
         phase == .rebuilding && damage.part == .database && damage.evidence == .mismatch
-    }
-}
-
-/// That a member and its peers have not fitted together. It is recorded until the member serves
-/// again, and makes the next start compare them before anything can be overwritten.
-package struct Conflict: Sendable, Hashable {
-    /// What each side has held, for `diagnose`.
-    package let description: String
-    /// Whether a leader has lacked committed entries, which its snapshot would not show again.
-    package let isWithLeader: Bool
-
-    package init(_ description: String, isWithLeader: Bool) {
-        self.description = description
-        self.isWithLeader = isWithLeader
     }
 }
 
@@ -197,8 +185,7 @@ extension AdmissionRecord {
         lines.add("repairs", count)
         for time in times { lines.add("repair-time", time) }
         lines.add("fetched", fetchedIndex?.rawValue)
-        lines.add("conflict", conflict?.description)
-        lines.add("conflict-with-leader", conflict?.isWithLeader)
+        lines.add("conflict", conflict)
         lines.add("abstains", abstention?.rawValue)
         lines.add("was-removed", wasRemoved)
         return lines
@@ -230,9 +217,7 @@ extension AdmissionRecord {
         count = lines["repairs"] ?? 0
         times = lines.all("repair-time").compactMap { Int($0) }
         fetchedIndex = (lines["fetched"] as UInt64?).map { LogIndex($0) }
-        conflict = lines["conflict"].map {
-            Conflict($0, isWithLeader: lines["conflict-with-leader"] ?? false)
-        }
+        conflict = lines["conflict"]
         abstention = Abstention(rawValue: lines["abstains"] ?? "")
         wasRemoved = lines["was-removed"] ?? false
     }

@@ -52,7 +52,7 @@ enum DirectoryMeasurement {
             found.logDirectory = directory.log
         }
         // Such a member usually runs, and locks its files, but serves no client.
-        found.conflict = RepairFiles(directory, in: PosixFileSystem()).record.conflict?.description
+        found.conflict = RepairFiles(directory, in: PosixFileSystem()).record.conflict
         if found.conflict != nil { return found }
         let inspection = try DataDirectoryInspection(directory)
         found.remedy = inspection.remedy?.description

@@ -25,7 +25,7 @@ struct AdmissionRecordTests {
         record.damage = StorageDamage(.database, "a page")
         (record.phase, record.count, record.times) = (.installing, 2, [5, 6])
         record.fetchedIndex = 9
-        record.conflict = Conflict("ä text", isWithLeader: true)
+        record.conflict = "ä text"
         record.abstention = .tornTail
         try record.write(to: directory, in: disk)
     }

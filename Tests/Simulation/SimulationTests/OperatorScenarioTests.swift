@@ -2,9 +2,12 @@
 
 import EtcdAdmission
 import EtcdDataDirectory
+import EtcdMVCC
 import EtcdMembership
+import EtcdProto
 import EtcdRequests
 import EtcdServer
+import EtcdStateMachine
 import EtcdWAL
 import Raft
 import RuntimeCore
@@ -39,6 +42,25 @@ extension OperatorSimulation {
 
     fileprivate func expect(_ obstacle: Obstacle, of number: Int) throws {
         try #require(try wait { self[number].obstacle == obstacle }, "\(states)")
+    }
+
+    /// Starts the machines on the volumes that they have booted without.
+    fileprivate func mountVolumes(of numbers: [Int]) throws {
+        for number in numbers {
+            stop(self[number])
+            self[number].disk.restore(from: try #require(volumes[number]))
+        }
+        try start(numbers.map { self[$0] })
+    }
+
+    fileprivate func compact() throws {
+        let process = try #require(leader(of: cluster.members)?.process)
+        let revision = process.replica.v3.reader.currentRevision
+        _ = process.handler.kv.compact(
+            CompactionRequest(revision: revision), context: CallContext(),
+            address: ReplyAddress(port: SimulatedReplyPort(number: 802), token: 0))
+        try pass(1_000)
+        try #require(process.replica.v3.reader.compactRevision == revision)
     }
 
     /// Checks that the cluster becomes whole without a step, a new id or a moved file.
@@ -105,6 +127,73 @@ struct OperatorScenarioTests {
         let run = try formed(.auto)
         try run.make(.putsOlderCopyBack, on: [0])
         try run.expectRecovery()
+    }
+
+    @Test("with auto, it asks for another successor if the first one cannot take over")
+    func transferToAnother() throws {
+        let run = try formed(.auto, voters: 5)
+        let ids = try #require(run[4].process).replica.members.list.map(\.id)
+        let first = try #require(ids.first { $0 != run[0].id && $0 != run[4].id })
+        run.cluster.network.cutBoth(try #require(run.cluster.member(first)), run[4])
+        try run.make(.putsOlderCopyBack, on: [0])
+        #expect(try run.wait { run[0].isServing }, "\(run.states)")
+    }
+
+    @Test("otherwise it waits and shows that in a metric, also if --replace is still set")
+    func noTransfer() throws {
+        let run = try formed()
+        run[0].settings.newcomer.replaces = run[0].name
+        try run.make(.putsOlderCopyBack, on: [0])
+        try run.expect(.behind, of: 0)
+        try run.pass(3_000)
+        var metrics = MetricsText()
+        run[0].start?.local.write(into: &metrics)
+        let text = String(decoding: metrics.bytes, as: UTF8.self)
+        #expect(text.contains("etcd_swift_waiting{situation=\"behind\"} 1"), "\(run.states)")
+    }
+
+    /// Returns one member of ours and two of etcd, which have all booted without their volumes. No
+    /// history tells their empty cluster from the real one.
+    private func formedAgainBesideEtcd() throws -> OperatorSimulation {
+        var plan = OperatorPlan()
+        plan.hasEtcd = true
+        plan.needsSnapshots = true
+        let run = try OperatorSimulation(plan, seed: 1)
+        try run.form()
+        try run.pass(5_000)
+        try run.make(.bootsWithoutVolume, on: [0, 1, 2], inTurn: false)
+        try #require(try run.wait { run.cluster.members.allSatisfy(\.isServing) })
+        for number in [1, 2, 1] { try run.moveLeader(to: number) }
+        return run
+    }
+
+    @Test("with auto, a member with keys that the others never had asks for no election")
+    func onlyCopy() throws {
+        let run = try formedAgainBesideEtcd()
+        try run.pass(10_000)
+        run[0].settings.clusterState = .auto
+        try run.mountVolumes(of: [0])
+        try run.pass(5_000)
+        #expect(run[0].obstacle == .behind, "\(run.states)")
+        #expect(run[0].lastReason.contains("never had the keys of this member"))
+    }
+
+    @Test("each start looks for an earlier conflict again", arguments: [false, true])
+    func earlierConflict(areVolumesBack: Bool) throws {
+        let run = try formedAgainBesideEtcd()
+        try run.mountVolumes(of: [0])
+        try run.expect(.otherData, of: 0)
+        run.cluster.members.forEach(run.stop)
+        try areVolumesBack ? run.mountVolumes(of: [1, 2]) : run.start([run[1], run[2]])
+        try run.pass(12_000)
+        // After a compaction, no hash shows that the others have had its keys.
+        if areVolumesBack { try run.compact() }
+        try run.start([run[0]])
+        if areVolumesBack { return try run.expectRecovery() }
+        try run.expect(.otherData, of: 0)
+        try run.compact()
+        try run.pass(5_000)
+        #expect(run[0].obstacle == .otherData, "\(run.states)")
     }
 
     @Test("one of two voters catches up", arguments: [Mistake.putsOlderCopyBack, .empties])

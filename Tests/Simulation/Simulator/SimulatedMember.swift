@@ -305,7 +305,7 @@ final class SimulatedMember {
         }
         var configuration = ReplicaConfiguration(
             name: name, clientURLs: [clientURL])
-        configuration.refusesSnapshots = start?.local.record.conflict?.isWithLeader == true
+        configuration.refusesSnapshots = start?.local.record.conflict != nil
         configuration.maxLearners = settings.newcomer.maxLearners
         configuration.snapshotCount = plan.snapshotCount
         configuration.snapshotCatchUpEntries = plan.catchUpEntries

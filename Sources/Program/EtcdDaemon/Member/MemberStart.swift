@@ -152,7 +152,7 @@ struct MemberStart: AdmissionHost {
     private func assemble(_ member: OpenedFiles) throws -> MemberComponents {
         let (mailboxes, threads, v2State) = (RoleMailboxes(), MemberThreads(), member.v2State)
         var configuration = ReplicaConfiguration(config, release: member.release)
-        configuration.refusesSnapshots = admission.local.record.conflict?.isWithLeader == true
+        configuration.refusesSnapshots = admission.local.record.conflict != nil
         let replica = Replica(
             configuration: configuration,
             localID: member.localID, clusterID: member.clusterID,

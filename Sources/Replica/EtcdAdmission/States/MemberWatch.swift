@@ -16,6 +16,15 @@ import Synchronization
 /// another history (History.md). The transport keeps histories apart, and connects again when a
 /// peer returns with other files.
 struct MemberWatch: AdmissionState {
+    /// How the keys of this member compare with those that its peers have had at its revision.
+    private enum Comparison {
+        case equal
+        /// The peers have had other keys, or have not reached that revision.
+        case different
+        /// This member has no keys, or the peers have compacted at another revision.
+        case impossible
+    }
+
     private static let pollMilliseconds: UInt64 = 100
     private static let surveyMilliseconds: UInt64 = 1_000
     /// Connections may be older than the knowledge of a history, so the peers are asked now and
@@ -38,10 +47,17 @@ struct MemberWatch: AdmissionState {
     /// The callers that were no members at the last survey.
     private var strangers: Set<String> = []
     private var lastTransfer: Instant?
+    private var transfers = 0
     /// Whether the log ends before the database, and the quorum that was to refill it is gone.
     private var needsRepair = false
-    /// When a conflict with the leader was noticed, and the hash of the keys then.
-    private var conflict: (since: Instant, hash: HashKVResponse?)?
+    /// When a conflict with the leader was noticed.
+    private var conflictSince: Instant?
+    /// The hash of this member's keys, while it takes nothing from its leader.
+    private var ownHash: (revision: Int64, hash: HashKVResponse?)?
+    /// The result for `ownHash`, while the member waits for the next term.
+    private var comparison: Comparison?
+    /// Whether this process has found other keys during a conflict. A later compaction may hide that.
+    private var hasFoundDifference = false
 
     init(_ opened: OpenedMember, _ local: LocalMember) {
         (self.opened, isReturning) = (opened, local.record.phase != .idle)
@@ -65,11 +81,9 @@ struct MemberWatch: AdmissionState {
             return .stop(.repaired)
         }
         followAbstention(local)
-        if status.conflictsWithLeader != (conflict != nil) {
-            conflict =
-                conflict == nil ? (round.now, try? opened.replica.v3.reader.hashKV(at: 0)) : nil
-            return .wait(milliseconds: 0, notice)
-        }
+        conflictSince = status.conflictsWithLeader ? conflictSince ?? round.now : nil
+        // A round may run several times, and must not read all keys each time.
+        if updateOwnHash() { return .wait(milliseconds: 0, notice) }
         if nextSurvey.map({ $0 <= round.now }) == true
             || !opened.strangers(among: round.callers).isSubset(of: strangers)
         {
@@ -161,23 +175,10 @@ struct MemberWatch: AdmissionState {
             let missing = opened.others.filter { opened.peers.activeSince($0.id) == nil }
             notice = .noMajority(missing, survey, of: opened.clusterID)
         }
-        if opened.replica.status.abstains { notice = waitBehind(peers, round) }
+        if opened.replica.status.abstains { notice = try waitBehind(peers, round) }
         let waiting = peers.filter { differs($0) || $0.obstacle == .otherData }
         warn(about: status.isServing ? waiting : [], original, round)
         return nil
-    }
-
-    /// Returns whether the right directories are back, so that a peer has had exactly the keys of
-    /// this member. It may still refuse their snapshot, or a leader that has the term of the
-    /// conflict, until it restarts.
-    private func hasConflictEnded(_ round: Round) throws -> Bool {
-        let replica = opened.replica
-        guard let (since, hash) = conflict,
-            let connected = opened.peers.activeSince(replica.status.leader),
-            connected > since || replica.configuration.refusesSnapshots
-        else { return false }
-        let peers = try round.survey(around: opened).reports.filter(\.isRunning)
-        return try round.hasOwnKeys(opened.holdings, hash: hash, against: peers) == false
     }
 
     /// - Parameter waiting: the peers that take no part while this member serves.
@@ -203,6 +204,50 @@ struct MemberWatch: AdmissionState {
             metadata: ["reason": "this member has \(opened.holdings); \(theirs)"])
     }
 
+    // MARK: Keys
+
+    /// Hashes the keys if a comparison will need that, and returns whether it has done so.
+    private mutating func updateOwnHash() -> Bool {
+        let (status, reader) = (opened.replica.status, opened.replica.v3.reader)
+        guard status.conflictsWithLeader || status.hasLostEntries else {
+            ownHash = nil
+            comparison = nil
+            return false
+        }
+        let revision = reader.currentRevision
+        if status.applied < status.committed || ownHash?.revision == revision { return false }
+        ownHash = (revision, try? reader.hashKV(at: 0))
+        return true
+    }
+
+    /// Returns `nil` while a hash is missing.
+    private func compareKeys(with responses: [PeerReport], _ round: Round) throws -> Comparison? {
+        let (own, peers) = (opened.holdings, responses.filter(\.isRunning))
+        guard let (revision, hash) = ownHash, revision == own.revision else { return nil }
+        if own.keys == 0 { return .impossible }
+        if let differ = try round.hasOwnKeys(own, hash: hash, against: peers) {
+            return differ ? .different : .equal
+        }
+        let latest = try round.hashes(of: peers, at: 0).values
+        if latest.isEmpty { return nil }
+        if latest.allSatisfy({ $0.header?.revision ?? 0 < revision }) { return .different }
+        return latest.contains { $0.compactRevision == hash?.compactRevision } ? nil : .impossible
+    }
+
+    /// Returns whether the member should restart, because nothing speaks against its leader any
+    /// more. Until then it refuses snapshots, and any leader that has the term of the conflict.
+    private mutating func hasConflictEnded(_ round: Round) throws -> Bool {
+        let isRecorded = opened.replica.configuration.refusesSnapshots
+        guard let since = conflictSince,
+            let connected = opened.peers.activeSince(opened.replica.status.leader),
+            connected > since || isRecorded
+        else { return false }
+        let result = try compareKeys(with: try round.survey(around: opened).reports, round)
+        if result == .different { hasFoundDifference = true }
+        // The conflict of an earlier process counts only if this one has found it again.
+        return result == .equal || result == .impossible && isRecorded && !hasFoundDifference
+    }
+
     // MARK: A member that is behind
 
     /// Records that a leader has shown this member to be behind, or that it has caught up.
@@ -221,14 +266,14 @@ struct MemberWatch: AdmissionState {
     }
 
     /// Returns what keeps a member that abstains from catching up, or lets it vote.
-    private mutating func waitBehind(_ responses: [PeerReport], _ round: Round) -> Notice? {
+    private mutating func waitBehind(_ responses: [PeerReport], _ round: Round) throws -> Notice? {
         let (local, status) = (round.local, opened.replica.status)
         let peers = responses.filter(opened.sharesHistory)
         let electorate = Electorate(
             localID: opened.id, own: opened.holdings,
             members: peers.first(where: \.isRunning)?.members ?? opened.cluster.members,
             peers: peers)
-        if status.hasLostEntries { return waitForNextTerm(electorate, round) }
+        if status.hasLostEntries { return try waitForNextTerm(electorate, round) }
         guard status.leader == .none, var reason = local.abstention else { return nil }
         let seconds = leaderlessSince.map(round.seconds) ?? 0
         let end = LogEnd(term: opened.summary.end.term, index: electorate.own.end?.index ?? 0)
@@ -256,27 +301,42 @@ struct MemberWatch: AdmissionState {
     }
 
     /// A leader never sends entries twice that were acknowledged to it. Any later one does.
-    private mutating func waitForNextTerm(_ electorate: Electorate, _ round: Round) -> Notice {
-        let leaderID = opened.replica.status.leader
+    private mutating func waitForNextTerm(_ electorate: Electorate, _ round: Round) throws -> Notice
+    {
+        let (leaderID, root) = (opened.replica.status.leader, round.settings.directory.root)
         let leader = electorate.members.first { $0.id == leaderID }
+        // Peers that merely lag may have reached the revision by now.
+        if comparison == nil || comparison == .different {
+            comparison = try compareKeys(with: electorate.peers, round) ?? comparison
+        }
+        let candidates = electorate.voting.filter { $0.id != leaderID }
         var step = "restart the leader"
-        if let successor = electorate.voting.first(where: { $0.id != leaderID }) {
+        if !candidates.isEmpty {
+            // One of them may be unable to win, for example with a full disk.
+            let successor = candidates[transfers % candidates.count]
             let endpoint = leader?.clientURLs.first ?? "LEADER"
             step += ", or run: etcdctl --endpoints=\(endpoint) move-leader \(successor.id)"
             if round.settings.mayHealItself, electorate.voting.count >= electorate.members.quorum,
+                ownHash != nil, comparison != .different,
                 lastTransfer.map(round.seconds) ?? .max >= Self.electionSeconds
             {
                 lastTransfer = round.now
+                transfers += 1
                 opened.handler.proposer.transferLeadership(to: successor.id)
                 round.local.logger.info(
                     "asking for a leadership transfer, to catch up",
                     metadata: ["transferee-member-id": "\(successor.id)"])
             }
         }
+        let warning =
+            comparison == .different
+            ? "The others have never had the keys of this member, which has \(opened.holdings). "
+                + "The next election may overwrite them, so copy \(root) now. " : ""
         return Notice(
             .behind, "this member is behind, and can catch up only after an election; waiting",
-            reason: "the leader \(leader?.title ?? "\(leaderID)") counts on entries that "
-                + "\(round.settings.directory.root) no longer has. If a member runs on the wrong "
-                + "directory, put the right one back. To take the data of the leader, \(step)")
+            reason:
+                "the leader \(leader?.title ?? "\(leaderID)") counts on entries that \(root) no "
+                + "longer has. \(warning)If a member runs on the wrong directory, put the right "
+                + "one back. To take the data of the leader, \(step)")
     }
 }
