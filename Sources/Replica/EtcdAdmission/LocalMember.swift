@@ -317,7 +317,7 @@ package final class LocalMember: Sendable {
         if let situation = wait?.obstacle {
             text.family(
                 "etcd_swift_waiting",
-                "1 while this member serves no clients and waits, with its situation in the manual.",
+                "1 while this member serves no clients, with the situation in which it waits.",
                 type: "gauge", [("situation=\"\(situation.rawValue)\"", 1)])
         }
         if let replica = opened?.replica {

@@ -49,8 +49,8 @@ package struct AdmissionRecord: Sendable, Equatable {
     /// the own one beside a log that has lost its end.
     package var fetchedIndex: LogIndex?
     package var abstention: Abstention?
-    /// What the member and its peers have held when they did not fit together, for `diagnose`. Until
-    /// the member serves again, each start compares them anew before it takes a snapshot.
+    /// What the member and its peers have held when they did not fit together, for `diagnose`.
+    /// Until the member serves again, each start compares them anew before it takes a snapshot.
     package var conflict: String?
     /// Whether a run has ended with the removal of the member, which has not served since.
     package var wasRemoved = false

@@ -56,7 +56,7 @@ struct MemberWatch: AdmissionState {
     private var ownHash: (revision: Int64, hash: HashKVResponse?)?
     /// The result for `ownHash`, while the member waits for the next term.
     private var comparison: Comparison?
-    /// Whether this process has found other keys during a conflict. A later compaction may hide that.
+    /// Whether this process has found other keys in a conflict. A later compaction may hide that.
     private var hasFoundDifference = false
 
     init(_ opened: OpenedMember, _ local: LocalMember) {

@@ -235,9 +235,12 @@ final class Custody {
     /// Whether two members that run have begun together, and have parted since. That takes a leader
     /// which lacks committed entries.
     var hasForked: Bool {
-        let histories = cluster.members.compactMap(\.process?.replica.v3.historyID)
-        return histories.contains { one in
-            histories.contains { $0.value == one.value && $0.differs(from: one) }
+        let replicas = cluster.members.compactMap(\.process?.replica)
+        return replicas.contains { one in
+            let own = one.v3.historyID
+            let related = replicas.map(\.v3.historyID).filter { $0.value == own.value }
+            return related.contains { $0.differs(from: own) }
+                || one.status.conflictsWithLeader && related.count == replicas.count
         }
     }
 
