@@ -253,14 +253,22 @@ package struct RepairFiles: Sendable {
                 description: "\(lack). Or empty the directory yourself, and start the member with "
                     + "--initial-cluster-state auto. Nothing was changed.")
         }
-        let isLearner = origin.members.contains { $0.id == origin.localID && $0.isLearner }
+        let own = origin.members.first { $0.id == origin.localID } ?? memberBeforeRemoval()
         var rejoin = Rejoin(
             formerID: .none, clusterID: clusterID, peerURLs: others.flatMap(\.peerURLs),
-            isLearner: isLearner && !origin.wasVoter && !asVoter)
+            isLearner: own?.isLearner == true && !origin.wasVoter && !asVoter)
         rejoin.hasBegun = true
         let damage = StorageDamage(
             .log, "an operator has given these files up", evidence: .mismatch)
         try setAllAside(for: damage, as: rejoin, at: unixSeconds)
+    }
+
+    /// Returns this member as the log has had it last. The database may have applied its removal.
+    private func memberBeforeRemoval() -> Member? {
+        let (cluster, log) = Remedy.salvage(directory, nil, in: files)
+        guard let id = log.localID else { return nil }
+        let entries = Array(log.entries.prefix { !$0.removes(id) })
+        return cluster.applying(entries, upTo: LogIndex(.max)).member(id)
     }
 
     /// Withdraws all findings, because an operator has made these files a cluster of their own.

@@ -140,7 +140,7 @@ extension Bootstrap {
 }
 
 extension Entry {
-    fileprivate func removes(_ id: MemberID) -> Bool {
+    func removes(_ id: MemberID) -> Bool {
         guard kind == .confChange, let change = try? ConfChange(decoding: data) else {
             return false
         }

@@ -2,7 +2,9 @@
 
 import EtcdBackend
 import EtcdMembership
+import EtcdProto
 import EtcdWAL
+import Protobuf
 import Raft
 import RuntimeCore
 import TestSupport
@@ -35,6 +37,30 @@ struct RepairTests {
         DatabaseRecords.replaceMembership(with: Cluster(members: members), in: backend)
         try backend.commit()
         backend.close()
+    }
+
+    @Test(
+        "a member returns in its role, also if its log has its removal", arguments: [false, true])
+    func roleAfterRemoval(isLearner: Bool) throws {
+        let disk = SimulatedDisk()
+        let log = try Bootstrap.create(
+            directory, in: disk, localID: 4, clusterID: 7, initialMembers: members,
+            segmentBytes: 4_096)
+        let context = Bytes(Member(id: 4, peerURLs: ["http://m4:1"]).json())
+        let changes = [
+            ConfChange(
+                id: 1, kind: isLearner ? .addLearnerNode : .addNode, node: 4, context: context),
+            ConfChange(id: 2, kind: .removeNode, node: 4),
+        ]
+        try log.wal.append(
+            entries: zip([4, 5], changes).map {
+                Entry(term: 2, index: $0, kind: .confChange, data: Bytes($1.encoded))
+            }, hardState: HardState(term: 2, vote: 1, commit: 5), mustSync: true)
+        log.wal.close()
+        try makeDatabase(directory.database, applied: 5, on: disk)
+        let files = RepairFiles(directory, in: disk)
+        try files.giveUp(at: 0)
+        #expect(files.record.rejoin?.isLearner == isLearner)
     }
 
     /// Cuts the power at each operation of `change` in turn, and checks the next start. The log
