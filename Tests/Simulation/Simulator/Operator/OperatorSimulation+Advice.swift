@@ -16,6 +16,10 @@ import TestSupport
 
 extension OperatorSimulation {
     func followAdvice() throws {
+        for number in copiedDatabases.sorted()
+        where cluster.members[number].lastReason.contains("bad membership change") {
+            throw DocumentedLimit(description: "m\(number) has the database of another cluster")
+        }
         let named = Obstacle.allCases.lazy.compactMap { [cluster] obstacle in
             cluster.members.first { $0.obstacle == obstacle }.map { (obstacle, $0) }
         }
@@ -38,6 +42,7 @@ extension OperatorSimulation {
         case .wrongSettings where reason.contains("add the members of that cluster"):
             try restartWithAuto([member], listsLearner: true)
         case .wrongSettings where reason.contains("cannot connect to the peer URLs"):
+            if leaders.count > 1 { return try chooseAmongClusters() }
             for moved in cluster.members where try updateAddress(of: moved) { return }
             try restartWithAuto([member])
         case .wrongSettings where reason.contains("has another --name"):
@@ -71,9 +76,10 @@ extension OperatorSimulation {
         }
     }
 
-    /// No member waits or has exited. That is right only if an operator has made two clusters.
+    private var leaders: [SimulatedMember] { cluster.members.filter { leader(of: [$0]) != nil } }
+
+    /// No member names a step that helps. That is right only if an operator has made two clusters.
     private func chooseAmongClusters() throws {
-        let leaders = cluster.members.filter { leader(of: [$0]) != nil }
         guard leaders.count > 1, plan.mistakes.contains(where: \.canMakeCluster) else {
             throw Violation(description: "no member names a step: \(states)")
         }

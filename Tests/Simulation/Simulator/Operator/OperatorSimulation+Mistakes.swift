@@ -75,6 +75,7 @@ extension OperatorSimulation {
         case .copiesDatabaseIn:
             guard let backup else { return }
             try put(backup, on: member)
+            copiedDatabases.insert(number)
             count(.copiedDatabase)
         case .leavesForceSet:
             guard member !== learner else { return }
@@ -158,7 +159,11 @@ extension OperatorSimulation {
             }
             stop(member)
             custody.noteStop(of: member)
-            if let volume { member.disk.restore(from: volume) }
+            if let volume {
+                let real = custody.keys(on: volume, onlyCommitted: false)
+                if !custody.keys(of: [member]).isDisjoint(with: real) { hasOutdatedVolume = true }
+                member.disk.restore(from: volume)
+            }
             if var settings, settings.newcomer.peerURLs == [member.peerURL] {
                 settings.forcesNewCluster = false
                 member.settings = settings
