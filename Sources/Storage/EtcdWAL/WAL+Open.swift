@@ -13,7 +13,8 @@ package struct WALContents: Sendable {
     /// All entries after the snapshot, without gaps, and without those that a received snapshot has
     /// replaced.
     package var entries: [Entry]
-    /// Set if invalid bytes follow the last record. Opening the log removes them like a torn write.
+    /// Set if invalid bytes follow the last record, or in an examined log a blank segment. Opening
+    /// the log removes them like a torn write.
     package var invalidEnd: WALError?
 }
 
@@ -25,21 +26,24 @@ package final class ExaminedLog {
     fileprivate let lastIndex: LogIndex
     /// Empty after they have been closed, or passed to a `WAL`.
     fileprivate var held: [HeldSegment]
+    /// The path of a further segment without any data.
+    fileprivate let blank: String?
 
     fileprivate init(
         _ contents: WALContents, in place: LogDirectory, reader: LogReader, lastIndex: LogIndex,
-        held: [HeldSegment]
+        held: [HeldSegment], blank: String?
     ) {
         self.contents = contents
         self.place = place
         self.reader = reader
         self.lastIndex = lastIndex
         self.held = held
+        self.blank = blank
     }
 
     /// The incomplete write at the end, which `WAL.open` removes.
     package var tear: (path: String, offset: Int)? {
-        guard let tear = reader.tear, let last = held.last else { return nil }
+        guard let tear = reader.tear, let last = held.last else { return blank.map { ($0, 0) } }
         return (last.path, tear.offset)
     }
 
@@ -139,9 +143,13 @@ extension WAL {
             for name in names { held.append(try place.hold(name)) }
             var reader = try LogReader(held.map { ($0.path, $0.file) })
             var recovery = LogRecovery(start: start)
-            let contents = try recovery.read(&reader, in: place.path)
+            var contents = try recovery.read(&reader, in: place.path)
+            let last = try withFileErrors { () throws(FileError) in try place.segments().last }
+            let blank = last == names.last ? nil : last.map(place.path)
+            if let blank { contents.invalidEnd = .corrupt(blank, at: 0, "the segment is blank") }
             return ExaminedLog(
-                contents, in: place, reader: reader, lastIndex: recovery.lastIndex, held: held)
+                contents, in: place, reader: reader, lastIndex: recovery.lastIndex, held: held,
+                blank: blank)
         } catch {
             for segment in held { segment.file.close() }
             throw error
@@ -152,7 +160,7 @@ extension WAL {
     /// that wrote it was killed before its sync.
     ///
     /// If the last write is torn by a power failure, copies the file to `{name}.broken` and removes
-    /// that write.
+    /// that write. A blank last segment is renamed in the same way.
     package static func open(_ log: ExaminedLog, segmentBytes: Int) throws(WALError) -> WAL {
         defer { log.close() }
         let (place, reader, segment) = (log.place, log.reader, log.held[log.held.count - 1])
@@ -163,6 +171,7 @@ extension WAL {
             for name in try fileSystem.list(place.path) where name == "0.tmp" || name == "1.tmp" {
                 try fileSystem.remove("\(place.path)/\(name)")
             }
+            if let blank = log.blank { try fileSystem.rename(blank, to: blank + ".broken") }
             // The process that renamed the last segment may have been killed right after.
             try fileSystem.syncDirectory(place.path)
         }
@@ -180,6 +189,8 @@ extension WAL {
 
     // MARK: Finding segments
 
+    /// Omits a last segment that is empty or has only zeros, as a disk leaves it that has kept the
+    /// name of a new file but not its data. etcd starts with such a log.
     static func segmentNames(in place: LogDirectory) throws(WALError) -> [SegmentName] {
         let names = try withFileErrors { () throws(FileError) in try place.segments() }
         guard let last = names.last else {
@@ -188,7 +199,19 @@ extension WAL {
         guard last.sequence < numberLimit else {
             throw WALError(.corrupt, "\(place.path(of: last)): the segment number is too large")
         }
-        return names
+        let isNext = names.dropLast().last.map { $0.sequence + 1 == last.sequence } == true
+        return isNext && isBlank(last, in: place) ? names.dropLast() : names
+    }
+
+    /// Returns false after an error, which the reader of the segment meets again.
+    private static func isBlank(_ name: SegmentName, in place: LogDirectory) -> Bool {
+        let path = place.path(of: name)
+        guard let file = try? place.fileSystem.open(path, .read, permissions: 0) else {
+            return false
+        }
+        defer { file.close() }
+        var reader = try? SegmentReader(path: path, file: file)
+        return (try? reader?.skipZeros()) == false
     }
 
     /// Returns the segments from the last one that may contain the entry after `index`.

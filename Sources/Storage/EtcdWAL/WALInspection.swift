@@ -166,7 +166,7 @@ private struct LogSurveyor: LogRecordReceiver {
                     index: survey.lastIndex,
                     tear.isInvalid
                         ? "invalid bytes follow the last record (\(tear.reason)); a start removes "
-                            + "them, unless the other members can repair this one"
+                            + "them, and the member catches up before it votes"
                         : "the last write is incomplete (\(tear.reason)); a start removes it"))
         }
         return files.count

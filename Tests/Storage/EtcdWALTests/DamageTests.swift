@@ -233,16 +233,36 @@ import Testing
         }
     }
 
-    @Test(arguments: [0, 3, 1_000])
-    func aLastSegmentWithoutItsHeadIsDamage(size: Int) throws {
+    /// One entry in the first segment, and `tail` in place of the second one.
+    private static func twoSegments(tail: [UInt8]) throws -> LogFixture {
         let fixture = LogFixture(segmentBytes: 1_000)
         let wal = try fixture.create()
         try wal.append(entries: [entry(1, bytes: 1_000)], hardState: nil, mustSync: true)
         wal.close()
         try #require(fixture.segments.count == 2)
-        fixture.tail = [UInt8](repeating: 0, count: size)
+        fixture.tail = tail
+        return fixture
+    }
+
+    @Test(arguments: [8, 1_000])
+    func aLastSegmentWithDataButWithoutItsHeadIsDamage(zeros: Int) throws {
+        let fixture = try Self.twoSegments(tail: [UInt8](repeating: 0, count: zeros) + [1])
         let error = #expect(throws: WALError.self) { try fixture.open() }
         #expect(error?.description.contains("\(fixture.segments[1]) is damaged at byte 0") == true)
+    }
+
+    @Test(arguments: [0, 3, 1_000])
+    func aBlankLastSegmentIsAnInvalidEnd(size: Int) throws {
+        let fixture = try Self.twoSegments(tail: [UInt8](repeating: 0, count: size))
+        let blank = fixture.path(fixture.segments[1])
+        let (wal, contents) = try fixture.open()
+        #expect(contents.entries.count == 1 && contents.invalidEnd != nil)
+        try wal.append(entries: [entry(2)], hardState: nil, mustSync: true)
+        wal.close()
+        fixture.disk.losePower()
+        #expect(fixture.disk[blank + ".broken"]?.count == size)
+        let again = try fixture.open().1
+        #expect(again.entries.count == 2 && again.invalidEnd == nil)
     }
 
     @Test(arguments: [(5, [1, 2, 3, 4, 6]), (6, [1, 2, 3, 4, 5, 7])] as [(UInt64, [UInt64])])
