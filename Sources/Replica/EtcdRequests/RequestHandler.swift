@@ -28,6 +28,7 @@ package final class RequestHandler: Sendable {
     package let access: AccessControl
     package let passwords: PasswordWork
     package let settings: ReplicaConfiguration
+    let peers: any PeerConnectivity
     private let replica: Replica
 
     package init(
@@ -35,6 +36,7 @@ package final class RequestHandler: Sendable {
         pools: BlockingWorkPools, connectivity peers: any PeerConnectivity
     ) {
         self.replica = replica
+        self.peers = peers
         settings = replica.configuration
         access = AccessControl(replica)
         proposer = Proposer(replica, access: access, consensus: consensus, peers: peers)

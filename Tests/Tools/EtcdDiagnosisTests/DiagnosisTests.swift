@@ -132,6 +132,11 @@ private let faults: [Fault] = [
     Fault("contents-differ", .problem, "a 7, b 7, c 8") {
         $0.members[2].hash?.hash = 8
     },
+    Fault("contents-differ", .problem, "a 7, b 7, c 9") {
+        // It runs etcd.
+        $0.members[2].metrics = nil
+        $0.members[2].hash?.hash = 9
+    },
     Fault("contents-differ", .problem, "etcd_swift_hash_mismatch is 1 for c") {
         $0.setMetrics(
             0,

@@ -96,6 +96,12 @@ struct HashRound: Sendable {
         responses.filter { isComparable($0.hash) }
     }
 
+    /// The peers that have returned neither a hash nor a status.
+    var silentPeers: [MemberID] {
+        let heard = responses.map(\.peer.id) + statuses.map(\.peer.id)
+        return peers.map(\.id).filter { !heard.contains($0) }
+    }
+
     func isComparable(_ hash: HashKVResponse) -> Bool {
         hash.compactRevision == own.compactRevision
             && (!asksForLatest || hash.revision == own.revision)

@@ -11,6 +11,7 @@ package import RuntimeCore
 
 /// Runs on every member. One that has started, has received a snapshot, or has not compared for a
 /// period proposes an entry, and all members of this program compare their state as of that entry.
+/// So does one that reconnects to a peer which has missed the last round, because etcd begins none.
 ///
 /// A difference is only reported, in the log and in `ReplicaStatus.differingMembers`: the majority
 /// may be the side that is wrong, as when only one member was restored. A peer that has no
@@ -40,8 +41,10 @@ package struct KeyComparison: CoordinatedProcedure {
     private let logger: Logger
     private var phase = Phase.starting
     private var nextRound = Instant(nanoseconds: 0)
-    /// The pause after the last round if that has not found equal keys; otherwise 0.
+    /// The pause after the last round if that has not found equal keys on all members; otherwise 0.
     private var retryMilliseconds: UInt64 = 0
+    /// The peers that have not responded in the last round, and the end of that pause.
+    private var absent: (peers: [MemberID], retryAt: Instant) = ([], Instant(nanoseconds: 0))
     /// The number of snapshots that the member had received when the last round began.
     private var snapshots = 0
     private var round: HashRound?
@@ -85,7 +88,10 @@ package struct KeyComparison: CoordinatedProcedure {
     private mutating func beginRoundIfDue(_ now: Instant) -> CoordinatorStep<Never> {
         if handler.members.list.count == 1 { handler.status.differingMembers = [] }
         let isBegun = !hasNewDatabase && handler.v3.comparisons.latest?.index ?? 0 > comparedIndex
-        guard isBegun || now >= nextRound || hasNewDatabase, handler.members.list.count > 1,
+        let hasReturned =
+            now >= absent.retryAt && absent.peers.contains { handler.peers.activeSince($0) != nil }
+        guard isBegun || now >= nextRound || hasNewDatabase || hasReturned,
+            handler.members.list.count > 1,
             handler.status.leader != .none, handler.status.damage == nil
         else { return sleep(now) }
         if hasNewDatabase { retryMilliseconds = 0 }
@@ -103,10 +109,12 @@ package struct KeyComparison: CoordinatedProcedure {
     }
 
     private mutating func endRound(areEqual: Bool, _ now: Instant) -> CoordinatorStep<Never> {
+        absent.peers = round?.silentPeers ?? []
         // Each round reads the databases of all members.
-        retryMilliseconds =
-            areEqual ? 0 : min(periodMilliseconds, max(pauseMilliseconds, 2 * retryMilliseconds))
-        nextRound = now.advanced(byMilliseconds: areEqual ? periodMilliseconds : retryMilliseconds)
+        let pause = min(periodMilliseconds, max(pauseMilliseconds, 2 * retryMilliseconds))
+        retryMilliseconds = areEqual && absent.peers.isEmpty ? 0 : pause
+        absent.retryAt = now.advanced(byMilliseconds: pause)
+        nextRound = now.advanced(byMilliseconds: areEqual ? periodMilliseconds : pause)
         round = nil
         return sleep(now)
     }

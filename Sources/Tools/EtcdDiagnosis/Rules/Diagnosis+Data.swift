@@ -86,13 +86,17 @@ extension Diagnosis {
     }
 
     /// Compares the hashes in groups. Two hashes are comparable only if they begin at the same
-    /// compacted revision and come from the same release, because etcd has changed what they
-    /// include.
+    /// compacted revision. The hash of a compacted store without keys also depends on the release.
     private static func comparisons(_ measured: Measurements)
         -> [(group: [Measurements.Member], result: HashComparison<UInt64>.Result)]
     {
-        Dictionary(grouping: measured.members.filter { $0.hash != nil }) { member in
-            "\(member.hash?.compactRevision ?? 0) \(member.release)"
+        let counts = measured.members.compactMap {
+            $0.metrics?.value("etcd_debugging_mvcc_keys_total")
+        }
+        let hasKeys = !counts.isEmpty && !counts.contains(0)
+        return Dictionary(grouping: measured.members.filter { $0.hash != nil }) { member in
+            let compacted = member.hash?.compactRevision ?? 0
+            return "\(compacted) \(hasKeys || compacted <= 0 ? "" : member.release)"
         }.values.map { group in
             var comparison = HashComparison<UInt64>(
                 voters: measured.members.count { !$0.isLearner })

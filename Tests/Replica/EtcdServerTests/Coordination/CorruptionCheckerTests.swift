@@ -296,6 +296,24 @@ struct CorruptionCheckerTests {
         #expect(log.count(containing: "agree with those of the majority") == 2)
     }
 
+    // A member of etcd begins no comparison when it starts.
+    @Test("a peer that was down is compared when it connects")
+    func latePeer() {
+        let connectivity = SimulatedConnectivity()
+        let fixture = ReplicaFixture(members: cluster, connectivity: connectivity)
+        fixture.follow(2)
+        var check = KeyComparison(
+            periodMilliseconds: 3_600_000, handler: fixture.handler, logger: log.logger)
+        let (own, other) = (Self.hash(7, compacted: -1, at: 1), Self.hash(8, compacted: -1, at: 1))
+        var early = ScriptedHashes(own: [own], others: [2: own])
+        for _ in 0..<5 { early.run(&check) }
+        #expect(early.requested == [2, 3])
+        connectivity.set(3, early.now)
+        var late = ScriptedHashes(own: [own], others: [2: own, 3: other])
+        late.run(&check)
+        #expect(late.requested == [2, 3] && fixture.replica.status.differingMembers == [3])
+    }
+
     @Test("other users, leases or v2 keys are logged, and are no damage")
     func otherParts() {
         func hash(users: UInt32?) -> HashKVResponse {
