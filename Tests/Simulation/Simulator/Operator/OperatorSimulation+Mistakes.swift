@@ -161,7 +161,7 @@ extension OperatorSimulation {
             custody.noteStop(of: member)
             if let volume {
                 let real = custody.keys(on: volume, onlyCommitted: false)
-                if !custody.keys(of: [member]).isDisjoint(with: real) { hasOutdatedVolume = true }
+                if !custody.keys(of: [member]).isDisjoint(with: real) { outdatedVolumes += 1 }
                 member.disk.restore(from: volume)
             }
             if var settings, settings.newcomer.peerURLs == [member.peerURL] {

@@ -31,8 +31,8 @@ package final class OperatorSimulation {
     var copies: Set<Int> = []
     /// The machines that have got a database file without its log.
     var copiedDatabases: Set<Int> = []
-    /// Whether a member has received the keys of the real cluster while its volume was missing.
-    var hasOutdatedVolume = false
+    /// The machines that have received the keys of the real cluster while their volume was missing.
+    var outdatedVolumes = 0
     /// Whether the operator has had to choose between two continuations of one history.
     var hasForked = false
     /// By machine, the volume that it has booted without.
@@ -118,7 +118,7 @@ package final class OperatorSimulation {
         // A volume that returns is an older copy if its member has caught up without it.
         var excused: [Obstacle] = [.noLogin, .removed]
         if plan.clusterState != .auto { excused.append(.behind) }
-        if plan.clusterState != .auto, hasOutdatedVolume { excused.append(.lostQuorum) }
+        if 2 * outdatedVolumes >= plan.voters { excused += [.lostQuorum, .noMajority] }
         if plan.mistakes.allSatisfy(\.isHarmless), !plan.isEarly,
             let step = followed.first(where: { !excused.contains($0) })
         {
