@@ -226,3 +226,23 @@ def test_trial_on_a_restored_cluster(closing, tmp_path, etcd):
             member.terminate()
         damage.expect_keys([release.run_by(member).start()], keys)
         harness.eventually(lambda: member.cluster_version() == f"{etcd}.0", 30, "the cluster version")
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("etcd", releases.GO[2:], ids=str)
+def test_member_that_was_not_restored(closing, tmp_path, etcd):
+    """It has neither the keys nor the cluster version, and says what to do. etcd: serves without the keys."""
+    if not etcd.available:
+        pytest.skip(f"needs etcd {etcd}")
+    source = closing(etcd.member("source")).start().wait_ready()
+    keys = damage.fill(source, 5)
+    releases.save(source, tmp_path / "backup")
+    *restored, forgotten = closing(etcd.cluster(3)).members
+    for member in restored:
+        assert etcd.restore(tmp_path / "backup", member)[0] == 0
+        member.start()
+    restored[0].wait_ready()
+    told = damage.last_entry(releases.OURS[0].run_by(forgotten).start(), damage.KEEPS_FILES)["reason"]
+    forgotten.terminate()
+    harness.run([harness.OURS, *told.rpartition("run: etcd-swift ")[2].split()], check=True)
+    damage.expect_keys([forgotten.start()], keys)

@@ -149,6 +149,10 @@ struct RepairPlanTests {
         #expect(step(damage, [peer(1), short(3, 59)]) == "continue")
         #expect(step(damage, [peer(1), short(3, 60)]) == "wait")
         #expect(step(damage, [peer(1), peer(3)]) == "catch up")
+        // A cluster with another id would never send it an entry.
+        var others = [etcd(1), etcd(3)]
+        for index in others.indices { others[index].clusterID = 8 }
+        #expect(step(damage, others) == "keep")
     }
 
     private func votes(

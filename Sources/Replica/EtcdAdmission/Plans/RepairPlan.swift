@@ -46,8 +46,12 @@ package struct RepairPlan: Sendable {
     package func step(_ damage: StorageDamage, peers responses: [PeerReport]) -> Step {
         let all = responses.filter(isOwn)
         let history = origin.holdings.history
-        let foreign = all.filter { $0.holdings.history.differs(from: history) }
-        let peers = all.filter { !$0.holdings.history.differs(from: history) }
+        // A short log is intact, so its cluster id is right.
+        func isForeign(_ peer: PeerReport) -> Bool {
+            peer.holdings.history.differs(from: history)
+                || damage.evidence == .shortLog && ![0, origin.clusterID].contains(peer.clusterID)
+        }
+        let (foreign, peers) = (all.filter(isForeign), all.filter { !isForeign($0) })
         let electorate = Electorate(
             localID: origin.localID ?? .none, own: origin.holdings, members: origin.members,
             peers: peers)

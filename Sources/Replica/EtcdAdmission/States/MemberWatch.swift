@@ -139,7 +139,7 @@ struct MemberWatch: AdmissionState {
         let original = OriginalCluster(
             try round.surveyCallers(except: opened.cluster.members), of: opened, round)
         if let original, original.excludesService { return original.notice }
-        let conflictsWithLeader = opened.replica.status.conflictsWithLeader
+        let conflictsWithLeader = opened.replica.status.conflictsWithLeader || lacksRestore
         // A learner never campaigns, and so keeps the id of a leader that is gone.
         let leader = opened.replica.status.leader
         let hasLeader = leader == opened.id || opened.peers.activeSince(leader) != nil
@@ -153,7 +153,9 @@ struct MemberWatch: AdmissionState {
                 || original != nil || opened.replica.status.abstains
         else { return nil }
         // The log of a member that is behind may not name its peers yet.
-        let further = status.abstention == nil ? [] : Array(strangers)
+        let listed = round.settings.initialMembers.filter { $0.name != round.settings.name }
+        let known = opened.others.isEmpty ? listed.flatMap(\.peerURLs) : []
+        let further = status.abstention == nil ? [] : known + strangers
         let (survey, own) = (try round.survey(around: opened, and: further), opened.holdings)
         let peers = survey.reports.filter { $0.clusterID == 0 || $0.clusterID == opened.clusterID }
         lastSurvey = round.now
@@ -179,6 +181,13 @@ struct MemberWatch: AdmissionState {
         let waiting = peers.filter { differs($0) || $0.obstacle == .otherData }
         warn(about: status.isServing ? waiting : [], original, round)
         return nil
+    }
+
+    /// Whether this member has started empty beside restored members of etcd 3.6 or later.
+    /// No entry sets the cluster version then, without which it never begins to serve.
+    private var lacksRestore: Bool {
+        opened.replica.members.clusterVersion == nil
+            && opened.replica.status.differingMembers.contains(opened.id)
     }
 
     /// - Parameter waiting: the peers that take no part while this member serves.
@@ -315,7 +324,9 @@ struct MemberWatch: AdmissionState {
             // One of them may be unable to win, for example with a full disk.
             let successor = candidates[transfers % candidates.count]
             let endpoint = leader?.clientURLs.first ?? "LEADER"
-            step += ", or run: etcdctl --endpoints=\(endpoint) move-leader \(successor.id)"
+            step +=
+                ", or, with your usual flags for TLS and --user, run: etcdctl "
+                + "--endpoints=\(endpoint) move-leader \(successor.id)"
             if round.settings.mayHealItself, electorate.voting.count >= electorate.members.quorum,
                 ownHash != nil, comparison != .different,
                 lastTransfer.map(round.seconds) ?? .max >= Self.electionSeconds
