@@ -84,9 +84,12 @@ struct JoinPlan: Sendable {
         let added = others.first(where: hasOwnAddress)
         try checkUnique(among: others)
         if let lost, view.state(of: lost.id) == .running {
+            let step =
+                hasOwnAddress(lost)
+                ? "or if it has moved away from this address, run: etcdctl member update "
+                    + "\(lost.id) --peer-urls=ITS-URL" : "or omit --replace to add a further member"
             throw BootstrapError(
-                description: "--replace: member \(lost.title) is running. Stop it first, or omit "
-                    + "--replace to add a further member")
+                description: "--replace: member \(lost.title) is running. Stop it first, \(step)")
         }
         if let owner = added ?? abandoned, view.state(of: owner.id) == .running {
             throw BootstrapError(

@@ -28,6 +28,8 @@ final class Custody {
     /// The machines whose files have been broken, or given up with `recover`, and those that have
     /// got a copy of such files.
     var permitted: Set<Int> = []
+    /// By machine, the writes in a database file that it has got without its log.
+    var copiedDatabases: [Int: Keys] = [:]
     /// The writes that a member has lost, if it has voted afterwards without having caught up, and
     /// start.md lists that as a limit.
     private(set) var forgotten: Keys = []
@@ -257,9 +259,16 @@ final class Custody {
                 let other = try? theirs.v3.reader.hashKV(at: own.v3.reader.currentRevision),
                 hash.compactRevision == other.compactRevision, hash.hash != other.hash
             else { continue }
-            throw Violation(
-                description: "m\(member.number) and its leader m\(leader.number) serve different "
-                    + "keys at revision \(own.v3.reader.currentRevision)")
+            let text =
+                "m\(member.number) and its leader m\(leader.number) serve different keys at "
+                + "revision \(own.v3.reader.currentRevision)"
+            // Only a database from another cluster has writes that one of the two lacks.
+            let shared = keys(of: [member]).intersection(keys(of: [leader]))
+            let copied = [member, leader].compactMap { copiedDatabases[$0.number] }
+            if copied.contains(where: { !$0.isSubset(of: shared) }) {
+                throw DocumentedLimit(description: text)
+            }
+            throw Violation(description: text)
         }
     }
 }

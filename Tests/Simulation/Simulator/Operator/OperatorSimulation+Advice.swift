@@ -16,7 +16,7 @@ import TestSupport
 
 extension OperatorSimulation {
     func followAdvice() throws {
-        for number in copiedDatabases.sorted()
+        for number in custody.copiedDatabases.keys.sorted()
         where cluster.members[number].lastReason.contains("bad membership change") {
             throw DocumentedLimit(description: "m\(number) has the database of another cluster")
         }
@@ -41,7 +41,8 @@ extension OperatorSimulation {
             try start(cluster.members)
         case .wrongSettings where reason.contains("add the members of that cluster"):
             try restartWithAuto([member], listsLearner: true)
-        case .wrongSettings where reason.contains("cannot connect to the peer URLs"):
+        case .wrongSettings
+        where reason.contains("cannot connect to the peer URLs") || reason.contains("has moved"):
             if leaders.count > 1 { return try chooseAmongClusters() }
             for moved in cluster.members where try updateAddress(of: moved) { return }
             try restartWithAuto([member])

@@ -75,7 +75,7 @@ extension OperatorSimulation {
         case .copiesDatabaseIn:
             guard let backup else { return }
             try put(backup, on: member)
-            copiedDatabases.insert(number)
+            custody.copiedDatabases[number] = Custody.keys(inDatabase: backup)
             count(.copiedDatabase)
         case .leavesForceSet:
             guard member !== learner else { return }

@@ -29,8 +29,6 @@ package final class OperatorSimulation {
     var olderCopies: [Int: SimulatedDisk] = [:]
     /// The machines that have got the directory of another one.
     var copies: Set<Int> = []
-    /// The machines that have got a database file without its log.
-    var copiedDatabases: Set<Int> = []
     /// The machines that have received the keys of the real cluster while their volume was missing.
     var outdatedVolumes = 0
     /// Whether the operator has had to choose between two continuations of one history.
