@@ -314,12 +314,11 @@ package final class LocalMember: Sendable {
         text.gauge(
             "etcd_swift_repair_last_timestamp_seconds",
             "When the last repair began; 0 if there was none.", Double(record.times.last ?? 0))
-        if let situation = wait?.obstacle {
-            text.family(
-                "etcd_swift_waiting",
-                "1 while this member serves no clients, with the situation in which it waits.",
-                type: "gauge", [("situation=\"\(situation.rawValue)\"", 1)])
-        }
+        let situation = wait?.obstacle?.rawValue
+        text.family(
+            "etcd_swift_waiting",
+            "1 while this member serves no clients, with the situation in which it waits.",
+            type: "gauge", [("situation=\"\(situation ?? "none")\"", situation == nil ? 0 : 1)])
         if let replica = opened?.replica {
             let differing = replica.status.differingMembers
             text.family(
