@@ -15,7 +15,7 @@ package struct RepairOrigin: Sendable {
     package var localID: MemberID?
     package var clusterID: UInt64?
     package var members: [Member] = []
-    /// Whether the member is a voter in these files, or was one before an unfinished return.
+    /// Whether the member is a voter in these files, or was about to take the place of one.
     package var wasVoter = false
     /// Without the keys and the revision until `countKeys` has been called.
     package var holdings = Holdings()
@@ -50,9 +50,10 @@ extension RepairOrigin {
             database.flatMap { $0.recordsTerm ? $0.appliedTerm : nil } ?? 0
         holdings.changedAt = Timeline(path: directory.times, in: files).lastChange?.time ?? 0
         let members = cluster.applying(log.entries, upTo: LogIndex(UInt64.max)).members
+        let record = RepairFiles(directory, in: files).record
         let wasVoter =
             members.contains { $0.id == log.localID && !$0.isLearner }
-            || RepairFiles(directory, in: files).record.rejoin?.isLearner == false
+            || record.rejoin.map { !$0.isLearner } ?? (record.replacement != nil)
         self.init(
             localID: log.localID, clusterID: log.clusterID,
             members: members, wasVoter: wasVoter,

@@ -40,8 +40,9 @@ struct RepairTests {
     }
 
     @Test(
-        "a member returns in its role, also if its log has its removal", arguments: [false, true])
-    func roleAfterRemoval(isLearner: Bool) throws {
+        "a member returns in its role, also if its log has its removal",
+        arguments: [false, true], [false, true])
+    func roleAfterRemoval(isLearner: Bool, replacesVoter: Bool) throws {
         let disk = SimulatedDisk()
         let log = try Bootstrap.create(
             directory, in: disk, localID: 4, clusterID: 7, initialMembers: members,
@@ -59,8 +60,11 @@ struct RepairTests {
         log.wal.close()
         try makeDatabase(directory.database, applied: 5, on: disk)
         let files = RepairFiles(directory, in: disk)
+        if replacesVoter {
+            try files.update { $0.replacement = Replacement(setting: "m4", lost: 9, voters: 4) }
+        }
         try files.giveUp(at: 0)
-        #expect(files.record.rejoin?.isLearner == isLearner)
+        #expect(files.record.rejoin?.isLearner == (isLearner && !replacesVoter))
     }
 
     /// Cuts the power at each operation of `change` in turn, and checks the next start. The log
