@@ -131,6 +131,7 @@ extension SimulatedCluster {
         for (level, text) in member.start?.log.lines.takeAll() ?? [] {
             trace.add(time.now, member.number, String(text.prefix(300)))
             member.logged.insert(text)
+            if text.hasPrefix("cannot become a voter") { member.lastReason = text }
             if text.hasPrefix("the others need this member") { custody?.noteNeeded(member) }
             for (message, occurrence) in Self.occurrences where text.hasPrefix(message) {
                 occurrences[occurrence] += 1

@@ -23,7 +23,11 @@ extension OperatorSimulation {
         let named = Obstacle.allCases.lazy.compactMap { [cluster] obstacle in
             cluster.members.first { $0.obstacle == obstacle }.map { (obstacle, $0) }
         }
-        guard let (obstacle, member) = named.first else { return try chooseAmongClusters() }
+        guard let (obstacle, member) = named.first else {
+            if outvoted.isEmpty || leaders.count > 1 { return try chooseAmongClusters() }
+            followed.append(.otherData)
+            return try takeDataOfPeers(on: outvoted)
+        }
         cluster.trace.add(
             cluster.time.now, member.number, "the operator follows \(obstacle.rawValue): \(states)")
         followed.append(obstacle)
@@ -78,6 +82,14 @@ extension OperatorSimulation {
     }
 
     private var leaders: [SimulatedMember] { cluster.members.filter { leader(of: [$0]) != nil } }
+
+    /// The machines whose keys the leader reports as different from its own.
+    private var outvoted: [SimulatedMember] {
+        guard let known = leaders.first?.process?.replica else { return [] }
+        let ids = known.status.differingMembers
+        if ids.contains(known.members.localID) { return [] }
+        return ids.compactMap(known.members.member).compactMap { cluster.machine(at: $0.peerURLs) }
+    }
 
     /// No member names a step that helps. That is right only if an operator has made two clusters.
     private func chooseAmongClusters() throws {
