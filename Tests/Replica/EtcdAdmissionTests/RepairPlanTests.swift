@@ -108,6 +108,16 @@ struct RepairPlanTests {
         #expect(step(log, sound, plan: plan(id: 9, url: "http://removed:1")) == "stop")
     }
 
+    @Test("a voter returns as a voter, also in place of a learner", arguments: [false, true])
+    func role(wasVoter: Bool) {
+        var (plan, peers) = (plan(id: 9), [peer(1), peer(3)])
+        plan.origin.wasVoter = wasVoter
+        for index in peers.indices { peers[index].members[1].isLearner = true }
+        let step = plan.step(log, peers: peers)
+        let rejoin: Rejoin? = if case .rejoin(let rejoin) = step { rejoin } else { nil }
+        #expect(rejoin?.isLearner == !wasVoter, "\(step)")
+    }
+
     @Test("no file is replaced by one of another history, even a longer one")
     func otherHistory() {
         let other = holdings(history: 10, revision: 900, term: 9, index: 900)

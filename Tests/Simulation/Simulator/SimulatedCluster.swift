@@ -273,7 +273,7 @@ final class SimulatedCluster {
             let isOwn =
                 history.value == process.replica.v3.historyID.value
                 && !process.replica.configuration.refusesSnapshots
-            try custody?.check(replaced, after: "a snapshot", on: member, isByLeader: isOwn)
+            try custody?.check(replaced, after: "a snapshot", on: member, followsVoters: isOwn)
         }
         if plan.hasOneHistory {
             try checkApplied(by: member, process, takesSnapshot: takesSnapshot)

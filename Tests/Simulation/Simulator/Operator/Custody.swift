@@ -146,9 +146,11 @@ final class Custody {
 
     /// Throws if a write that a machine had is now in its place on none.
     ///
-    /// - Parameter isByLeader: whether an elected leader of the same history has replaced it.
+    /// - Parameter followsVoters: whether Raft has the last word: an elected leader of the same
+    ///   history has replaced the write, or only a learner has had it.
     func check(
-        _ before: Keys, after action: String, on member: SimulatedMember, isByLeader: Bool = false
+        _ before: Keys, after action: String, on member: SimulatedMember,
+        followsVoters: Bool = false
     ) throws {
         var lost = before.intersection(acknowledged)
         for machine in [member] + cluster.members where !lost.isEmpty {
@@ -159,7 +161,7 @@ final class Custody {
         let text =
             "\(action) on m\(member.number) takes the last copy of \(lost.count) "
             + "acknowledged writes out of its place, such as \(first.text)"
-        throw isByLeader ? loss(of: lost, text) : Violation(description: text)
+        throw followsVoters ? loss(of: lost, text) : Violation(description: text)
     }
 
     func noteStart(of member: SimulatedMember) {
@@ -177,7 +179,9 @@ final class Custody {
         if let violation = lackOfPermission(of: member, start, for: "moves files aside") {
             throw violation
         }
-        try check(keys(on: before, onlyCommitted: true), after: "a repair", on: member)
+        try check(
+            keys(on: before, onlyCommitted: true), after: "a repair", on: member,
+            followsVoters: start.local.record.rejoin?.isLearner == true)
         if !member.hasLog, cluster.plan.hasUsers, !member.hasLogin {
             throw Violation(description: "m\(member.number) moves its log aside, and cannot return")
         }
