@@ -411,9 +411,11 @@ def test_end_of_every_log(closing, data, records):
     cluster.write_anywhere("/v2", "kept")
     keys = fill(cluster.members[0], 40)
     expect_keys(cluster.members, keys)
-    for member in cluster.members:
-        # It ends after a commit of all keys.
-        assert member.gateway("maintenance/defragment").status == 200
+    # Only the databases will have the last keys. A commit is complete when the next one has begun.
+    for value in ("first-commit", "next-commit"):
+        harness.eventually(lambda: put(cluster.members[0], "filler", value), SECONDS, "a write")
+        for member in cluster.members:
+            harness.eventually(lambda: value.encode() in paths(member, "database")[0].read_bytes(), SECONDS, "a commit")
     for member in cluster.members:
         member.kill()
         overwrite_log_end(member, data, records)
