@@ -24,6 +24,10 @@ extension OperatorSimulation {
             cluster.members.first { $0.obstacle == obstacle }.map { (obstacle, $0) }
         }
         guard let (obstacle, member) = named.first else {
+            for member in copies.sorted().map({ cluster.members[$0] })
+            where member.process?.replica.members.isLocalLearner == (member !== learner) {
+                throw DocumentedLimit(description: "m\(member.number) has the role of a copy")
+            }
             if outvoted.isEmpty || leaders.count > 1 { return try chooseAmongClusters() }
             followed.append(.otherData)
             return try takeDataOfPeers(on: outvoted)
@@ -150,11 +154,6 @@ extension OperatorSimulation {
                 }
                 member.disk.restore(from: SimulatedDisk())
                 try restartWithAuto([member])
-            }
-            if copies.contains(member.number),
-                files.record.rejoin?.isLearner == (member !== learner)
-            {
-                throw DocumentedLimit(description: "m\(member.number) takes the role of a copy")
             }
         }
         try start(machines)
