@@ -184,9 +184,17 @@ package struct KeyComparison: CoordinatedProcedure {
     private func compare(_ own: HashKVResponse, _ round: HashRound, abstaining: Set<MemberID>)
         -> HashComparison<MemberID>
     {
+        let comparable = round.comparable.filter { $0.hash.hash == own.hash || isUnambiguous(own) }
+        // Such a peer was restored without this member, and may only have begun with its keys.
+        let ahead = comparable.filter {
+            $0.hash.hash == own.hash && $0.hash.revision > reader.currentRevision
+        }.map(\.peer)
         var comparison = round.comparison(
-            with: round.comparable.filter { $0.hash.hash == own.hash || isUnambiguous(own) },
-            abstaining: abstaining)
+            with: comparable.filter { !ahead.contains($0.peer) }, abstaining: abstaining)
+        for peer in ahead {
+            let hasNoVote = peer.isLearner || abstaining.contains(peer.id)
+            comparison.add(peer.id, isLearner: hasNoVote, .ahead)
+        }
         for (peer, status) in round.statuses {
             let revision = status.header?.revision ?? 0
             let hasNoVote = peer.isLearner || abstaining.contains(peer.id)

@@ -227,6 +227,10 @@ struct CorruptionCheckerTests {
         #expect(differing([round([2: 7, 3: 8]), round([2: 7])]) == [3])
         #expect(differing([round([2: 8])]) == [1, 2])
         #expect(differing([round([2: 8, 3: 9])]) == [1, 2, 3])
+        // Restored peers have had its keys, and more that no entry has written.
+        let later = Self.hash(7, compacted: -1, at: 9)
+        let unrestored = ScriptedHashes(own: lost.own, others: [2: later, 3: later])
+        #expect(differing([unrestored]) == [1])
         for harmless in [
             round([2: 8, 3: 8], compacted: 1),
             // Releases of etcd differ in the hash of a compacted store without keys.
@@ -287,7 +291,7 @@ struct CorruptionCheckerTests {
         fixture.follow(2)
         var check = KeyComparison(
             periodMilliseconds: 3_600_000, handler: fixture.handler, logger: log.logger)
-        var hashes = ScriptedHashes(own: [Self.hash(7)], others: [2: Self.hash(7)])
+        var hashes = ScriptedHashes(own: [Self.hash(7, at: 1)], others: [2: Self.hash(7, at: 1)])
         hashes.barriers += [.barrier, .barrier]
         for _ in 0..<5 { hashes.run(&check) }
         #expect(hashes.requested == [2, 3])
