@@ -186,10 +186,14 @@ package final class OperatorSimulation {
             guard let process = member.process else { continue }
             let lost = required.subtracting(custody.keys(of: process))
             if let first = lost.min() {
-                throw custody.loss(
-                    of: lost,
+                let text =
                     "m\(member.number) lacks \(first.text), which none of the steps "
-                        + "\(followed.map(\.rawValue)) has said it would lose")
+                    + "\(followed.map(\.rawValue)) has said it would lose"
+                // The database of another cluster makes a member skip entries of its own log.
+                if !custody.copiedDatabases.isEmpty, cluster.occurrences[.restoredBackup] > 0 {
+                    throw DocumentedLimit(description: text)
+                }
+                throw custody.loss(of: lost, text)
             }
         }
         (isWriting, required) = (true, custody.acknowledged)
