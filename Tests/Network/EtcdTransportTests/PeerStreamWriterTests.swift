@@ -133,6 +133,18 @@ struct PeerStreamWriterTests {
         #expect(responder.bytes.readableBytes == 2 * 26)
     }
 
+    @Test("a full stream stays open while bytes flow, and is closed when they stop")
+    func slowLink() {
+        responder.isWritable = false
+        for _ in 0..<20 {
+            responder.acknowledgedBytes += 1_400
+            loop.advanceTime(by: .seconds(3))
+        }
+        #expect(!responder.isAborted)
+        loop.advanceTime(by: .seconds(7))
+        #expect(responder.isAborted && closed.value.load(ordering: .relaxed) == 1)
+    }
+
     @Test("a stream that the peer has closed rejects messages, and is reported once")
     func left() {
         responder.isWritable = false

@@ -9,6 +9,7 @@ package final class RecordingResponder: HTTPResponder {
     package let eventLoop: any EventLoop
     package private(set) var isOpen = true
     package var isWritable = true
+    package var acknowledgedBytes: UInt64 = 0
     package var onClose: (() -> Void)?
     package var onWritable: (() -> Void)?
     /// Whether the client disconnects when it receives the head.

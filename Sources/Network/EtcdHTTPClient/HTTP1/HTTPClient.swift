@@ -53,6 +53,7 @@ package final class HTTPClient: Sendable {
     ///
     /// - Parameters:
     ///   - timeout: for the dial, which begins after the DNS lookup, and again for the exchange.
+    ///     It starts again as long as 64 KiB are transferred in that time.
     ///   - maximumBody: bytes; a longer response fails as `.tooLarge`.
     package func execute(
         _ request: HTTPClientRequest, on loop: any EventLoop, timeout: TimeAmount, maximumBody: Int

@@ -1,10 +1,15 @@
 //  One short exchange: gets a connection, collects the response and enforces the timeout.
 
+import EtcdNet
 import NIOCore
 import NIOHTTP1
 
 /// Use on its event loop only. Its dial or timer retains it until the promise is completed.
 final class HTTPClientCall: HTTPClientExchange {
+    /// The timeout starts again if so many bytes were transferred in it. That lets a long body pass
+    /// a slow link, but does not let a server hold a call by a trickle.
+    private static let progressBytes: UInt64 = 64 << 10
+
     private let request: HTTPClientRequest
     private let address: HTTPClientAddress
     private let pool: HTTPClientPool
@@ -15,6 +20,8 @@ final class HTTPClientCall: HTTPClientExchange {
     private var timer: Scheduled<Void>?
     private var connection: HTTPClientConnection?
     private var isReused = false
+    /// `transferredBytes` when the timer was started.
+    private var transferredBefore: UInt64 = 0
     private var response = HTTPClientResponse(status: 0, headers: [:], body: ByteBuffer())
 
     init(
@@ -53,12 +60,25 @@ final class HTTPClientCall: HTTPClientExchange {
 
     private func send(on connection: HTTPClientConnection) {
         self.connection = connection
-        timer = pool.loop.assumeIsolated().scheduleTask(in: timeout) { self.timedOut() }
+        startTimer()
         connection.onIdle = keepsConnection ? { [pool] in pool.keep($0) } : nil
         connection.send(request, for: self)
     }
 
+    /// Grows with the bytes of both bodies. A short request is left out, which saves a system call.
+    private var transferredBytes: UInt64 {
+        let isLong = request.body.readableBytes >= Self.progressBytes
+        let sent = isLong ? connection?.channel.acknowledgedBytes ?? 0 : 0
+        return sent + UInt64(response.body.readableBytes)
+    }
+
+    private func startTimer() {
+        transferredBefore = transferredBytes
+        timer = pool.loop.assumeIsolated().scheduleTask(in: timeout) { self.timedOut() }
+    }
+
     private func timedOut() {
+        if transferredBytes >= transferredBefore + Self.progressBytes { return startTimer() }
         let error = HTTPClientError(
             .timeout, "\(request.method) \(address.description)\(request.target): timeout")
         // A firewall that has forgotten this connection has probably forgotten the idle ones, too.

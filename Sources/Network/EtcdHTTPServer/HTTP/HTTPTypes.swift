@@ -112,6 +112,8 @@ package protocol HTTPResponder: AnyObject {
     var isOpen: Bool { get }
     /// False while the transport holds more unsent bytes than its high-water mark.
     var isWritable: Bool { get }
+    /// A number that grows while the client receives bytes, however slowly; 0 if that is not known.
+    var acknowledgedBytes: UInt64 { get }
     /// Called once if the client disconnects before the response is finished.
     var onClose: (() -> Void)? { get set }
     /// Called whenever `isWritable` becomes true again.
@@ -134,6 +136,8 @@ package protocol HTTPResponder: AnyObject {
 }
 
 extension HTTPResponder {
+    package var acknowledgedBytes: UInt64 { 0 }
+
     package func startFinite(status: Int, headers: HTTPHeaders) {
         start(status: status, headers: headers)
     }

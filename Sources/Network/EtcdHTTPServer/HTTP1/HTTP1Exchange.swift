@@ -1,5 +1,6 @@
 //  Writes the response to one request of an HTTP/1.1 connection.
 
+import EtcdNet
 import NIOCore
 import NIOHTTP1
 
@@ -43,6 +44,8 @@ final class HTTP1Exchange: HTTPResponder {
     var isOpen: Bool { session != nil }
 
     var isWritable: Bool { session?.isWritable(self) ?? false }
+
+    var acknowledgedBytes: UInt64 { session?.context?.channel.acknowledgedBytes ?? 0 }
 
     var isDone: Bool { state == .finished || state == .aborted }
 

@@ -16,7 +16,7 @@ final class PeerPipeline: Sendable {
     static let parallelMax = 4
     /// The maximum number of queued messages (etcd's value).
     static let queueMax = 64
-    /// The timeout of one POST, long enough for the largest append over a slow connection.
+    /// The time for which a POST may make no progress.
     static let timeout = TimeAmount.seconds(10)
 
     private struct Queue {

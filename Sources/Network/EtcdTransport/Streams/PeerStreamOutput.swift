@@ -11,7 +11,7 @@ final class PeerStreamOutput {
     /// The interval of link heartbeats on an idle stream (etcd: a third of the read timeout).
     static let heartbeatInterval = TimeAmount.milliseconds(
         Int64(Limits.peerStreamTimeoutMilliseconds) / 3)
-    /// A peer that has not read for this long counts as disconnected.
+    /// A peer that has received nothing for this long counts as disconnected.
     private static let stallTimeout = TimeAmount.milliseconds(
         Int64(Limits.peerStreamTimeoutMilliseconds))
     /// A larger encoding buffer is released after use.
@@ -30,7 +30,8 @@ final class PeerStreamOutput {
     private var appendEncoder = AppendEncoder()
     private var scratch: [UInt8] = []
     private var hasWritten = false
-    private var stalledSince: NIODeadline?
+    /// Since when data has waited without progress, and what the peer had received by then.
+    private var stall: (since: NIODeadline, acknowledgedBytes: UInt64)?
     var heartbeatTimer: RepeatedTask?
 
     init(kind: PeerStreamKind, responder: any HTTPResponder) {
@@ -70,16 +71,19 @@ final class PeerStreamOutput {
     }
 
     /// Called when the transport has sent its buffered data.
-    func progressed() { stalledSince = nil }
+    func progressed() { stall = nil }
 
     /// Called every `heartbeatInterval`. Returns true if the peer has not read for too long.
     func sendHeartbeatOrDetectStall(_ counters: PeerCounters) -> Bool {
         guard responder.isWritable else {
-            let since = stalledSince ?? .now()
-            stalledSince = since
-            return NIODeadline.now() - since >= Self.stallTimeout
+            let (now, bytes) = (responder.eventLoop.now, responder.acknowledgedBytes)
+            if let stall, stall.acknowledgedBytes == bytes {
+                return now - stall.since >= Self.stallTimeout
+            }
+            stall = (now, bytes)
+            return false
         }
-        stalledSince = nil
+        stall = nil
         if !hasWritten {
             switch kind {
             case .message: MessageCodec.encodeLinkHeartbeat(into: &scratch)

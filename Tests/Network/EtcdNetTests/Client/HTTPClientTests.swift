@@ -188,6 +188,22 @@ struct HTTPClientTests {
         try await server.stop()
     }
 
+    @Test("the timeout starts again if much of either body has passed", arguments: [true, false])
+    func progress(isUpload: Bool) async throws {
+        let part = String(repeating: "x", count: 100_000)
+        let server = try await RawServer { _, _, _ in
+            isUpload ? .silence : .send("HTTP/1.1 200 OK\r\nContent-Length: 200000\r\n\r\n" + part)
+        }
+        let start = NIODeadline.now()
+        let error = await #expect(throws: HTTPClientError.self) {
+            _ = try await get(
+                server, method: "POST", body: isUpload ? part : "", limit: 1 << 20,
+                timeout: .seconds(1))
+        }
+        #expect(error?.kind == .timeout && NIODeadline.now() - start >= .seconds(2))
+        try await server.stop()
+    }
+
     @Test("after a timeout on a reused connection, the other idle ones are not used")
     func forgotten() async throws {
         let server = try await RawServer { connection, request, _ in

@@ -1,0 +1,22 @@
+//  Tells a slow connection from one that has stalled.
+
+import Glibc
+package import NIOCore
+
+extension Channel {
+    /// The bytes that the other end has acknowledged since the connection was opened; 0 unless it
+    /// is an open TCP connection. Call it on the event loop.
+    ///
+    /// Writes show progress much later: the kernel takes more only when a third of its buffer is
+    /// free, which takes ten seconds at 1 Mbit/s.
+    package var acknowledgedBytes: UInt64 {
+        // Linux's `struct tcp_info` up to `tcpi_bytes_acked`, which that of glibc lacks.
+        var info = [UInt64](repeating: 0, count: 16)
+        var size = socklen_t(info.count * MemoryLayout<UInt64>.size)
+        let socket = self as? any NIOTransportAccessibleChannelCore<CInt>
+        let result = try? socket?.withUnsafeTransport {
+            getsockopt($0, CInt(IPPROTO_TCP), TCP_INFO, &info, &size)
+        }
+        return result == 0 ? info[15] : 0
+    }
+}
