@@ -19,6 +19,8 @@ from v3_messages import METHODS, build
 
 SECONDS = 45 * v3load.SECONDS
 SERVICES, DYING, TTL, PREFIX = 1000, 100, 15, "services/"
+# Each service renews its lease after a part of the TTL in this range.
+RHYTHMS = 0.3, 0.9
 # Services die in this first part of the run, so that their leases have time to expire.
 DYING_SECONDS = SECONDS * 2 / 3
 FAULT_SECONDS, DOWN_SECONDS, FROZEN_SECONDS = 10, 2, 5
@@ -57,6 +59,8 @@ class Service:
     # When it sends the next renewal.
     due: float
     dies: float
+    # The time from an acknowledgement to the next renewal.
+    interval: float
     # The last acknowledgement of the lease.
     renewed: float = 0
     # The first list that lacked the key.
@@ -87,7 +91,7 @@ class Service:
                     if response.TTL <= 0:
                         return
                     self.renewed = time.monotonic()
-                    self.due = self.renewed + TTL / 3
+                    self.due = self.renewed + self.interval
             except grpc.RpcError:
                 pass
             finally:
@@ -150,7 +154,8 @@ async def observe(services, connections, end):
 def new_services(begin):
     chance = random.Random(harness.SEED)
     return [Service(n + 1, due=begin + chance.uniform(0, TTL / 3),
-                    dies=begin + chance.uniform(0, DYING_SECONDS) if n < DYING else math.inf)
+                    dies=begin + chance.uniform(0, DYING_SECONDS) if n < DYING else math.inf,
+                    interval=TTL * chance.uniform(*RHYTHMS))
             for n in range(SERVICES)]
 
 

@@ -44,6 +44,11 @@ package struct PeerRelay: QueryRelay, PromotionRelay, PeerStatusSource {
                 timeout: limit, patience: .milliseconds(Int64(clamping: patience))
             )
             .map { .lease($0) }.recover { .failed(ServerError(relayed: $0)) }
+        case .leaseTimes(let member, let term, let timeout):
+            client.leaseTimes(
+                term: term, at: member.peerURLs, on: loop,
+                timeout: .milliseconds(Int64(clamping: timeout))
+            ).map { .leaseTimes($0) }
         case .hash(let member, let request, let timeout):
             client.hashKV(
                 request, at: member.peerURLs, on: loop,

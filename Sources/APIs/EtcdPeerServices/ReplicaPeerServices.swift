@@ -35,6 +35,10 @@ package struct ReplicaPeerServices: PeerServices {
         serve(.timeToLive(id, withKeys: withKeys), done: done)
     }
 
+    package func leaseTimes(_ request: LeaseTimesRequest) -> LeaseTimes? {
+        handler.leases.handOver(request)
+    }
+
     private func serve(_ request: LeaseQuery.Request, done: @escaping Done<LeaseTimeToLiveResponse>)
     {
         var query = LeaseQuery(request, from: .peer, handler: handler)

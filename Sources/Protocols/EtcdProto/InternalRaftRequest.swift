@@ -128,7 +128,12 @@ extension InternalRaftRequest.Kind {
             var content: [UInt8] = []
             request.encode(into: &content)
             visitor.choice(2, "v2", Bytes(content)) { _ in }
-        case .range(let request): visitor.message(3, "range", request)
+        case .range(let request):
+            // A read without a key is a record of this program. etcd skips every entry with a read.
+            // Its robustness tests reject reads, but take this entry for an empty transaction. That
+            // comes first, because this program applies the last request of an entry.
+            if request.key.isEmpty { visitor.message(6, "txn", TxnRequest()) }
+            visitor.message(3, "range", request)
         case .put(let request): visitor.message(4, "put", request)
         case .deleteRange(let request): visitor.message(5, "delete_range", request)
         case .txn(let request): visitor.message(6, "txn", request)
@@ -138,7 +143,7 @@ extension InternalRaftRequest.Kind {
         case .alarm(let request): visitor.message(10, "alarm", request)
         case .leaseCheckpoint(let request): visitor.message(11, "lease_checkpoint", request)
         case .other(InternalRaftRequest.v2KeysField, _):
-            visitor.message(3, "range", RangeRequest())
+            Self.range(RangeRequest()).visitKeySpace(&visitor)
         case .other(let field, let content):
             if (1..<100).contains(field) { visitor.choice(field, "other", content) { _ in } }
         default: break
@@ -267,6 +272,8 @@ package enum EntryPayload: Sendable, Hashable {
 
     /// The first byte of a bare request. Requests of the v3 API have their id in the header.
     private static let idTag: UInt8 = 0x08
+    /// The first byte of a revocation, since etcd and this program write fields in their order.
+    private static let revocationTag: UInt8 = 0x4A
 
     /// Decodes an `InternalRaftRequest` or a bare v2 request.
     ///
@@ -289,6 +296,14 @@ package enum EntryPayload: Sendable, Hashable {
             guard let request = try? V2Request(decoding: data) else { throw error }
             return .v2(request)
         }
+    }
+
+    /// Returns the lease that an entry revokes, if any. Reads only one byte of other entries.
+    package static func revokedLease(in data: Bytes) -> Int64? {
+        guard !data.isEmpty, data[0] == revocationTag,
+            case .leaseRevoke(let request)? = try? InternalRaftRequest(decoding: data).kind
+        else { return nil }
+        return request.id
     }
 
     /// Bare requests begin with id and method, which are written even if they are empty.

@@ -80,8 +80,6 @@ package struct LeaseRecord: ProtobufMessage {
     package var ttl: Int64 = 0
     /// As of the last checkpoint; 0 without one.
     package var remainingTTL: Int64 = 0
-    /// The recorded end on the lease clock; 0 without one. etcd ignores this field.
-    package var end: UInt64 = 0
 
     package init() {}
 
@@ -95,7 +93,6 @@ package struct LeaseRecord: ProtobufMessage {
         visitor.field(1, "ID", &id)
         visitor.field(2, "TTL", &ttl)
         visitor.field(3, "RemainingTTL", &remainingTTL)
-        visitor.field(5000, "end", &end)
     }
 }
 

@@ -216,9 +216,6 @@ extension Core {
         // Entries of earlier terms are committed only together with one of the current term (paper
         // 5.4.2), so start the term with an empty entry (thesis 6.4).
         appendOwn(Entry(term: term, index: log.lastIndex.next))
-        if let data = openingData.take() {
-            appendOwn(Entry(term: term, index: log.lastIndex.next, data: data))
-        }
     }
 
     /// Clears the volatile state at a change of the Raft state. The vote is cleared only if the

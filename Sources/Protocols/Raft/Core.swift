@@ -74,8 +74,6 @@ struct Core: ~Copyable {
     /// Leader only: the target of a transfer that waits for the end of `oldLeaderTicks`, or
     /// `.none`.
     var deferredTransferee = MemberID.none
-    /// Candidate only: the data of the second entry of its term, if it wins.
-    var openingData: Bytes?
     /// The hard state of the last `Ready` that became durable.
     var durableTerm: Term
     var durableVote: MemberID

@@ -43,10 +43,6 @@ package struct RawNode: ~Copyable {
     /// Starts an election now, as if the election timeout had expired.
     package mutating func campaign() { core.startElection(.normal) }
 
-    /// Sets an entry that follows the empty one if this member wins its current election. Both are
-    /// written and sent together.
-    package mutating func setOpeningEntry(_ data: Bytes?) { core.openingData = data }
-
     /// Proposes normal entries. A follower forwards them to the leader.
     ///
     /// Success does not mean that they will be committed. A forwarded proposal may be lost, and a

@@ -1,7 +1,6 @@
 //  One replica: the objects that its roles share, and the creation of the roles. Starts no threads
 //  and opens no sockets; the daemon and the simulator each do that in their own way.
 
-import EtcdLease
 package import EtcdMembership
 import EtcdProto
 package import EtcdStateMachine
@@ -133,7 +132,6 @@ package final class Replica: Sendable {
         var sensors = ConsensusRole.Sensors()
         sensors.link = { peers?.link(to: $0) }
         sensors.applyNanoseconds = applyNanoseconds
-        sensors.openingEntry = { self.openingEntry(of: $0) }
         let electionTicks = Int(
             configuration.electionMilliseconds / configuration.heartbeatMilliseconds)
         var raft = RaftConfiguration(
@@ -160,18 +158,6 @@ package final class Replica: Sendable {
             sensors: sensors,
             node: node, confState: start.snapshot.confState, status: status,
             metrics: metrics, logger: logger, now: now.monotonic)
-    }
-
-    /// Returns the entry that gives all leases a recorded end when this member becomes the leader.
-    private func openingEntry(of term: Term) -> Bytes? {
-        // As after an early election (Ordering.md, *early elections extend leases*).
-        let overlap = 2 * configuration.electionMilliseconds
-        let record = v3.lessor.openingRecord(term: term.rawValue, overlapMilliseconds: overlap)
-        guard let record else { return nil }
-        var data: [UInt8] = []
-        InternalRaftRequest(header: RequestHeader(id: ids.next()), kind: record.request)
-            .encode(into: &data)
-        return Bytes(data)
     }
 
     /// - Parameter onWritten: see `LogRole`.

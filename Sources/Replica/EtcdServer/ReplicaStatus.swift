@@ -5,6 +5,13 @@ package import Raft
 package import RuntimeCore
 import Synchronization
 
+/// A leader that has transferred its leadership to this member.
+package struct Predecessor: Sendable, Hashable {
+    package let member: MemberID
+    /// The term that it has led. This member has campaigned for the next one.
+    package let term: Term
+}
+
 /// Written by the roles, unless a property says otherwise. Each value is current on its own, but
 /// they are not a consistent set.
 package final class ReplicaStatus: Sendable {
@@ -38,6 +45,8 @@ package final class ReplicaStatus: Sendable {
     private let damageValue = Mutex<StorageDamage?>(nil)
     private let healedLogValue = Mutex<LogHealing.Finding?>(nil)
     private let acknowledgements = Mutex<[MemberID: Acknowledgement]>([:])
+    private let predecessorValue = Mutex<Predecessor?>(nil)
+    let revocations = PendingRevocations()
 
     package init() {}
 
@@ -109,6 +118,23 @@ package final class ReplicaStatus: Sendable {
     }
     /// The last term in which this member has campaigned before the election timeout; 0 if none.
     var earlyElection: Term { Term(earlyElectionValue.load(ordering: .acquiring)) }
+
+    /// The leader that this member has yet to ask for the times of leases. The consensus role sets
+    /// it.
+    package var predecessor: Predecessor? {
+        get { predecessorValue.withLock { $0 } }
+        set { predecessorValue.withLock { $0 = newValue } }
+    }
+
+    /// Whether followers may have applied a revocation of the lease that this leader has not.
+    package func lacksRevocation(of lease: Int64) -> Bool {
+        revocations.contain(lease, after: applied, upTo: committed)
+    }
+
+    /// Clears `predecessor`, unless there has been another transfer since.
+    package func forget(_ predecessor: Predecessor) {
+        predecessorValue.withLock { if $0 == predecessor { $0 = nil } }
+    }
 
     /// Whether the present leader lacks entries that this member has committed.
     package var conflictsWithLeader: Bool {

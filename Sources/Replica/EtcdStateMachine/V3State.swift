@@ -192,7 +192,7 @@ package final class V3State {
     }
 
     private func recoverSideState() throws {
-        try lessor.recover(from: backend, clock: DatabaseRecords.leaseClock(in: backend))
+        try lessor.recover(from: backend, index: appliedIndex.rawValue)
         // Without leases, there is no need to visit all keys.
         if lessor.count > 0 {
             for each in store.leaseAttachments() { lessor.attach(each.key, to: each.lease) }
@@ -224,11 +224,10 @@ package final class V3State {
         // with its effects*).
         let mark = mark
         let backend = backend
-        backend.beforeCommit = { [unowned backend, views, lessor] in
+        backend.beforeCommit = { [unowned backend, views] in
             guard mark.index.rawValue > 0 else { return }
             DatabaseRecords.setApplied(mark.index, mark.term, mark.confState, in: backend)
             views.historyRecord.withLock { $0 }.write(at: mark.index, in: backend)
-            if let clock = lessor.clock { DatabaseRecords.set(clock, at: mark.index, in: backend) }
         }
     }
 

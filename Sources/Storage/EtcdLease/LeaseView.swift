@@ -17,16 +17,12 @@ package struct LeaseView: Sendable, Hashable {
 package enum LeaseRenewal: Sendable, Hashable {
     /// The lease has its full TTL again.
     case renewed(ttl: Int64)
-    /// The same, but the log may contain an earlier end. The caller must propose this record, which
-    /// removes it, and try again once that is applied. Otherwise a new leader could expire the
-    /// lease before the TTL that the client received has passed.
-    case needsRecord(LeaseTimeRecord)
-    /// The same for one of etcd's checkpoints.
+    /// The same, but the log may contain a checkpoint with less time. The caller must propose this
+    /// one, which clears it, and try again once that is applied. Otherwise a new leader could
+    /// expire the lease before the TTL that the client received has passed.
     case needsCheckpoint(ttl: Int64, LeaseCheckpoint)
-    /// Like `needsRecord`, but many renewals wait for the log already. This one is in the next
-    /// batch, and the caller must try again.
-    case deferred
-    /// The lease does not exist or has expired.
+    /// The lease cannot be renewed any more, but is not revoked yet.
+    case expired(at: Instant)
     case notFound
     case notPrimary
 }

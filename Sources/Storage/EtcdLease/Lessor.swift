@@ -14,8 +14,9 @@ import Synchronization
 /// are of one monotonic clock.
 ///
 /// A lease never expires before its TTL has passed since it was granted or last renewed on any
-/// primary. A new primary learns from the log which leases have not been renewed for a while
-/// (`Lessor+Clock`). An expired lease is returned by `takeExpired` until it is revoked.
+/// primary. Renewals are in memory only, so a new primary restarts all TTLs, unless its predecessor
+/// hands their times over (`Lessor+Transfer`). An expired lease is returned by `takeExpired` until
+/// it is revoked.
 package final class Lessor: Sendable {
     /// Settings that differ between clusters.
     package struct Settings: Sendable {
@@ -40,8 +41,6 @@ package final class Lessor: Sendable {
     /// Leases that may expire in one second after a change of leader (etcd's value), so that their
     /// revocations leave room for other proposals.
     static let expiriesPerSecondMax = 750
-    /// The time that a new primary leaves to the client of a lease that is about to end.
-    static let graceMilliseconds: UInt64 = 3_000
     /// Queue entries inspected per call, which bounds how long the lock is held.
     static let entriesPerCallMax = 8_192
 
@@ -51,38 +50,19 @@ package final class Lessor: Sendable {
     let settings: Settings
     let state = Mutex(State())
 
-    /// What the primary knows about its term.
-    struct Primary {
-        let term: UInt64
-        /// The instant from which the times of its records count.
-        let since: Instant
-        /// The time of its last record.
-        var recorded: UInt64 = 0
-        /// The leases whose recorded ends it has yet to set or to remove.
-        var changed: Set<Int64> = []
-        /// By lease, the earliest end in records that are not applied yet, and the last one's time.
-        var proposed: [Int64: (end: UInt64, at: UInt64)] = [:]
-        /// The renewals since the last batch that have got a record of their own.
-        var singleRecords = 0
-        /// The shortest TTL of the leases that have had an end since none had one, in nanoseconds.
-        var shortestTTL = UInt64.max
-    }
-
     struct State {
         var leases: [Int64: Lease] = [:]
-        /// `nil` if this member may have missed a record. The ends of leases mean nothing then.
-        var clock: LeaseClock?
-        /// The number of leases with a recorded end.
-        var endCount = 0
-        /// The last term for which this member has made an opening record.
-        var openedTerm: UInt64?
-        var primary: Primary?
+        var isPrimary = false
+        /// The term of the last promotion, to which the deadlines belong.
+        var term: UInt64?
+        /// When the primary of that term has last looked for expired leases.
+        var lastCheck: Instant?
+        /// Whether its successor has asked for the deadlines.
+        var isHandedOver = false
         /// On the primary: one valid entry for each lease, not later than its `expiryDue`.
         var expiries = DeadlineQueue()
         /// On the primary: one valid entry for each lease that may need a checkpoint.
         var checkpoints = DeadlineQueue()
-
-        var isPrimary: Bool { primary != nil }
     }
 
     package init(settings: Settings) { self.settings = settings }
@@ -94,6 +74,9 @@ package final class Lessor: Sendable {
     package var count: Int { state.withLock { $0.leases.count } }
 
     package var isPrimary: Bool { state.withLock { $0.isPrimary } }
+
+    /// The term of the last promotion; `nil` if there has been none since the recovery.
+    package var term: UInt64? { state.withLock { $0.term } }
 
     /// The keys attached to a lease, sorted.
     package func keys(of id: Int64) throws(LeaseError) -> [Bytes] {
@@ -118,22 +101,26 @@ package final class Lessor: Sendable {
 
     /// All leases; on the primary by deadline, earliest first.
     package func leases() -> [Int64] {
-        let all = state.withLock { state in state.leases.map { ($0.value.deadline, $0.key) } }
+        let all = state.withLock { state in
+            state.leases.map { (state.isPrimary ? $0.value.deadline : .never, $0.key) }
+        }
         return all.sorted { $0 < $1 }.map(\.1)
     }
 
     // MARK: changes by log entries, on the apply thread
 
     /// Creates a lease and returns its TTL. The caller must have replaced an id of 0.
+    ///
+    /// - Parameter index: that of the entry.
     package func grant(
-        id: Int64, ttl: Int64, to backend: Backend, now: Instant
+        id: Int64, ttl: Int64, index: UInt64, to backend: Backend, now: Instant
     ) throws(LeaseError) -> Int64 {
         if id == 0 { throw .notFound }
         if ttl > Self.ttlSecondsMax { throw .ttlTooLarge }
         let effective = max(ttl, settings.minimumTTLSeconds)
         let isNew = state.withLock { state in
             if state.leases[id] != nil { return false }
-            state.leases[id] = Lease(ttl: effective, remainingTTL: 0)
+            state.leases[id] = Lease(ttl: effective, remainingTTL: 0, grantIndex: index)
             if state.isPrimary {
                 state.start(id, now: now, checkpoints: settings.checkpoints)
             }
@@ -147,8 +134,7 @@ package final class Lessor: Sendable {
     /// Removes a lease whose keys have already been deleted. Ignores an unknown one.
     package func remove(_ id: Int64, from backend: Backend) {
         let wasThere = state.withLock { state in
-            guard let lease = state.leases.removeValue(forKey: id) else { return false }
-            if lease.end != Lease.noEnd { state.endCount -= 1 }
+            guard state.leases.removeValue(forKey: id) != nil else { return false }
             state.purge()
             return true
         }
@@ -175,16 +161,14 @@ package final class Lessor: Sendable {
             return state.leases[id]
         }
         guard let lease, persists else { return }
-        var record = LeaseRecord(id: id, ttl: lease.ttl, remainingTTL: lease.remainingTTL)
-        if lease.end != Lease.noEnd { record.end = lease.end }
-        store(record, in: backend)
+        store(LeaseRecord(id: id, ttl: lease.ttl, remainingTTL: lease.remainingTTL), in: backend)
     }
 
     /// Replaces all leases by those of the database. They do not expire before this member is
     /// promoted. The caller attaches their keys afterwards.
     ///
-    /// - Parameter clock: `nil` unless the database has all records up to its applied index.
-    package func recover(from backend: Backend, clock: LeaseClock? = nil) throws(LeaseError) {
+    /// - Parameter index: the applied index of the database.
+    package func recover(from backend: Backend, index: UInt64) throws(LeaseError) {
         var leases: [Int64: Lease] = [:]
         var problem: LeaseError?
         backend.scan(Self.bucket, from: .empty, to: nil) { key, value in
@@ -195,21 +179,16 @@ package final class Lessor: Sendable {
             }
             leases[record.id] = Lease(
                 ttl: max(record.ttl, settings.minimumTTLSeconds),
-                remainingTTL: max(0, record.remainingTTL),
-                end: record.end == 0 ? Lease.noEnd : record.end)
+                remainingTTL: max(0, record.remainingTTL), grantIndex: index)
             return true
         }
         if let problem { throw problem }
-        state.withLock { state in
-            state = State(openedTerm: state.openedTerm)
-            (state.leases, state.clock) = (leases, clock)
-            state.endCount = leases.values.count { $0.end != Lease.noEnd }
-        }
+        state.withLock { $0 = State(leases: leases) }
     }
 
     // MARK: records
 
-    func store(_ record: LeaseRecord, in backend: Backend) {
+    private func store(_ record: LeaseRecord, in backend: Backend) {
         precondition(
             record.id != 0 && record.ttl <= Self.ttlSecondsMax,
             "The record of a lease must be one that the next start accepts.")

@@ -2,11 +2,14 @@
 
 import EtcdFrontEnd
 import EtcdHTTPServer
+import EtcdLease
 import EtcdProto
+import EtcdStateMachine
 import HTTPTestSupport
 import LoneMember
 import NIOCore
 import NIOEmbedded
+import Raft
 import RuntimeCore
 import TestSupport
 import Testing
@@ -65,6 +68,61 @@ struct LeaseServiceTests {
         #expect(responses.map(\.id) == [7, 8, 7])
         #expect(responses.map(\.ttl) == [60, 0, 60])
         #expect(fixture.member.dispatchers.all[0].waiterCount == 0)
+    }
+
+    /// Lets four seconds pass in which the member applies nothing, and then lets it catch up.
+    /// Returns the seconds that lease 7 has left.
+    private func stall(_ member: LoneMember) throws -> Int64? {
+        let clock = try #require(member.handler.clock as? ManualClock)
+        member.loop.run()
+        clock.advance(milliseconds: 4_000)
+        member.loop.advanceTime(by: .seconds(4))
+        member.run()
+        return member.handler.v3.lessor.timeToLive(7, withKeys: false, now: clock.monotonic())?.ttl
+    }
+
+    @Test("the TTL of a renewal that has waited behind another one counts from its response")
+    func heldResponse() throws {
+        let fixture = try GatewayFixture()
+        fixture.post("/v3/lease/grant", "{\"ID\":\"7\",\"TTL\":\"60\"}")
+        fixture.member.handler.status.publish(leadsUntil: Instant(nanoseconds: .max))
+        let (responder, sink) = try #require(fixture.open("/v3/lease/keepalive"))
+        _ = sink.receive(ByteBuffer(string: "{\"ID\":\"8\"}{\"ID\":\"7\"}{\"ID\":\"7\"}"))
+        #expect(try stall(fixture.member) == 60)
+        let responses = responder.body.split(separator: "\n")
+        #expect(responses.map { $0.contains("\"TTL\":\"60\"") } == [false, true, true])
+    }
+
+    /// Requests lease 7, and returns the stream of the call.
+    private func beginGrant(ttl: Int64, _ fixture: ServiceFixture) throws -> Int {
+        let stream = fixture.newStream()
+        try fixture.client.open(Self.prefix + "LeaseGrant", stream: stream)
+        let request = ServiceFixture.bytes(LeaseGrantRequest(ttl: ttl, id: 7))
+        try fixture.client.data(GRPCTestClient.framed(request), stream: stream, ends: true)
+        return stream
+    }
+
+    @Test("the TTL of a slow grant counts from its response")
+    func slowGrant() throws {
+        let fixture = try ServiceFixture()
+        // The member begins to serve leases with its first entry.
+        _ = try fixture.put("a")
+        let stream = try beginGrant(ttl: 60, fixture)
+        #expect(try stall(fixture.member) == 60)
+        let responses: [LeaseGrantResponse] = try fixture.client.take(stream: stream)
+        #expect(responses.map(\.ttl) == [60])
+    }
+
+    @Test(
+        "a slow grant that cannot be renewed reports what is left", arguments: [60, 5] as [Int64])
+    func slowGrantWithoutLeader(ttl: Int64) throws {
+        let fixture = try ServiceFixture()
+        let stream = try beginGrant(ttl: ttl, fixture)
+        fixture.member.handler.status.publish(leader: .none, raftState: .follower)
+        _ = try stall(fixture.member)
+        fixture.member.loop.advanceTime(by: .seconds(1))
+        let responses: [LeaseGrantResponse] = try fixture.client.take(stream: stream)
+        #expect(responses.map(\.ttl) == (ttl == 60 ? [54] : []))
     }
 
     @Test("a JSON stream wraps an error before its first message, unless the request is invalid")

@@ -1,12 +1,15 @@
 //  Requests without a reply do not stay registered.
 
 import EtcdFrontEnd
+import EtcdLease
 import EtcdMembership
 import EtcdNet
+import EtcdProto
 import EtcdTransport
 import NIOCore
 import NIOEmbedded
 import Raft
+import RuntimeCore
 import Simulator
 import Synchronization
 import TestSupport
@@ -25,6 +28,7 @@ private struct NoRelay: QueryRelay {
 
 @Suite("Requests without a reply", .oneAtATime, .timeLimit(.minutes(1)))
 struct UnansweredTests {
+    private let fixture: ReplicaFixture
     private let replica: Replica
     private let handler: RequestHandler
 
@@ -34,14 +38,14 @@ struct UnansweredTests {
             Member(id: 1, peerURLs: ["http://a:1"], name: "a"),
             Member(id: 2, peerURLs: ["http://b:1"], isLearner: true, name: "b"),
         ]
-        let fixture = ReplicaFixture(members: members)
+        fixture = ReplicaFixture(members: members)
         replica = fixture.replica
         replica.status.publish(leader: 1, raftState: .leader)
         handler = fixture.handler
     }
 
     @Test("a peer's request is unregistered after its timeout")
-    func peers() {
+    func peers() throws {
         let loop = EmbeddedEventLoop()
         let services = ReplicaPeerServices(
             handler: handler, dispatcher: ReplyDispatcher(number: 0, eventLoop: loop),
@@ -51,7 +55,12 @@ struct UnansweredTests {
         services.downgradeEnabled { _ in }
         services.renewLease(5) { result in renewals.withLock { $0.append(result) } }
         replica.status.publish(term: 1, committed: 1)
-        services.renewLease(5) { result in renewals.withLock { $0.append(result) } }
+        replica.status.publish(leadsUntil: Instant(nanoseconds: .max))
+        _ = try replica.v3.lessor.grant(
+            id: 6, ttl: 60, index: 0, to: fixture.v3.backend, now: replica.clock.monotonic())
+        services.leaseTimeToLive(6, withKeys: false) { result in
+            renewals.withLock { $0.append(result.map(\.ttl)) }
+        }
         loop.run()
         #expect(replica.registry.count == 4)
         loop.advanceTime(by: .minutes(1))

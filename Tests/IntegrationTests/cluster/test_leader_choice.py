@@ -2,6 +2,7 @@
 
 import contextlib
 import itertools
+import time
 import os
 
 import pytest
@@ -76,25 +77,22 @@ def test_lease_ends_although_leaders_keep_changing(closing):
         eventually(has_ended, 2 * PATIENCE, "the end of the lease", pause=0.5)
 
 
-@pytest.mark.long
-@pytest.mark.release("3.5")
-@pytest.mark.skipif(not v3_reference.HAVE35, reason=v3_reference.WHY35)
-def test_renewal_at_etcd_outweighs_a_recorded_end(closing):
-    programs = [v3_reference.ETCD35, harness.OURS, harness.OURS]
-    with contextlib.closing(harness.Cluster(binaries=programs, flags=QUICK)) as cluster:
-        etcd, first, second = cluster.start().members
-        client = closing(Client(etcd.client))
-        move_leader(cluster, first)
-        lease = client.grant(12).ID
-        # Without a renewal, the lease would now end within six seconds.
-        for member in (second, first):
-            eventually(lambda: remaining(etcd, lease) < 4, PATIENCE, "an overdue lease")
-            move_leader(cluster, member)
-        move_leader(cluster, etcd)
-        with client.stream("LeaseKeepAlive", {"ID": lease}) as stream:
-            assert stream.next().TTL == 12
-        move_leader(cluster, first)
-        assert remaining(first, lease) > 8
+def test_stop_of_the_leader_keeps_the_ttl_and_a_kill_restarts_it(closing):
+    with harness.Cluster() as cluster:
+        leader = cluster.leader()
+        other = next(member for member in cluster.members if member is not leader)
+        lease = closing(Client(other.client)).grant(600).ID
+        eventually(lambda: remaining(other, lease) <= 597, PATIENCE, "a part of the TTL to pass")
+        leader.terminate()
+        assert remaining(other, lease) <= 598
+        leader.start()
+        leader.wait_ready()
+        killed, survivor = cluster.leader(), leader
+        if killed is survivor:
+            survivor = other
+        began = time.monotonic()
+        killed.kill()
+        assert remaining(survivor, lease) + 1 >= 600 - (time.monotonic() - began)
 
 
 @pytest.mark.release("3.5")
@@ -107,5 +105,7 @@ def test_renewals_of_one_stream_reach_either_leader(closing):
         leases = [client.grant(600).ID, 7] * 150
         for leader in leaders:
             move_leader(cluster, leader)
+            # Neither program hands the times of leases to the other.
+            assert remaining(follower, leases[0]) > 500
             with client.stream("LeaseKeepAlive", *({"ID": lease} for lease in leases)) as stream:
                 assert [stream.next().TTL for _ in leases] == [600, 0] * 150

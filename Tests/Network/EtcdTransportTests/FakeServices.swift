@@ -48,6 +48,12 @@ final class FakeServices: PeerServices {
         done(Self.failure(UInt64(bitPattern: id)).map { .failure($0) } ?? .success(view))
     }
 
+    /// Only term 1 has ended.
+    func leaseTimes(_ request: LeaseTimesRequest) -> LeaseTimes? {
+        guard request.term == 1 else { return nil }
+        return LeaseTimes(appliedIndex: 9, leases: [.init(lease: -4, milliseconds: -300)])
+    }
+
     func promote(_ id: MemberID, token: String?, done: @escaping Done<[Member]>) {
         tokens.withLock { $0.append(token) }
         let members = [

@@ -323,6 +323,42 @@ struct PeerServiceClientTests {
         }
     }
 
+    @Test("a renewal that waits on the leader does not hold up its batch")
+    func unfinished() async throws {
+        let calls = Atomic<Int>.Box()
+        let services = FakeServices { response in
+            if calls.value.wrappingAdd(1, ordering: .relaxed).oldValue > 0 { response() }
+        }
+        try await withLeader(services) { leader in
+            let futures = try await leader.loop.submit {
+                ([1, 2, 3] as [Int64]).map {
+                    leader.client.keepAliveInBatch(
+                        $0, at: leader.urls, on: leader.loop, timeout: leader.time,
+                        patience: leader.time)
+                }
+            }.get()
+            let times = try await EventLoopFuture.whenAllSucceed(futures, on: leader.loop).get()
+            #expect(times == [60, 61, 62])
+            // The first has been repeated by itself.
+            #expect(calls.value.load(ordering: .relaxed) == 4)
+        }
+    }
+
+    @Test("a former leader hands the times of leases over once its term has ended")
+    func leaseTimes() async throws {
+        try await withLeader { leader in
+            let futures = ([1, 2] as [Term]).map {
+                leader.client.leaseTimes(
+                    term: $0, at: leader.urls, on: leader.loop, timeout: leader.time)
+            }
+            let times = try await futures[0].get()
+            #expect(times == FakeServices().leaseTimes(LeaseTimesRequest(term: 1)))
+            #expect(
+                await peerFailure(futures[1])
+                    == .failed("unexpected http status 409: term 2 has not ended at this member"))
+        }
+    }
+
     @Test("concurrent renewals share a limited number of connections, and all complete")
     func burst() async throws {
         let (running, peak) = (Atomic<Int>.Box(), Atomic<Int>.Box())

@@ -210,12 +210,22 @@ struct PayloadTests {
             let whole = InternalRaftRequest(header: RequestHeader(id: 9), kind: .v2Keys(entry))
             var output: [UInt8] = []
             whole.encode(into: &output)
-            #expect(output.starts(with: bytes("1a 00 a2 06 02 08 09 c2 b8 02").array))
+            #expect(output.starts(with: bytes("32 00 1a 00 a2 06 02 08 09 c2 b8 02").array))
             #expect(try EntryPayload.decode(Bytes(output)) == .internalRequest(whole))
         }
         #expect(throws: ProtobufError.self, "an entry of a later release") {
             try InternalRaftRequest(decoding: bytes("1a 00 c2 b8 02 02 4a 00"))
         }
+    }
+
+    @Test("a read without a key has an empty transaction beside it, for etcd's robustness tests")
+    func ownRecords() throws {
+        let record = InternalRaftRequest(
+            header: nil, kind: .range(RangeRequest(key: .empty, rangeEnd: Bytes("h"))))
+        var output: [UInt8] = []
+        record.encode(into: &output)
+        #expect(Bytes(output) == bytes("32 00  1a 03 12 01 68"))
+        #expect(try EntryPayload.decode(Bytes(output)) == .internalRequest(record))
     }
 
     @Test("a request's own id has precedence over that in its header")

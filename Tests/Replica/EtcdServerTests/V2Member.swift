@@ -107,7 +107,7 @@ func payload(_ data: Bytes) throws -> String {
         case .v2Keys(.content): "content"
         // The first byte is the tag of the first request.
         case .clusterMemberAttributesSet: data[0] == 0x12 ? "v2 and attributes" : "attributes"
-        case .v2 where data[0] == 0x1A: "v2 and read"
+        case .v2 where data.array.starts(with: [0x32, 0, 0x1A]): "v2 and read"
         default: "other"
         }
     case .empty: "empty"

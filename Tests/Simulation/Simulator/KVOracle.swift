@@ -47,6 +47,8 @@ struct KVOracle {
     private(set) var earliestEnds: [Int64: UInt64] = [:]
     private var hashes: [HashPlace: (response: HashKVResponse, member: Int)] = [:]
     private(set) var leasesExpired = 0
+    /// The entries that could keep the time of leases: checkpoints, and the program's own records.
+    private(set) var leaseRecords = 0
     /// The duration of a second on the fastest clock, in nanoseconds of the run.
     private let second: UInt64
 
@@ -75,7 +77,11 @@ struct KVOracle {
     }
 
     private mutating func take(_ request: InternalRaftRequest, now: UInt64) throws {
-        if case .leaseRevoke(let revoke) = request.kind { try checkEnd(revoke.id, request.id, now) }
+        switch request.kind {
+        case .leaseRevoke(let revoke): try checkEnd(revoke.id, request.id, now)
+        case .leaseCheckpoint, .range: leaseRecords += 1
+        default: break
+        }
         guard let answer = answer(to: request) else { return }
         if outcomes[request.id] != nil {
             throw Violation(description: "request \(request.id) is twice in the log: \(answer)")
@@ -125,6 +131,11 @@ struct KVOracle {
             throw Violation(
                 description: "lease \(lease) ended \((earliest - now) / 1_000_000) ms early")
         }
+    }
+
+    /// Whether the lease has ended, or its revocation is so late that a renewal need not wait.
+    func isOver(_ lease: Int64, now: UInt64) -> Bool {
+        earliestEnds[lease].map { $0 + second / 2 <= now } ?? true
     }
 
     /// A renewal that a client has sent at `now` has returned a TTL of `seconds`.

@@ -392,7 +392,7 @@ struct KVWorkload {
         ) { call.outcome = $0 }
     }
 
-    /// A renewal is a promise, and only a lease that the log has ended is unknown.
+    /// A renewal is a promise, and only a lease that has ended is unknown.
     private mutating func take(
         _ outcome: LeaseQuery.Outcome, of call: LeaseCall, client number: Int,
         _ cluster: SimulatedCluster
@@ -406,7 +406,10 @@ struct KVWorkload {
         case .failure(.leaseNotFound):
             answered += 1
             clients[number].leases.removeAll { $0 == call.lease }
-            if cluster.checkers.oracle.model.leases[call.lease] != nil {
+            let oracle = cluster.checkers.oracle
+            if oracle.model.leases[call.lease] != nil,
+                !(call.isRenewal && oracle.isOver(call.lease, now: cluster.time.now))
+            {
                 throw Violation(description: "lease \(call.lease) lives, but a request finds none")
             }
         case .failure: break

@@ -360,7 +360,9 @@ final class SimulatedCluster {
         case .published:
             process.isPublished = true
             acceptClients(on: member)
-        case .termStarted: try process.procedures.versionMonitor?.run(.termStarted)
+        case .termStarted:
+            try process.procedures.versionMonitor?.run(.termStarted)
+            try process.procedures.leaseInheritance?.run(.termStarted)
         case .removed: try stopRoles(of: member, .removed("a membership change removed it"))
         case .failed(let reason):
             try stopRoles(of: member, .failed(BootstrapError(description: reason)))

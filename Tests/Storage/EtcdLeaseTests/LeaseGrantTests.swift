@@ -104,7 +104,7 @@ struct LeaseGrantTests {
         try fixture.grant(1, 10)
         fixture.promote(extendMilliseconds: 0, now: at(0))
         try other.grant(2, 10)
-        try fixture.lessor.recover(from: other.backend)
+        try fixture.lessor.recover(from: other.backend, index: 1)
         #expect(fixture.lessor.leases() == [2])
         #expect(fixture.lessor.renew(2, now: at(1)) == .notPrimary)
         #expect(fixture.lessor.expired(at: at(100)) == [])
@@ -124,7 +124,7 @@ struct LeaseGrantTests {
         try fixture.grant(9, 10)
         fixture.backend.put(Lessor.bucket, key: Bytes(row.key), value: Bytes(row.value))
         let error = #expect(throws: LeaseError.self) {
-            try fixture.lessor.recover(from: fixture.backend)
+            try fixture.lessor.recover(from: fixture.backend, index: 1)
         }
         guard case .corrupt(let reason) = error else {
             Issue.record("\(String(describing: error))")

@@ -86,8 +86,9 @@ private struct ModelRun {
     mutating func renew(_ id: Int64) {
         let outcome = fixture.lessor.renew(id, now: instant)
         guard isPrimary else { return #expect(outcome == .notPrimary) }
-        guard let lease = model[id], lease.offered == nil, lease.deadline > now else {
-            return #expect(outcome == .notFound)
+        guard let lease = model[id] else { return #expect(outcome == .notFound) }
+        guard lease.offered == nil, lease.deadline > now else {
+            return #expect(outcome == .expired(at: Instant(nanoseconds: lease.deadline)))
         }
         let deadline = now + UInt64(lease.ttl) * second
         model[id]!.deadline = max(lease.deadline, deadline)

@@ -32,8 +32,10 @@ final class LeaseFixture {
     }
 
     @discardableResult
-    func grant(_ id: Int64, _ ttl: Int64, at now: Instant = at(0)) throws(LeaseError) -> Int64 {
-        try lessor.grant(id: id, ttl: ttl, to: backend, now: now)
+    func grant(_ id: Int64, _ ttl: Int64, at now: Instant = at(0), index: UInt64 = 1)
+        throws(LeaseError) -> Int64
+    {
+        try lessor.grant(id: id, ttl: ttl, index: index, to: backend, now: now)
     }
 
     func remove(_ id: Int64) { lessor.remove(id, from: backend) }
@@ -43,19 +45,16 @@ final class LeaseFixture {
             id: id, remainingTTL: remaining, backend: backend, persists: persists)
     }
 
-    /// Begins a term without recorded ends, in which this member leads.
+    /// Begins a term in which this member leads.
     func promote(extendMilliseconds: UInt64, now: Instant) {
-        var record = LeaseTimeRecord()
-        record.resets = true
         term += 1
-        lessor.apply(record, term: term, backend: backend)
         lessor.promote(term: term, extendMilliseconds: extendMilliseconds, now: now)
     }
 
     /// Recovers the lessor from its database.
-    func restart(clock: LeaseClock? = nil) throws {
+    func restart(index: UInt64 = 1) throws {
         lessor = Lessor(settings: settings)
-        try lessor.recover(from: backend, clock: clock)
+        try lessor.recover(from: backend, index: index)
     }
 
     /// The rows of the bucket as text.
@@ -80,7 +79,7 @@ extension Lessor {
 
     /// Renews a lease in the term of the last promotion.
     func renew(_ id: Int64, now: Instant) -> LeaseRenewal {
-        renew(id, term: state.withLock { $0.primary?.term ?? 0 }, now: now)
+        renew(id, term: term ?? 0, now: now)
     }
 
     func ttl(_ id: Int64, at now: Instant) -> Int64? {

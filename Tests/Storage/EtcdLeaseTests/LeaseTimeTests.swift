@@ -53,9 +53,9 @@ struct LeaseTimeTests {
         let fixture = try Self.primary()
         try fixture.grant(7, 10)
         try fixture.grant(8, 10)
-        #expect(fixture.lessor.renew(7, now: at(10)) == .notFound)
+        #expect(fixture.lessor.renew(7, now: at(10)) == .expired(at: at(10)))
         #expect(fixture.lessor.expired(at: at(10)) == [7, 8])
-        #expect(fixture.lessor.renew(8, now: at(9.9)) == .notFound)
+        #expect(fixture.lessor.renew(8, now: at(9.9)) == .expired(at: at(10)))
     }
 
     @Test("a lease that was not revoked is reported again after three seconds")

@@ -19,6 +19,11 @@ package struct LeaseService: Sendable {
     }
 
     private static let name = "etcdserverpb.Lease"
+    /// A grant that has taken longer is renewed before the response. Its TTL began when the leader
+    /// applied it, which may have been long before this member did.
+    private static let grantDelayMax = TimeAmount.milliseconds(500)
+    /// The time limit of that renewal.
+    private static let grantRenewalMilliseconds: UInt64 = 1_000
 
     package var methods: [MethodDescriptor] {
         [
@@ -41,10 +46,32 @@ package struct LeaseService: Sendable {
     @Sendable private func grant(
         _ request: LeaseGrantRequest, _ call: ServerCall<LeaseGrantResponse>
     ) {
-        call.waitForResult(
-            on: handler,
-            { handler.leases.grant(request, context: call.context, address: $0) },
-            response: { if case .leaseGrant(let response) = $0 { response } else { nil } })
+        let began = call.eventLoop.now
+        call.wait(
+            on: handler, { handler.leases.grant(request, context: call.context, address: $0) },
+            then: { reply in
+                guard case .v3(.success(.leaseGrant(let response))) = reply else {
+                    return call.fail(.unknownMethod)
+                }
+                if call.eventLoop.now - began < Self.grantDelayMax { return call.respond(response) }
+                renew(response, before: call, began: began)
+            })
+    }
+
+    /// Responds to a slow grant. If the renewal fails, the response has the TTL that is left at
+    /// least, or the call times out.
+    private func renew(
+        _ granted: LeaseGrantResponse, before call: ServerCall<LeaseGrantResponse>,
+        began: NIODeadline
+    ) {
+        let end = call.eventLoop.instant.advanced(byMilliseconds: Self.grantRenewalMilliseconds)
+        run(.renew(granted.id), for: call, deadline: end) { outcome in
+            var response = granted
+            if case .failure = outcome {
+                response.ttl -= (call.eventLoop.now - began).nanoseconds / 1_000_000_000 + 1
+            }
+            if response.ttl > 0 { call.respond(response) } else { call.fail(ServerError.timeout) }
+        }
     }
 
     @Sendable private func revoke(
@@ -60,12 +87,7 @@ package struct LeaseService: Sendable {
         _ request: LeaseTimeToLiveRequest, _ call: ServerCall<LeaseTimeToLiveResponse>
     ) {
         let header = handler.header(revision: handler.v3.reader.currentRevision)
-        let query = LeaseQuery(
-            .timeToLive(request.id, withKeys: request.keys), from: .client(call.context),
-            handler: handler)
-        let driver = ProcedureDriver(
-            query, handler: handler, dispatcher: call.dispatcher, relay: relay
-        ) { outcome in
+        run(.timeToLive(request.id, withKeys: request.keys), for: call) { outcome in
             switch outcome {
             case .success(var response):
                 // Replace the leader's header, if it sent one, by that of this member.
@@ -80,6 +102,17 @@ package struct LeaseService: Sendable {
             case .failure(let error): call.fail(error)
             }
         }
+    }
+
+    /// Calls `done` with the outcome of the request, unless the call ends before.
+    private func run<Response>(
+        _ request: LeaseQuery.Request, for call: ServerCall<Response>, deadline: Instant? = nil,
+        done: @escaping (LeaseQuery.Outcome) -> Void
+    ) {
+        let query = LeaseQuery(
+            request, from: .client(call.context), handler: handler, deadline: deadline)
+        let driver = ProcedureDriver(
+            query, handler: handler, dispatcher: call.dispatcher, relay: relay, done: done)
         call.onClose = { driver.cancel() }
         driver.run(.start(nil))
     }
@@ -102,13 +135,17 @@ private final class KeepAliveStream: RequestStreamHandler {
         let header: ResponseHeader
         var query: ProcedureDriver<LeaseQuery>?
         var span: Span?
-        var outcome: LeaseQuery.Outcome?
+        /// The outcome of the query, and when it ended.
+        var result: (outcome: LeaseQuery.Outcome, at: NIODeadline)?
 
         init(id: Int64, header: ResponseHeader) { (self.id, self.header) = (id, header) }
     }
 
     /// Beyond this number, further requests of the client wait.
     private static let renewalsMax = 128
+    /// A renewal that has waited longer for earlier ones is repeated, because the client counts the
+    /// TTL from the response.
+    private static let holdMax = TimeAmount.milliseconds(50)
 
     private let call: ServerCall<LeaseKeepAliveResponse>
     private let handler: RequestHandler
@@ -157,20 +194,41 @@ private final class KeepAliveStream: RequestStreamHandler {
         }
         let renewal = Renewal(id: id, header: header)
         renewal.span = span
+        renewals.append(renewal)
+        drive(query, of: renewal, from: step)
+        proceed()
+    }
+
+    private func drive(
+        _ query: LeaseQuery, of renewal: Renewal, from step: CoordinatorStep<LeaseQuery.Outcome>?
+    ) {
         renewal.query = ProcedureDriver(
             query, handler: handler, dispatcher: call.dispatcher, relay: relay
         ) { self.finish(renewal, $0) }
-        renewals.append(renewal)
         renewal.query?.run(.start(step))
-        proceed()
     }
 
     private func finish(_ renewal: Renewal, _ outcome: LeaseQuery.Outcome) {
         release(renewal)
-        renewal.outcome = outcome
-        while let first = renewals.first, let outcome = first.outcome {
+        let now = call.eventLoop.now
+        renewal.result = (outcome, now)
+        guard renewal === renewals.first else { return }
+        var outdated: [Renewal] = []
+        for next in renewals.prefix(while: { $0.result != nil }) {
+            guard case (.success, let end)? = next.result, now - end > Self.holdMax else {
+                continue
+            }
+            next.result = nil
+            outdated.append(next)
+        }
+        while let first = renewals.first, let outcome = first.result?.outcome {
             renewals.removeFirst()
             respond(outcome, first.id, first.header)
+        }
+        // An error has ended the call if it has left no renewals.
+        for next in outdated where !renewals.isEmpty {
+            let query = LeaseQuery(.renew(next.id), from: .client(call.context), handler: handler)
+            drive(query, of: next, from: nil)
         }
         proceed()
     }

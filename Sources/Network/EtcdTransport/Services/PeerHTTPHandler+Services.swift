@@ -9,7 +9,6 @@ import NIOCore
 import NIOHTTP1
 import Raft
 import RuntimeCore
-import Synchronization
 
 extension PeerHTTPHandler {
     /// The maximum length of a service request (etcd's value).
@@ -32,6 +31,7 @@ extension PeerHTTPHandler {
         case .status: reply.protobuf(services.status())
         case .leaseRenewal: renewLease(body, services, reply)
         case .leaseRenewals: renewLeases(body, services, reply)
+        case .leaseTimes: leaseTimes(body, services, reply)
         case .leaseTimeToLive: leaseTimeToLive(body, services, reply)
         case .downgradeEnabled: downgradeEnabled(services, reply)
         default: reply.notFound()
@@ -62,22 +62,23 @@ extension PeerHTTPHandler {
         guard let batch = try? RenewalBatch(decoding: body),
             (1...RenewalBatch.countMax).contains(batch.renewals.count)
         else { return reply.bareError(400, "error unmarshalling request") }
-        let reply = reply.crossThread
-        let progress = Mutex((response: batch, missing: batch.renewals.count))
+        let loop = reply.responder.eventLoop
+        let response = RenewalBatchResponse(to: batch, reply.crossThread)
         for (place, renewal) in batch.renewals.enumerated() {
-            services.renewLease(renewal.id) { result in
-                let complete = progress.withLock { progress -> RenewalBatch? in
-                    switch result {
-                    case .success(let ttl): progress.response.renewals[place].ttl = ttl
-                    case .failure(.leaseNotFound): progress.response.renewals[place].ttl = 0
-                    case .failure: progress.response.renewals[place].ttl = -1
-                    }
-                    progress.missing -= 1
-                    return progress.missing == 0 ? progress.response : nil
-                }
-                if let complete { reply.write { $0.protobuf(complete) } }
-            }
+            services.renewLease(renewal.id) { response.set($0, at: place) }
         }
+        response.send(after: RenewalBatch.waitMax, on: loop)
+    }
+
+    private func leaseTimes(_ body: ByteBuffer, _ services: any PeerServices, _ reply: PeerReply) {
+        guard let body = readable(body, reply) else { return }
+        guard let request = try? LeaseTimesRequest(decoding: body) else {
+            return reply.bareError(400, "error unmarshalling request")
+        }
+        guard let times = services.leaseTimes(request) else {
+            return reply.bareError(409, "term \(request.term) has not ended at this member")
+        }
+        reply.protobuf(times)
     }
 
     private func leaseTimeToLive(

@@ -38,7 +38,7 @@ package struct PeerHTTPHandler: HTTPHandler {
         let path = PeerPath(head.target)
         guard path.method == head.method else { return .ignore }
         switch path {
-        case .leaseRenewal, .leaseRenewals, .leaseTimeToLive, .hashKV:
+        case .leaseRenewal, .leaseRenewals, .leaseTimes, .leaseTimeToLive, .hashKV:
             return .collect(maximum: Self.serviceBytesRead)
         case .message, .snapshot:
             if transport.identity.incompatibility(of: head.headers) != nil { return .ignore }
@@ -76,7 +76,8 @@ package struct PeerHTTPHandler: HTTPHandler {
         case .version:
             let (program, body) = (transport.identity.program, versionJSON())
             reply(responder).send(200, "application/json", body, [PeerHeader.program: program])
-        case .promote, .hashKV, .status, .leaseRenewal, .leaseRenewals, .leaseTimeToLive,
+        case .promote, .hashKV, .status, .leaseRenewal, .leaseRenewals, .leaseTimes,
+            .leaseTimeToLive,
             .downgradeEnabled:
             serve(path, head, body: body, reply(responder))
         case .unknown: reply(responder).notFound()

@@ -13,6 +13,7 @@ enum PeerPath: Equatable {
     case status
     case leaseRenewal
     case leaseRenewals
+    case leaseTimes
     case leaseTimeToLive
     case version
     case downgradeEnabled
@@ -26,9 +27,10 @@ enum PeerPath: Equatable {
         case "/raft/probing": self = .probing
         case "/members": self = .members
         case "/members/hashkv": self = .hashKV
-        // The next two are not in etcd.
+        // The next three are not in etcd.
         case "/members/status": self = .status
         case "/leases/renewals": self = .leaseRenewals
+        case "/leases/times": self = .leaseTimes
         case "/leases": self = .leaseRenewal
         case "/leases/internal": self = .leaseTimeToLive
         case "/version": self = .version
@@ -48,7 +50,9 @@ enum PeerPath: Equatable {
     /// The only allowed method, or `nil` if all are allowed.
     var method: String? {
         switch self {
-        case .message, .snapshot, .promote, .leaseRenewal, .leaseRenewals, .leaseTimeToLive: "POST"
+        case .message, .snapshot, .promote, .leaseRenewal, .leaseRenewals, .leaseTimes,
+            .leaseTimeToLive:
+            "POST"
         case .stream, .members, .hashKV, .status, .version, .downgradeEnabled:
             "GET"
         case .probing, .unknown: nil

@@ -67,8 +67,8 @@ package final class PeerServiceClient: Sendable {
         }
     }
 
-    /// Like `keepAlive`, but shares one request with the other renewals that the loop has at hand,
-    /// and so waits for the slowest of them. Call it on `loop`.
+    /// Like `keepAlive`, but shares one request with the other renewals that the loop has at hand.
+    /// Call it on `loop`.
     package func keepAliveInBatch(
         _ lease: Int64, at urls: [String], on loop: any EventLoop, timeout: TimeAmount,
         patience: TimeAmount
@@ -93,13 +93,11 @@ package final class PeerServiceClient: Sendable {
         patience: TimeAmount
     ) {
         let renewals = pending.waiting.removeValue(forKey: urls) ?? []
-        func sendSingly() {
-            for (lease, promise) in renewals {
-                keepAlive(lease, at: urls, on: loop, timeout: timeout, patience: patience)
-                    .cascade(to: promise)
-            }
+        func sendSingly(_ renewal: PendingRenewals.Renewal) {
+            keepAlive(renewal.lease, at: urls, on: loop, timeout: timeout, patience: patience)
+                .cascade(to: renewal.promise)
         }
-        guard renewals.count > 1 else { return sendSingly() }
+        if renewals.count == 1 { return sendSingly(renewals[0]) }
         let batch = RenewalBatch(renewals: renewals.map { LeaseKeepAliveResponse(id: $0.lease) })
         var query = PeerServiceRequest(
             "POST", "/leases/renewals", "application/protobuf", body: batch)
@@ -111,13 +109,16 @@ package final class PeerServiceClient: Sendable {
             case .failure(let error): for renewal in renewals { renewal.promise.fail(error) }
             case .success(let response?) where response.renewals.map(\.id) == renewals.map(\.lease):
                 for (renewal, outcome) in zip(renewals, response.renewals) {
-                    let error: PeerServiceError = outcome.ttl == 0 ? .leaseNotFound : .notPrimary
-                    renewal.promise.completeWith(
-                        outcome.ttl > 0 ? .success(outcome.ttl) : .failure(error))
+                    switch outcome.ttl {
+                    case 1...: renewal.promise.succeed(outcome.ttl)
+                    case RenewalBatch.notFound: renewal.promise.fail(PeerServiceError.leaseNotFound)
+                    case RenewalBatch.unfinished: sendSingly(renewal)
+                    default: renewal.promise.fail(PeerServiceError.notPrimary)
+                    }
                 }
             case .success:
                 pending.refusal = (urls, loop.now + PendingRenewals.refusalLife)
-                sendSingly()
+                for renewal in renewals { sendSingly(renewal) }
             }
         }
     }
@@ -141,6 +142,20 @@ package final class PeerServiceClient: Sendable {
                 throw .failed("lease: TTL id mismatch")
             }
             return inner
+        }
+    }
+
+    /// Returns the times that leases had left at the end of a term that the member has led; none if
+    /// it runs etcd.
+    package func leaseTimes(
+        term: Term, at urls: [String], on loop: any EventLoop, timeout: TimeAmount
+    ) -> EventLoopFuture<LeaseTimes> {
+        let query = PeerServiceRequest(
+            "POST", "/leases/times", "application/protobuf",
+            body: LeaseTimesRequest(term: term.rawValue), maximumResponse: 64 << 20)
+        return send(query, at: urls, on: loop, timeout: timeout) {
+            (response) throws(PeerServiceError) in
+            response.status == 404 ? LeaseTimes() : try PeerServiceResponse.lease(response)
         }
     }
 

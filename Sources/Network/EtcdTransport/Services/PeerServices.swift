@@ -51,14 +51,16 @@ package enum PeerServiceError: Error, Sendable, Hashable, CustomStringConvertibl
 package protocol PeerServices: Sendable {
     typealias Done<Value> = @Sendable (Result<Value, PeerServiceError>) -> Void
 
-    /// Returns the new time to live of the lease, in seconds. Must first wait, for up to a second,
-    /// until the applied index reaches the commit index at the time of the request; otherwise fails
-    /// with `.notCaughtUp`.
+    /// Returns the new time to live of the lease, in seconds. If a committed entry may have revoked
+    /// it, must first wait for up to a second until that is applied, or fail with `.notCaughtUp`.
     func renewLease(_ id: Int64, done: @escaping Done<Int64>)
 
-    /// Waits like `renewLease`. The response header is ignored.
+    /// Waits in the same way, but for all committed entries. The response header is ignored.
     func leaseTimeToLive(
         _ id: Int64, withKeys: Bool, done: @escaping Done<LeaseTimeToLiveResponse>)
+
+    /// Returns the times of leases for the next leader; `nil` if the term has not ended here.
+    func leaseTimes(_ request: LeaseTimesRequest) -> LeaseTimes?
 
     /// Returns the new member list.
     ///

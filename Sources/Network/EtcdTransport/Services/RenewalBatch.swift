@@ -3,19 +3,67 @@
 import EtcdProto
 import NIOCore
 import Protobuf
+import Synchronization
 
 /// The body of the request and of its response.
 struct RenewalBatch: ProtobufMessage {
     static let messageName = "etcdswift.RenewalBatch"
     /// Keeps the body far below the limit of service requests.
     static let countMax = 1_000
+    /// How long the leader lets the response wait for renewals that it cannot finish at once.
+    static let waitMax = TimeAmount.milliseconds(50)
 
-    /// In the response, a TTL of 0 means that the lease does not exist, and a negative one that the
-    /// sender should try again.
+    // What the response has instead of a TTL.
+    static let notFound: Int64 = 0
+    static let failed: Int64 = -1
+    /// The sender should repeat the renewal by itself, so that it delays no others.
+    static let unfinished: Int64 = -2
+
     var renewals: [LeaseKeepAliveResponse] = []
 
     mutating func visit<V: FieldVisitor>(_ visitor: inout V) {
         visitor.field(1, "renewals", &renewals)
+    }
+}
+
+/// Collects the results of a batch on the leader, from any thread, and responds once.
+final class RenewalBatchResponse: Sendable {
+    private let reply: CrossThreadReply
+    /// `nil` once it is sent.
+    private let state: Mutex<(batch: RenewalBatch, missing: Int)?>
+
+    init(to request: RenewalBatch, _ reply: CrossThreadReply) {
+        let renewals = request.renewals.map {
+            LeaseKeepAliveResponse(id: $0.id, ttl: RenewalBatch.unfinished)
+        }
+        self.reply = reply
+        state = Mutex((RenewalBatch(renewals: renewals), renewals.count))
+    }
+
+    /// Responds if this is the last result.
+    func set(_ result: Result<Int64, PeerServiceError>, at place: Int) {
+        let ttl =
+            switch result {
+            case .success(let ttl): ttl
+            case .failure(.leaseNotFound): RenewalBatch.notFound
+            case .failure: RenewalBatch.failed
+            }
+        let isComplete = state.withLock { state in
+            state?.batch.renewals[place].ttl = ttl
+            state?.missing -= 1
+            return state?.missing == 0
+        }
+        if isComplete { send() }
+    }
+
+    /// Responds after `delay` with the results so far, unless it has responded by then.
+    func send(after delay: TimeAmount, on loop: any EventLoop) {
+        if state.withLock({ $0 != nil }) { loop.scheduleTask(in: delay) { self.send() } }
+    }
+
+    private func send() {
+        guard let batch = state.withLock({ $0.take() })?.batch else { return }
+        reply.write { $0.protobuf(batch) }
     }
 }
 

@@ -106,6 +106,7 @@ final class MemberListeners: Sendable {
         await metrics.drain(graceMilliseconds: 0)
     }
 
-    /// Closes the connections of peers at once, because their streams never end by themselves.
-    func drainPeers() async { await peers.drain(graceMilliseconds: 0) }
+    /// Closes the connections of peers. Call it after the transport has ended their streams. The
+    /// grace period is for a long response, such as the times of leases for the next leader.
+    func drainPeers() async { await peers.drain(graceMilliseconds: 1_000) }
 }

@@ -99,9 +99,10 @@ final class MemberService: Sendable {
 
     /// Adds what runs beside the roles of every member, until it is cancelled.
     private func addTasks(to group: inout TaskGroup<Void>) {
-        let (terms, term) = AsyncStream.makeStream(of: Void.self)
+        let (versionTerms, versionTerm) = AsyncStream.makeStream(of: Void.self)
+        let (leaseTerms, leaseTerm) = AsyncStream.makeStream(of: Void.self)
         let (publications, publication) = AsyncStream.makeStream(of: Void.self)
-        group.addTask { [self] in await handleEvents(term, publication) }
+        group.addTask { [self] in await handleEvents([versionTerm, leaseTerm], publication) }
         group.addTask { [self] in
             for await _ in publications {
                 while !parts.admission.local.hasFormerRole {
@@ -114,7 +115,11 @@ final class MemberService: Sendable {
         group.addTask { [self] in
             let monitor = VersionMonitor(
                 handler: parts.handler, holdsVersion: config.holdsVersion, logger: logger)
-            await parts.procedures.run(monitor, terms: terms)
+            await parts.procedures.run(monitor, terms: versionTerms)
+        }
+        group.addTask { [self] in
+            let inheritance = LeaseInheritance(handler: parts.handler, logger: logger)
+            await parts.procedures.run(inheritance, terms: leaseTerms)
         }
         group.addTask { [self] in await parts.health.followWrites(of: parts.handler, logger: logger)
         }
@@ -166,10 +171,10 @@ final class MemberService: Sendable {
     }
 
     /// - Parameters:
-    ///   - term: receives a value whenever a term starts.
+    ///   - terms: each receives a value whenever a term starts.
     ///   - publication: receives a value when the cluster has applied the URLs of this member.
     private func handleEvents(
-        _ term: AsyncStream<Void>.Continuation, _ publication: AsyncStream<Void>.Continuation
+        _ terms: [AsyncStream<Void>.Continuation], _ publication: AsyncStream<Void>.Continuation
     ) async {
         for await event in events {
             switch event {
@@ -177,7 +182,7 @@ final class MemberService: Sendable {
                 publication.yield()
             case .termStarted:
                 parts.statistics.noteLeader()
-                term.yield()
+                for term in terms { term.yield() }
             case .removed:
                 stop.yield(.removed("a membership change removed it"))
             case .failed(let reason):

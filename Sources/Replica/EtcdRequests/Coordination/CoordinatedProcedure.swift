@@ -40,8 +40,6 @@ package enum ReplicaQuery: Sendable {
     case applied(LogIndex)
     /// Proposes a checkpoint, if this member leads the term. Reply: `.v3`.
     case checkpoint(LeaseCheckpoint, Term)
-    /// Proposes a record, if this member leads the term. Reply: `.barrier`, when it is applied.
-    case leaseTime(LeaseTimeRecord, Term)
     /// Proposes the entry at which all members compare their state. Reply: `.barrier`, when it is
     /// applied here.
     case beginComparison
@@ -55,6 +53,8 @@ package enum PeerQuery: Sendable {
     /// `leader` contains the leader's peer URLs. The timeout counts from the sending, before
     /// which the request may wait for its turn.
     case lease(LeaseQuery.Request, leader: [String], timeoutMilliseconds: UInt64)
+    /// Asks for the times that leases had left at the end of a term that the member has led.
+    case leaseTimes(of: Member, term: Term, timeoutMilliseconds: UInt64)
     case hash(of: Member, HashKVRequest, timeoutMilliseconds: UInt64)
     case version(of: Member, timeoutMilliseconds: UInt64)
     /// The timeout is one second.
@@ -64,6 +64,8 @@ package enum PeerQuery: Sendable {
 package enum PeerResponse: Sendable {
     /// See `LeaseQuery.Outcome`.
     case lease(LeaseTimeToLiveResponse)
+    /// Without leases if the member runs etcd.
+    case leaseTimes(LeaseTimes)
     case hash(HashKVResponse)
     /// The server version.
     case version(SemanticVersion)

@@ -112,9 +112,6 @@ package struct Coordinator<Body: CoordinatedProcedure> {
             result = handler.proposer.propose(
                 .leaseCheckpoint(LeaseCheckpointRequest(checkpoints: [checkpoint])),
                 forwarding: .leaderOnly(term), CallContext(), address)
-        case .leaseTime(let record, let term):
-            result = handler.proposer.propose(
-                record.request, forwarding: .leaderOnly(term), CallContext(), address)
         case .beginComparison:
             result = handler.proposer.propose(
                 HistoryChange.comparison.request, CallContext(), address)

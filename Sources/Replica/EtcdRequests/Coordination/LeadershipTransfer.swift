@@ -1,14 +1,17 @@
 //  Transfers leadership before a leader stops, so that the others need not wait for an election
 //  timeout.
 
+import EtcdLease
 import EtcdMembership
 import EtcdServer
+import EtcdStateMachine
 package import Logging
 import Raft
 package import RuntimeCore
 
-/// Finishes when another member leads, or after the request timeout. The outcome is whether this
-/// member has handed its leadership over. The consensus role chooses the successor.
+/// Finishes when another member leads and has fetched the times of the leases, or after the request
+/// timeout. The outcome is whether this member has handed its leadership over. The consensus role
+/// chooses the successor.
 package struct LeadershipTransfer: CoordinatedProcedure {
     private enum Phase {
         case starting
@@ -39,7 +42,10 @@ package struct LeadershipTransfer: CoordinatedProcedure {
         if !isAnnounced { isAnnounced = handler.proposer.announceStop() }
         switch phase {
         case .starting:
-            guard handler.status.raftState == .leader else { return .finish(false) }
+            guard handler.status.raftState == .leader else {
+                // An operator may have moved the leader a moment ago.
+                return awaitsSuccessor ? .wait : .finish(false)
+            }
             guard handler.cluster.reachesVoter else { return skip() }
             logger.info("leadership transfer starting", metadata: ["local-member-id": "\(localID)"])
             phase = .transferring(
@@ -58,9 +64,20 @@ package struct LeadershipTransfer: CoordinatedProcedure {
                 logger.warning("leadership transfer timed out; stopping without it")
                 return .finish(false)
             }
-        case .lingering: return .finish(true)
+        case .lingering: return awaitsSuccessor ? .wait : .finish(true)
         }
         return .wait
+    }
+
+    /// Whether a new leader may still ask for the times of the leases (`LeaseInheritance`). It does
+    /// so when it has applied its first entry, which takes some syncs. etcd never does.
+    private var awaitsSuccessor: Bool {
+        let leader = handler.status.leader
+        guard let since = handler.v3.lessor.timesUnclaimedSince,
+            leader == .none || handler.peers.history(of: leader) != nil
+        else { return false }
+        let patience = 3 * handler.settings.electionMilliseconds
+        return handler.clock.monotonic() < since.advanced(byMilliseconds: patience)
     }
 
     private func skip() -> CoordinatorStep<Bool> {

@@ -10,7 +10,7 @@ import Raft
 package import RuntimeCore
 
 /// One renewal of a lease, or one request for its remaining time. A leader that ticks on time
-/// finishes it in the first step.
+/// renews a live lease in the first step, whatever its disk does.
 ///
 /// A client's request is forwarded to the leader if necessary, and repeated until the request
 /// timeout, or until the client should try a member that can reach the leader. A request that
@@ -24,6 +24,12 @@ package struct LeaseQuery: CoordinatedProcedure {
         /// Renews the lease for its full TTL.
         case renew(Int64)
         case timeToLive(Int64, withKeys: Bool)
+
+        fileprivate var lease: Int64 {
+            switch self {
+            case .renew(let id), .timeToLive(let id, _): id
+            }
+        }
     }
 
     package enum Origin: Sendable {
@@ -39,19 +45,33 @@ package struct LeaseQuery: CoordinatedProcedure {
         case catchingUp
         /// Waits for the barrier that shows that this member leads and knows all leases.
         case confirming
-        /// Waits until an entry has removed the lease's earlier end. The renewal is then repeated,
+        /// Waits until an entry has cleared the lease's checkpoint. The renewal is then repeated,
         /// so that its TTL counts from the response.
         case recording
         case forwarded(leader: [String])
         case pausing
     }
 
+    /// What the leader's own leases say.
+    private enum Finding {
+        case live(LeaseTimeToLiveResponse)
+        /// The lease is renewed, but a successor would not know it before this is applied.
+        case needs(LeaseCheckpoint)
+        /// The lease has expired, and its revocation is overdue.
+        case expired
+        /// The lease does not exist, or its grant is not applied yet.
+        case notFound
+        /// The term has only just begun, or the lease has only just expired.
+        case notYet
+    }
+
     /// The pause between attempts, as in etcd.
     private static let retryMilliseconds: UInt64 = 50
     /// How soon a forwarded request goes to a new leader if the old one does not respond.
     private static let leaderCheckMilliseconds: UInt64 = 100
-    /// How often a renewal that waits for the log extends its lease.
-    private static let extensionMilliseconds: UInt64 = 500
+    /// For how long after its expiry the renewal of a lease waits for the revocation. etcd has no
+    /// limit, but the responses for live leases may be queued behind this one.
+    private static let revocationMilliseconds: UInt64 = 500
     /// How long a peer waits for the applied index, and again for a barrier. A stalled leader may
     /// have been replaced, and the peer can find the new one in the meantime.
     private static let peerWaitMilliseconds: UInt64 = 1_000
@@ -67,7 +87,11 @@ package struct LeaseQuery: CoordinatedProcedure {
     private var silent: (leader: [String], since: Instant)?
     private var hasTimedOut = false
 
-    package init(_ request: Request, from origin: Origin, handler: RequestHandler) {
+    /// - Parameter deadline: the end of a client's request; by default after the request timeout.
+    package init(
+        _ request: Request, from origin: Origin, handler: RequestHandler, deadline: Instant? = nil
+    ) {
+        self.deadline = deadline
         self.request = request
         self.origin = origin
         self.handler = handler
@@ -87,7 +111,7 @@ package struct LeaseQuery: CoordinatedProcedure {
         case .wake: return wake(now)
         case .termStarted: return .wait
         case .rejected(let error):
-            // The lease is extended already, and a later record will include the renewal.
+            // The lease is extended already, so there is time for another attempt.
             if case .recording = phase, error != .stopped { return retry(now) }
             return .finish(.failure(isFromPeer ? .notPrimaryLessor : error))
         case .reply(let reply): return receive(reply, now)
@@ -115,35 +139,32 @@ package struct LeaseQuery: CoordinatedProcedure {
         if shouldClientMove(now) { return .finish(.failure(.timeoutDueToConnectionLost)) }
         switch phase {
         case .starting where isFromPeer:
-            // Otherwise a lease whose revocation is committed could still be renewed.
+            // As in etcd, a peer gets the keys of all entries that it may have applied itself.
             let committed = handler.status.committed
-            if handler.status.applied >= committed { return attempt(now) }
-            keepWhileWaiting()
+            guard case .timeToLive = request, handler.status.applied < committed else {
+                return attempt(now)
+            }
             phase = .catchingUp
             deadline = now.advanced(byMilliseconds: Self.peerWaitMilliseconds)
             return .ask(.replica(.applied(committed)))
         case .starting:
-            deadline = now.advanced(byMilliseconds: handler.requestTimeoutMilliseconds)
+            deadline = deadline ?? now.advanced(byMilliseconds: handler.requestTimeoutMilliseconds)
             return attempt(now)
         case .catchingUp: return .finish(.failure(.timeoutWaitingForApply))
         case .forwarded(let leader) where leader == handler.cluster.leaderURLs:
             nextCheck = now.advanced(byMilliseconds: Self.leaderCheckMilliseconds)
             return .wait
-        case .forwarded, .pausing: return attempt(now)
         // A timeout confirms nothing.
-        case .confirming: return retry(now)
-        case .recording:
-            keepWhileWaiting()
-            nextCheck = now.advanced(byMilliseconds: Self.extensionMilliseconds)
-            return .wait
+        case .confirming where isOverdue: return retry(now)
+        case .forwarded, .pausing, .confirming: return attempt(now)
+        case .recording: return .wait
         }
     }
 
     private mutating func receive(_ reply: Reply, _ now: Instant) -> CoordinatorStep<Outcome> {
         switch (phase, reply) {
-        case (.catchingUp, .barrier): attempt(now)
+        case (.catchingUp, .barrier), (.recording, .v3(.success)): attempt(now)
         case (.confirming, .barrier): attempt(now, isConfirmed: true)
-        case (.recording, .barrier), (.recording, .v3(.success)): attempt(now)
         case (.recording, .failed(.timeout)): .finish(.failure(.timeout))
         case (.recording, .v3(.failure(let error))) where !isFromPeer: .finish(.failure(error))
         default: retry(now)
@@ -160,7 +181,6 @@ package struct LeaseQuery: CoordinatedProcedure {
         -> CoordinatorStep<Outcome>
     {
         nextCheck = nil
-        if isFromPeer { deadline = nil }
         if let rejection = permissionError { return .finish(.failure(rejection)) }
         let status = handler.status
         guard status.raftState == .leader else {
@@ -169,44 +189,54 @@ package struct LeaseQuery: CoordinatedProcedure {
         }
         // Ticks and leases are timed by the member's clock, which need not be the driver's.
         let time = handler.clock.monotonic()
-        if !isFromPeer, hasStalled(at: time) {
-            // The lease may have been revoked since. This member will catch up or step down.
-            keepWhileWaiting()
-            return retry(now)
-        }
         let knowsAll = isConfirmed || status.leadsUndisputed
+        // Ordering.md, *revocations before renewals*.
+        let isOutdated = !knowsAll && status.lacksRevocation(of: request.lease)
+        // The lease is extended even if the response has to wait.
+        let finding = lookUp(term: status.term, at: time)
         // Another leader may have revoked the lease while this member was suspended.
         guard knowsAll || status.leads(at: time) else { return confirm(now) }
+        if isOutdated { return retry(now) }
+        switch finding {
+        case .notFound: return knowsAll ? .finish(.failure(.leaseNotFound)) : confirm(now)
+        case .expired: return .finish(.failure(.leaseNotFound))
+        case .notYet: return retry(now)
+        case .needs(let checkpoint):
+            phase = .recording
+            if isFromPeer { deadline = nil }
+            return .ask(.replica(.checkpoint(checkpoint, status.term)))
+        case .live(let lease):
+            if case .renew = request { handler.v3.metrics.leasesRenewed.add() }
+            return .finish(.success(lease))
+        }
+    }
+
+    /// Executes the request on the leases of this member, which leads `term`.
+    private func lookUp(term: Term, at time: Instant) -> Finding {
         let lessor = handler.v3.lessor
         switch request {
         case .timeToLive(let id, let withKeys):
-            guard let view = lessor.timeToLive(id, withKeys: withKeys, now: time) else { break }
-            let lease = LeaseTimeToLiveResponse(
-                id: id, ttl: view.ttl, grantedTTL: view.grantedTTL, keys: view.keys)
-            return .finish(.success(lease))
+            // The predecessor's time may yet shorten the lease.
+            if handler.status.predecessor?.term.next == term { return .notYet }
+            guard let view = lessor.timeToLive(id, withKeys: withKeys, now: time) else {
+                return .notFound
+            }
+            return .live(
+                LeaseTimeToLiveResponse(
+                    id: id, ttl: view.ttl, grantedTTL: view.grantedTTL, keys: view.keys))
         case .renew(let id):
-            let term = status.term
             switch lessor.renew(id, term: term.rawValue, now: time) {
-            case .needsRecord(let record): return self.record(.leaseTime(record, term), now)
             case .needsCheckpoint(_, let checkpoint) where takesCheckpoints:
-                return record(.checkpoint(checkpoint, term), now)
+                return .needs(checkpoint)
             case .renewed(let ttl), .needsCheckpoint(let ttl, _):
-                handler.v3.metrics.leasesRenewed.add()
-                return .finish(.success(LeaseTimeToLiveResponse(id: id, ttl: ttl)))
-            case .notPrimary, .deferred: return retry(now)
-            case .notFound:
-                // As in etcd, the request for an expired lease waits until that is revoked.
-                if lessor.contains(id) { return retry(now) }
+                return .live(LeaseTimeToLiveResponse(id: id, ttl: ttl))
+            case .expired(let end):
+                let limit = end.advanced(byMilliseconds: Self.revocationMilliseconds)
+                return time < limit ? .notYet : .expired
+            case .notFound: return .notFound
+            case .notPrimary: return .notYet
             }
         }
-        return knowsAll ? .finish(.failure(.leaseNotFound)) : confirm(now)
-    }
-
-    private mutating func record(_ query: ReplicaQuery, _ now: Instant) -> CoordinatorStep<Outcome>
-    {
-        phase = .recording
-        nextCheck = now.advanced(byMilliseconds: Self.extensionMilliseconds)
-        return .ask(.replica(query))
     }
 
     private mutating func forward(to leader: [String], _ now: Instant) -> CoordinatorStep<Outcome> {
@@ -234,22 +264,11 @@ package struct LeaseQuery: CoordinatedProcedure {
         return Int64(milliseconds) * 3 / 1_000 >= lease.grantedTTL
     }
 
-    /// Whether committed entries have waited for half an election timeout.
-    private func hasStalled(at time: Instant) -> Bool {
-        let status = handler.status
-        let patience = handler.settings.electionMilliseconds / 2
-        return status.applied < status.committed
-            && status.health(at: time, stallMilliseconds: patience).contains(.stalled)
-    }
-
-    /// Extends the lease of a renewal without promising it, so that the lease does not expire
-    /// because this member lags.
-    private func keepWhileWaiting() {
-        guard case .renew(let id) = request else { return }
-        handler.v3.lessor.extend(id, now: handler.clock.monotonic())
-    }
-
+    /// Waits for a barrier. That needs the applied index, and so the disk; the request is therefore
+    /// also attempted at intervals, in case the ticks show sooner that this member leads.
     private mutating func confirm(_ now: Instant) -> CoordinatorStep<Outcome> {
+        nextCheck = now.advanced(byMilliseconds: Self.retryMilliseconds)
+        if case .confirming = phase { return .wait }
         phase = .confirming
         if isFromPeer { deadline = now.advanced(byMilliseconds: Self.peerWaitMilliseconds) }
         return .ask(.replica(.barrier))

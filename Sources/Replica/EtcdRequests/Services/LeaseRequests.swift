@@ -5,6 +5,7 @@ import EtcdLease
 package import EtcdProto
 import EtcdServer
 package import EtcdStateMachine
+import Raft
 package import RuntimeCore
 
 /// The requests of the Lease service. The reply to a grant or a revocation is `.v3`.
@@ -49,6 +50,16 @@ package final class LeaseRequests: Sendable {
         response.header = replica.currentHeader
         response.leases = v3.lessor.leases().map { LeaseStatus(id: $0) }
         return response
+    }
+
+    /// Returns the times of the leases for the successor of this member, which no longer renews any
+    /// in that term. `nil` while the term has not ended here. Waits for no role.
+    package func handOver(_ request: LeaseTimesRequest) -> LeaseTimes? {
+        guard replica.status.term.rawValue > request.term else { return nil }
+        // First the index, so that the leases are at least as new.
+        let applied = replica.status.applied.rawValue
+        let leases = v3.lessor.handOver(term: request.term, now: replica.clock.monotonic())
+        return LeaseTimes(appliedIndex: applied, leases: leases)
     }
 
     // MARK: Permissions (Protocol/grpc-v3.md 8)

@@ -9,7 +9,7 @@ import EtcdStateMachine
 import Raft
 import RuntimeCore
 
-/// Creates the proposals: automatic compactions, the end of leases and their times, all by
+/// Creates the proposals: automatic compactions, the end of leases and their checkpoints, all by
 /// the leader, and alarms.
 struct V3Proposals {
     private static let expiredLeasesMax = 500
@@ -67,9 +67,6 @@ struct V3Proposals {
             var request = LeaseRevokeRequest()
             request.id = lease
             propose(.leaseRevoke(request), forwarding: .leaderOnly(term), now, &outputs)
-        }
-        if let record = v3State.lessor.takeRecord(now: now) {
-            propose(record.request, forwarding: .leaderOnly(term), now, &outputs)
         }
         // A checkpoint in the log makes etcd 3.3 exit, and it may be a member at cluster version
         // 3.0 as well. Do not even take checkpoints from the lessor, because the next renewal would

@@ -2,7 +2,6 @@
 
 package import EtcdMembership
 package import Raft
-package import RuntimeCore
 
 extension ConsensusRole {
     /// Called on the thread of the role; they must not block.
@@ -11,8 +10,6 @@ extension ConsensusRole {
         package var link: @Sendable (MemberID) -> PeerLink? = { _ in nil }
         /// The processor time that the apply role has used, in nanoseconds.
         package var applyNanoseconds: @Sendable () -> UInt64 = { 0 }
-        /// The entry that this member should add to the first one of a term that it wins, if any.
-        package var openingEntry: @Sendable (Term) -> Bytes? = { _ in nil }
 
         package init() {}
     }

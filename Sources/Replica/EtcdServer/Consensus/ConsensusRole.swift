@@ -12,7 +12,6 @@ package import RuntimeCore
 /// The consensus role. Owns the raft state and the queue of linearizable reads.
 package struct ConsensusRole: Role, ~Copyable {
     private let settings: Settings
-    private let sensors: Sensors
     private let status: ReplicaStatus
     private let metrics: ReplicaMetrics
     private let logger: Logger
@@ -52,7 +51,7 @@ package struct ConsensusRole: Role, ~Copyable {
         confState: ConfState, status: ReplicaStatus,
         metrics: ReplicaMetrics, logger: Logger, now: Instant
     ) {
-        (self.settings, self.sensors) = (settings, sensors)
+        self.settings = settings
         self.status = status
         self.metrics = metrics
         status.trackAcknowledgements(of: confState.allMembers)
@@ -142,6 +141,7 @@ package struct ConsensusRole: Role, ~Copyable {
                     // The leader sends the entries of a dropped append again.
                     node.step(message)
                     noteAcknowledgement(message)
+                    noteTransfer(message)
                     if node.hasLostEntries { status.abstains = true }
                 }
             }
@@ -155,6 +155,7 @@ package struct ConsensusRole: Role, ~Copyable {
             node.snapshotTaken(metadata)
         case .applied(let index):
             node.applied(upTo: index)
+            status.revocations.remove(upTo: index)
         case .closeLog(let index):
             // Even while a snapshot is in flight: its receiver must not get these entries.
             if index >= node.firstIndex { node.compactLog(upTo: index) }
@@ -186,6 +187,14 @@ package struct ConsensusRole: Role, ~Copyable {
             node.isLeader ? known.index <= writes.lastIndex : message.from == node.leader
         else { return }
         status.publish(known, of: message.from)
+    }
+
+    /// Records the leader on whose request this member campaigns, if the message was that request.
+    private func noteTransfer(_ message: Message) {
+        guard message.kind == .timeoutNow, node.raftState == .candidate,
+            node.term == message.term.next
+        else { return }
+        status.predecessor = Predecessor(member: message.from, term: message.term)
     }
 
     private mutating func confChangeApplied(
@@ -419,6 +428,7 @@ package struct ConsensusRole: Role, ~Copyable {
         if !ready.messages.isEmpty {
             outputs.append(.send(choice.addingCandidacy(to: ready.messages)))
         }
+        if node.isLeader { status.revocations.add(among: ready.entries) }
         choice.beginWrite(ready, at: now)
         writes.persist(ready, of: &node, now, &outputs)
         for read in ready.readStates {
@@ -444,7 +454,6 @@ package struct ConsensusRole: Role, ~Copyable {
         eventLog.write(event)
         switch event {
         case .startedElection, .leaderLost: status.publishLeaderLost(at: nextTick)
-        case .becameCandidate(let term): node.setOpeningEntry(sensors.openingEntry(term))
         case .startedEarlyElection(let term): status.publish(earlyElection: term)
         case .conflictingLeader(_, let term): status.publish(conflictingTerm: term)
         default: break

@@ -1,7 +1,6 @@
 //  Applies committed log entries and replies to the clients that wait for them.
 
 import EtcdAuth
-import EtcdLease
 import EtcdMVCC
 package import EtcdMembership
 package import EtcdProto
@@ -94,9 +93,6 @@ package struct Applier {
         }
         switch payload {
         case .empty:
-            if entry.index > v3.appliedIndex {
-                v3.lessor.beginTerm(entry.term.rawValue, backend: v3.backend)
-            }
             return .none
         case .v2(let request):
             return try applyBare(request, at: entry.index, &replies)
@@ -116,12 +112,6 @@ package struct Applier {
                 try setAttributes(of: member, json: Bytes(member.attributesJSON), at: entry.index)
                 return announced(by: request.id)
             case .range(let range):
-                if let record = LeaseTimeRecord(range) {
-                    guard entry.index > v3.appliedIndex else { return .none }
-                    v3.lessor.apply(record, term: entry.term.rawValue, backend: v3.backend)
-                    if let address = registry.take(request.id) { replies.add(address, .barrier) }
-                    return .none
-                }
                 guard let change = HistoryChange(range) else {
                     return applyV3(request, at: entry.index, &replies)
                 }

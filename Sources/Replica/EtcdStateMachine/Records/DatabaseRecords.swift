@@ -2,7 +2,6 @@
 //  from 3.6 on read there (Protocol/peer-and-disk.md 6).
 
 package import EtcdBackend
-import EtcdLease
 import EtcdMVCC
 package import EtcdMembership
 import JSON
@@ -124,26 +123,7 @@ package enum DatabaseRecords {
         guard bucket == meta.name else { return false }
         let key = Bytes(Array(key))
         return key == consistentIndexKey || key == termKey || key == storageVersionKey
-            || key == History.key || key == leaseClockKey
-    }
-
-    // MARK: the lease clock
-
-    private static let leaseClockKey = Bytes("leaseClock")
-
-    /// Returns `nil` if the applied index has changed without the clock: etcd has then used the
-    /// database, and has ignored the records of leaders.
-    static func leaseClock(in backend: Backend) -> LeaseClock? {
-        let text = backend.get(meta, key: leaseClockKey)?.text ?? ""
-        let numbers = text.split(separator: " ").compactMap { UInt64($0) }
-        guard numbers.first == appliedIndex(in: backend).rawValue else { return nil }
-        return LeaseClock(numbers: Array(numbers.dropFirst()))
-    }
-
-    /// Adds the clock to the next commit, whose applied index is `applied`.
-    static func set(_ clock: LeaseClock, at applied: LogIndex, in backend: Backend) {
-        let text = ([applied.rawValue] + clock.numbers).map { "\($0)" }.joined(separator: " ")
-        backend.put(meta, key: leaseClockKey, value: Bytes(text))
+            || key == History.key
     }
 
     // MARK: membership

@@ -28,12 +28,9 @@ struct LeaseQueryTests {
 
     init() throws {
         fixture.follow(1)
-        var record = LeaseTimeRecord()
-        record.resets = true
         status.publish(term: 1, committed: 0)
-        fixture.v3.lessor.apply(record, term: 1, backend: fixture.v3.backend)
         fixture.v3.lessor.promote(term: 1, extendMilliseconds: 0, now: now)
-        _ = try fixture.v3.lessor.grant(id: 5, ttl: 10, to: fixture.v3.backend, now: now)
+        _ = try fixture.v3.lessor.grant(id: 5, ttl: 10, index: 0, to: fixture.v3.backend, now: now)
     }
 
     private func start(_ request: LeaseQuery.Request, from origin: LeaseQuery.Origin = client)
@@ -136,12 +133,96 @@ struct LeaseQueryTests {
         #expect(bench.ttl == .failure(.leaseNotFound))
     }
 
+    @Test("that wait ends if the revocation is slow", arguments: origins)
+    func revocationStalls(origin: LeaseQuery.Origin) throws {
+        let clock = try #require(fixture.replica.clock as? ManualClock)
+        status.publish(leadsUntil: Instant(nanoseconds: .max))
+        clock.advance(milliseconds: 10_499)
+        #expect(start(.renew(5), from: origin).ttl != .failure(.leaseNotFound))
+        clock.advance(milliseconds: 1)
+        #expect(start(.renew(5), from: origin).ttl == .failure(.leaseNotFound))
+    }
+
+    @Test("a request for the TTL waits for the times of the predecessor, and a renewal does not")
+    func predecessor() {
+        tickOnTime()
+        status.predecessor = Predecessor(member: 2, term: 0)
+        let bench = start(.timeToLive(5, withKeys: false))
+        #expect(bench.ttl == nil && start(.renew(5)).ttl == .success(10))
+        status.predecessor = nil
+        bench.advance(milliseconds: 50)
+        #expect(bench.ttl == .success(10))
+    }
+
     // MARK: the applied index
 
-    @Test("a peer's request waits until the committed entries are applied", arguments: requests)
-    func lagging(request: LeaseQuery.Request) {
-        tickOnTime()
+    /// Lets the followers commit entries that this member has not applied for a long time. One of
+    /// them revokes the lease.
+    private func lag(revoking lease: Int64) {
+        var data: [UInt8] = []
+        InternalRaftRequest(header: RequestHeader(id: 1), kind: .leaseRevoke(.init(id: lease)))
+            .encode(into: &data)
+        status.revocations.add(among: [Entry(term: 1, index: 2, data: Bytes(data))])
         status.publish(term: 1, committed: 3)
+        status.publishProgress(at: Instant(nanoseconds: 1))
+    }
+
+    @Test("a live lease is renewed although the disk hangs, without an entry", arguments: origins)
+    func hangingDisk(origin: LeaseQuery.Origin) throws {
+        let clock = try #require(fixture.replica.clock as? ManualClock)
+        status.publish(leadsUntil: Instant(nanoseconds: .max))
+        lag(revoking: 6)
+        for pause in [100, 5_000, 9_999, 6_000] as [UInt64] {
+            clock.advance(milliseconds: pause)
+            #expect(start(.renew(5), from: origin).ttl == .success(10))
+        }
+        #expect(fixture.consensus.messages.isEmpty && fixture.apply.messages.isEmpty)
+    }
+
+    @Test("a renewal does not wait for its barrier once the ticks are on time", arguments: origins)
+    func trustReturns(origin: LeaseQuery.Origin) {
+        let bench = start(.renew(5), from: origin)
+        bench.advance(milliseconds: 500)
+        #expect(bench.ttl == nil && takeBarriers() == 1)
+        tickOnTime()
+        bench.advance(milliseconds: 50)
+        #expect(bench.ttl == .success(10))
+    }
+
+    @Test("a revocation that followers may have applied comes first", arguments: requests)
+    func revoked(request: LeaseQuery.Request) {
+        tickOnTime()
+        lag(revoking: 5)
+        #expect(start(.renew(5), from: .peer).ttl == .failure(.notPrimaryLessor))
+        let bench = start(request)
+        bench.advance(milliseconds: 500)
+        #expect(bench.ttl == nil)
+        // The leader gives way because of its disk.
+        fixture.follow(2)
+        bench.advance(milliseconds: 50)
+        #expect(bench.leaders == ["http://2:1"])
+    }
+
+    @Test("an expired lease whose revocation is committed may have been granted again")
+    func grantedAgain() throws {
+        let clock = try #require(fixture.replica.clock as? ManualClock)
+        status.publish(leadsUntil: Instant(nanoseconds: .max))
+        clock.advance(milliseconds: 11_000)
+        lag(revoking: 5)
+        let bench = start(.renew(5))
+        fixture.v3.lessor.remove(5, from: fixture.v3.backend)
+        _ = try fixture.v3.lessor.grant(
+            id: 5, ttl: 20, index: 3, to: fixture.v3.backend, now: clock.monotonic())
+        status.publish(applied: 3)
+        bench.advance(milliseconds: 50)
+        #expect(bench.ttl == .success(20))
+    }
+
+    @Test("a peer's request for the TTL waits until the committed entries are applied")
+    func lagging() {
+        tickOnTime()
+        lag(revoking: 6)
+        let request = LeaseQuery.Request.timeToLive(5, withKeys: false)
         let (patient, late) = (start(request, from: .peer), start(request, from: .peer))
         late.advance(milliseconds: 1_000)
         #expect(late.ttl == .failure(.timeoutWaitingForApply))
@@ -158,18 +239,13 @@ struct LeaseQueryTests {
         #expect(patient.ttl == .success(10))
     }
 
-    @Test(
-        "a leader that has stalled promises no renewal, but extends the lease", arguments: origins)
-    func stalled(origin: LeaseQuery.Origin) throws {
-        let earlier = Instant(nanoseconds: now.nanoseconds - 900_000_000)
-        _ = try fixture.v3.lessor.grant(id: 6, ttl: 10, to: fixture.v3.backend, now: earlier)
-        tickOnTime()
-        status.publish(term: 1, committed: 3)
-        status.publishProgress(at: earlier)
-        #expect(start(.renew(6), from: origin).ttl == nil)
-        let expired = fixture.v3.lessor.takeExpired(
-            now: now.advanced(byMilliseconds: 9_500), max: 9)
-        #expect(expired.isEmpty)
+    @Test("a renewal that has to wait extends its lease", arguments: origins)
+    func extended(origin: LeaseQuery.Origin) throws {
+        let clock = try #require(fixture.replica.clock as? ManualClock)
+        clock.advance(milliseconds: 900)
+        #expect(start(.renew(5), from: origin).ttl == nil)
+        let end = now.advanced(byMilliseconds: 10_500)
+        #expect(fixture.v3.lessor.takeExpired(now: end, max: 9).isEmpty)
     }
 
     // MARK: checkpoints
@@ -200,32 +276,6 @@ struct LeaseQueryTests {
         bench.advance(milliseconds: fixture.handler.requestTimeoutMilliseconds)
         #expect(bench.ttl == .failure(.timeout))
         #expect(fixture.replica.registry.count == 0)
-    }
-
-    @Test(
-        "a renewal beyond a recorded end waits for the log, and keeps its lease", arguments: origins
-    )
-    func beyondEnd(origin: LeaseQuery.Origin) throws {
-        let clock = try #require(fixture.replica.clock as? ManualClock)
-        status.publish(leadsUntil: Instant(nanoseconds: .max))
-        var record = LeaseTimeRecord()
-        (record.time, record.ends) = (1, [.init(lease: 5, time: 9_000_000_000)])
-        fixture.v3.lessor.apply(record, term: 1, backend: fixture.v3.backend)
-        let bench = start(.renew(5), from: origin)
-        #expect(fixture.consensus.proposals.map(\.forwarding) == [.leaderOnly(1)])
-        for _ in 0..<6 {
-            clock.advance(milliseconds: 1_000)
-            bench.advance(milliseconds: 1_000)
-        }
-        func left() -> Int64? {
-            fixture.v3.lessor.timeToLive(5, withKeys: false, now: clock.monotonic())?.ttl
-        }
-        #expect(bench.ttl == nil && left() == 10)
-        clock.advance(milliseconds: 400)
-        (record.time, record.ends) = (2, [.init(lease: 5, time: 0)])
-        fixture.v3.lessor.apply(record, term: 1, backend: fixture.v3.backend)
-        bench.reply(.barrier)
-        #expect(bench.ttl == .success(10) && left() == 10)
     }
 
     // MARK: forwarding

@@ -35,14 +35,13 @@ final class ConsensusBench {
     /// entries.
     init(
         voters: [MemberID] = [1, 2, 3], learners: [MemberID] = [], priority: Int8 = 0,
-        isProactive: Bool = true, opening: Bytes? = nil
+        isProactive: Bool = true
     ) {
         var sensors = ConsensusRole.Sensors()
         sensors.link = { [surroundings] id in surroundings.links.withLock { $0[id] } }
         sensors.applyNanoseconds = { [surroundings] in
             surroundings.applyNanoseconds.load(ordering: .relaxed)
         }
-        sensors.openingEntry = { _ in opening }
         let confState = ConfState(voters: voters, learners: learners)
         let node = RawNode(
             configuration: RaftConfiguration(id: 1, preVote: false),

@@ -270,15 +270,6 @@ struct LeaderChoiceTests {
         #expect(bench.settle([.stopping]).sent.first { $0.kind == .timeoutNow }?.to == 3)
     }
 
-    @Test("a new leader writes and sends its opening entry together with the empty one")
-    func opening() {
-        let bench = ConsensusBench(opening: Bytes("open"))
-        bench.campaign()
-        let outputs = bench.receive(Message(.voteResponse, from: 2))
-        #expect(outputs.requests.map { $0.entries.map(\.data) } == [[.empty, Bytes("open")]])
-        #expect(outputs.sent.map(\.entries.count) == [2, 2])
-    }
-
     // MARK: followers that hang
 
     @Test("a follower that hangs is left behind only by a fit leader", arguments: [true, false])

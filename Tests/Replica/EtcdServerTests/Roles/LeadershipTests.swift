@@ -287,6 +287,33 @@ struct LeaseLeadershipTests {
         #expect(after.count == 1)
     }
 
+    @Test("a leader knows the revocations in its log until it has applied them")
+    func revocations() {
+        let bench = ConsensusBench()
+        bench.lead()
+        bench.isApplying = false
+        var data: [UInt8] = []
+        InternalRaftRequest(header: RequestHeader(id: 1), kind: .leaseRevoke(.init(id: 5)))
+            .encode(into: &data)
+        bench.write(.normal(grant(6, at: 1).data))
+        bench.settle([.propose(ConsensusBench.proposal(.normal(Bytes(data))))])
+        #expect(!bench.status.lacksRevocation(of: 5), "the revocation is not committed")
+        bench.receive(Message(.appendResponse, from: 2, index: bench.lastIndex))
+        #expect(bench.status.lacksRevocation(of: 5) && !bench.status.lacksRevocation(of: 6))
+        bench.settle([.applied(bench.lastIndex)])
+        #expect(!bench.status.lacksRevocation(of: 5))
+    }
+
+    @Test("only a transfer gives a leader a predecessor")
+    func predecessor() {
+        let (asked, timedOut) = (ConsensusBench(), ConsensusBench())
+        asked.lead()
+        #expect(asked.status.predecessor == Predecessor(member: 2, term: 1))
+        while timedOut.status.raftState != .candidate { timedOut.tick() }
+        timedOut.win()
+        #expect(timedOut.status.raftState == .leader && timedOut.status.predecessor == nil)
+    }
+
     @Test("only the leader proposes the reset of a checkpoint")
     func takingBack() {
         _ = makeApplyRole()

@@ -1,5 +1,6 @@
 //  Lease requests of clients and peers, and when a member may answer them.
 
+import EtcdLease
 import EtcdRequests
 import EtcdServer
 import EtcdStateMachine
@@ -45,11 +46,27 @@ extension SimulatedCluster {
             process.procedures.stalls.contains { $0.contains(time.now) }
         }
         if isDeposed(), hasStalled() { occurrences[.leaseRequestToDeposedLeader] += 1 }
-        let needed: LogIndex = if case .peer = origin { status.committed } else { 0 }
-        if status.applied < needed { occurrences[.leaseRequestBeforeApply] += 1 }
+        let isLeading = status.raftState == .leader && !isDeposed()
+        if isLeading, status.applied < status.committed {
+            occurrences[.leaseRequestBeforeApply] += 1
+        }
+        var needed: LogIndex = 0
+        var (isRevoked, isDue) = (false, false)
+        switch (request, origin) {
+        case (.timeToLive, .peer): needed = status.committed
+        case (.renew(let lease), _) where isLeading && plan.hasOneHistory:
+            isRevoked = checkers.oracle.model.leases[lease] == nil
+            isDue = !isRevoked && member.mustRenewAtOnce(lease)
+        default: break
+        }
 
+        var isAnswered = false
         let query = LeaseQuery(request, from: origin, handler: process.handler)
         try SimulatedDriver(query, on: member, in: self) { outcome in
+            isAnswered = true
+            if case .success = outcome, isRevoked {
+                throw Violation(description: "m\(number) answers \(request) after the revocation")
+            }
             switch outcome {
             case .success, .failure(.leaseNotFound):
                 // A deposed leader that has ticked on time may respond (Ordering.md, *leases need a
@@ -68,5 +85,20 @@ extension SimulatedCluster {
             }
             try done(outcome)
         }
+        if isDue, !isAnswered {
+            throw Violation(
+                description: "m\(number) lets \(request) wait, although it could answer")
+        }
+    }
+}
+
+extension SimulatedMember {
+    /// Whether this member is sure to lead, and has a live lease that no committed entry revokes.
+    fileprivate func mustRenewAtOnce(_ lease: Int64) -> Bool {
+        let (status, lessor) = (process!.replica.status, process!.replica.v3.lessor)
+        let now = clock.monotonic()
+        return status.leads(at: now) && lessor.isPrimary && lessor.term == status.term.rawValue
+            && lessor.timeToLive(lease, withKeys: false, now: now)?.ttl ?? 0 > 0
+            && !status.lacksRevocation(of: lease)
     }
 }

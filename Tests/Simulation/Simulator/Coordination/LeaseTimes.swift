@@ -1,5 +1,6 @@
-//  Leases while the leader changes again and again: neither early nor late (MVCCAndWatch.md,
-//  "Leases across leaders"). `KVOracle` checks that none ends early.
+//  Leases while the leader changes again and again (MVCCAndWatch.md, "Leases across leaders"): a
+//  crash restarts their TTLs, a transfer does not, and neither writes anything for them. `KVOracle`
+//  checks that none ends early.
 
 import EtcdLease
 import EtcdProto
@@ -11,43 +12,53 @@ import RuntimeCore
 
 extension Simulation {
     private static let second: UInt64 = 1_000_000_000
-    /// The overlap of two leaders and the grace, which a lease gets once.
-    private static let allowance = 5 * second
-    /// What a term may lose because the last record of its leader was not committed. It also loses
-    /// the time since that record.
-    private static let allowancePerTerm = second / 2
+    /// What a lease gets once: two election timeouts from a promotion, the grace period of the
+    /// transfers, and the time for its revocation.
+    private static let allowance = 6 * second
+    /// What a transfer may add, because the leader looks at the time only at intervals.
+    private static let allowancePerTerm = second / 5
 
-    /// Grants leases to a healthy cluster, and replaces its leader until they have ended. One is
-    /// never renewed. The others are renewed once, each right before a leader crashes.
+    /// Grants leases to a healthy cluster, and replaces its leader until the first lease, which is
+    /// never renewed, has ended. The others are renewed once, right before or after a change.
     mutating func checkLeaseTimes() throws {
         guard plan.changesLeadersOfLeases, let first = primary else { return }
         let ttl = Int64(8 + random.below(12))
-        let leases = (1...6).map { Int64($0) }
-        for lease in leases {
+        for lease in 1...12 as ClosedRange<Int64> {
             let address = first.process!.procedures.address { _ in }
             _ = first.process!.handler.leases.grant(
                 LeaseGrantRequest(ttl: ttl, id: lease), context: CallContext(), address: address)
         }
-        let termMax = UInt64(ttl) * Self.second / [1, 1, 3, 8][random.below(4)]
-        var unrenewed = leases.dropFirst()
-        var left = 2 * UInt64(ttl) * Self.second + Self.allowance
+        let records = cluster.checkers.oracle.leaseRecords
+        let termMax = UInt64(ttl) * Self.second / [2, 2, 3, 8][random.below(4)]
+        var unrenewed = (2...12 as ClosedRange<Int64>)[...]
+        var crashes = random.below(3)
         // The slowest clock may measure all of it.
-        left += left / 1_000 * UInt64(2 * plan.clockDriftPerMille)
-        repeat {
-            let length = Self.second / 2 + random.next(upperBound: termMax)
-            let led = try lead(for: length)
-            if cluster.checkers.oracle.model.leases[leases[0]] != nil {
-                left += Self.allowancePerTerm + min(Self.second, led / 16)
-                guard led < left else {
-                    throw Violation(description: "lease 1 of \(ttl) s outlasts twice its TTL")
-                }
-                left -= led
-                cluster.occurrences[.leaderChangeOfLease] += 1
+        let life =
+            (UInt64(ttl) * Self.second + Self.allowance) / 1_000
+            * UInt64(1_000 + 2 * plan.clockDriftPerMille)
+        var left = life
+        while true {
+            let led = try lead(for: Self.second / 2 + random.next(upperBound: termMax))
+            if cluster.checkers.oracle.model.leases[1] == nil { break }
+            guard led < left else {
+                throw Violation(description: "transfers have restarted lease 1 of \(ttl) s")
             }
-            try replaceLeader(renewing: unrenewed.popFirst())
-        } while cluster.checkers.oracle.model.leases[leases[0]] != nil
+            left = left - led + Self.allowancePerTerm
+            try renew(unrenewed.popFirst())
+            if crashes > 0, random.oneIn(2) {
+                crashes -= 1
+                try crashLeader(of: ttl)
+                left = life
+            } else if try !transferLeadership() {
+                left = life
+            }
+            try renew(unrenewed.popFirst())
+        }
         try wait(until: cluster.time.now + Self.livenessNanoseconds, "leases do not end: ") {
             $0.cluster.checkers.oracle.model.leases.isEmpty && $0.isSettled
+        }
+        if cluster.checkers.oracle.leaseRecords != records {
+            throw Violation(description: "renewals or elections have added entries for leases")
         }
     }
 
@@ -55,43 +66,80 @@ extension Simulation {
     private var primary: SimulatedMember? {
         cluster.running.first { member in
             let replica = member.process!.replica
-            return replica.status.leads(at: member.clock.monotonic()) && replica.v3.lessor.isPrimary
+            return replica.status.raftState == .leader && replica.v3.lessor.isPrimary
+                && replica.v3.lessor.term == replica.status.term.rawValue
         }
     }
 
-    /// Lets time pass, and returns for how much of it the cluster had a primary.
+    private mutating func awaitPrimary() throws -> SimulatedMember {
+        let limit = cluster.time.now + Self.livenessNanoseconds
+        try wait(until: limit, "no leader serves leases: ") { $0.primary != nil }
+        return primary!
+    }
+
+    /// Lets time pass until a primary that no longer asks for the times of leases has led for so
+    /// long. Returns that time.
     private mutating func lead(for nanoseconds: UInt64) throws -> UInt64 {
-        let end = cluster.time.now + nanoseconds
         var (led, last) = (UInt64(0), cluster.time.now)
-        try wait(until: end + Self.livenessNanoseconds, "time stands still: ") {
+        try wait(until: last + nanoseconds + Self.livenessNanoseconds, "nobody leads: ") {
             let now = $0.cluster.time.now
-            if $0.primary != nil { led += now - last }
+            if let status = $0.primary?.process?.replica.status,
+                status.predecessor?.term.next != status.term
+            {
+                led += now - last
+            }
             last = now
-            return now >= end
+            return led >= nanoseconds
         }
         return led
     }
 
-    private mutating func replaceLeader(renewing lease: Int64?) throws {
-        let limit = cluster.time.now + Self.livenessNanoseconds
-        try wait(until: limit, "no leader serves leases: ") { $0.primary != nil }
-        guard let leader = primary else { return }
-        if let lease {
-            let call = LeaseCall(lease: lease, isRenewal: true, start: cluster.time.now)
-            try cluster.queryLease(.renew(lease), from: .client(CallContext()), at: leader) {
-                call.outcome = $0
-            }
-            try wait(until: limit, "a renewal does not end: ") { _ in call.outcome != nil }
-            if case .success(let renewed)? = call.outcome {
-                cluster.checkers.oracle.renewed(lease, seconds: renewed.ttl, now: call.start)
-            }
-        } else if random.oneIn(2), let next = participants.first(where: { $0 !== leader }) {
-            cluster.trace.add(cluster.time.now, nil, "transfer to m\(next.number)")
-            return leader.process!.handler.proposer.transferLeadership(to: next.id)
+    private mutating func renew(_ lease: Int64?) throws {
+        guard let lease else { return }
+        let leader = try awaitPrimary()
+        let call = LeaseCall(lease: lease, isRenewal: true, start: cluster.time.now)
+        try cluster.queryLease(.renew(lease), from: .client(CallContext()), at: leader) {
+            call.outcome = $0
         }
-        // A restart of all members shows that the lease clock is on their disks.
+        try wait(until: call.start + Self.livenessNanoseconds, "a renewal does not end: ") { _ in
+            call.outcome != nil
+        }
+        if case .success(let renewed)? = call.outcome {
+            cluster.checkers.oracle.renewed(lease, seconds: renewed.ttl, now: call.start)
+        }
+    }
+
+    /// Nobody knows the last renewals afterwards, so every lease is due a full TTL.
+    private mutating func crashLeader(of ttl: Int64) throws {
+        let leader = try awaitPrimary()
+        let (lessor, now) = (leader.process!.replica.v3.lessor, leader.clock.monotonic())
+        for lease in lessor.leases()
+        where lessor.timeToLive(lease, withKeys: false, now: now)?.ttl ?? 0 > 0 {
+            cluster.checkers.oracle.renewed(lease, seconds: ttl, now: cluster.time.now)
+        }
         for member in random.oneIn(4) ? cluster.running : [leader] {
             try cluster.crash(member, restartAfter: UInt64(1 + random.below(2_000)) * 1_000_000)
         }
+    }
+
+    /// Returns false if the TTLs may restart: the election took more than one term, or the network
+    /// has lost the times.
+    private mutating func transferLeadership() throws -> Bool {
+        let leader = try awaitPrimary()
+        let term = leader.process!.replica.status.term
+        let others = participants.filter { $0 !== leader }
+        guard !others.isEmpty else { return true }
+        let next = others[random.below(others.count)]
+        cluster.trace.add(cluster.time.now, nil, "transfer to m\(next.number)")
+        leader.process!.handler.proposer.transferLeadership(to: next.id)
+        // The member may be a learner, or down. An early leader defers the transfer.
+        let end = cluster.time.now + 3 * Self.second
+        try wait(until: end + Self.livenessNanoseconds, "time stands still: ") {
+            $0.cluster.time.now >= end || $0.primary !== leader
+        }
+        let new = try awaitPrimary().process!.replica.status.term
+        if new == term { return true }
+        cluster.occurrences[.leaderChangeOfLease] += 1
+        return new == term.next && !cluster.losesLeaseTimes(of: term)
     }
 }

@@ -33,6 +33,8 @@ extension SimulatedCluster {
         guard let process = member.process else { return }
         let (handler, logger) = (process.handler, process.procedures.logger)
         let period = SimulatedCluster.hashCheckMilliseconds
+        process.procedures.leaseInheritance = try SimulatedDriver(
+            LeaseInheritance(handler: handler, logger: logger), on: member, in: self)
         if plan.releases.kind != .undecided {
             var monitor = VersionMonitor(handler: handler, holdsVersion: false, logger: logger)
             monitor.periodMilliseconds = SimulatedCluster.versionCheckMilliseconds

@@ -17,7 +17,8 @@ extension SimulatedCluster {
         let (urls, timeout) =
             switch query {
             case .lease(_, let leader, let timeout): (leader, timeout)
-            case .hash(let peer, _, let timeout), .version(let peer, let timeout):
+            case .hash(let peer, _, let timeout), .version(let peer, let timeout),
+                .leaseTimes(let peer, _, let timeout):
                 (peer.peerURLs, timeout)
             case .status(let peer): (peer.peerURLs, UInt64(1_000))
             }
@@ -32,7 +33,11 @@ extension SimulatedCluster {
         let target = machine(at: urls)?.number
         guard let target, let arrival = arrival(from: number, to: target) else { return }
         let reply: Respond = { [unowned self] response in
-            guard let arrival = self.arrival(from: target, to: number) else { return }
+            guard var arrival = self.arrival(from: target, to: number) else { return }
+            if case .leaseTimes(_, let term, _) = query {
+                if losesLeaseTimes(of: term) { return }
+                if random.oneIn(2) { arrival += random.next(upperBound: 700_000_000) }
+            }
             let event = SimulationEvent.work(member: number, process: incarnation) {
                 [unowned self] in
                 if case .version = response {
@@ -52,7 +57,16 @@ extension SimulatedCluster {
         schedule(in: members[target], at: arrival) { [unowned self] in
             try serve(query, at: members[target], reply)
         }
+        guard case .leaseTimes = query, random.oneIn(3) else { return }
+        // A copy arrives so late that the member may lead again.
+        let late = arrival + random.next(upperBound: 10_000_000_000)
+        schedule(in: members[target], at: late) { [unowned self] in
+            try serve(query, at: members[target], reply)
+        }
     }
+
+    /// Whether no response with the times of leases arrives from the leader of this term.
+    func losesLeaseTimes(of term: Term) -> Bool { term.rawValue % 7 == 0 }
 
     /// `nil` if the request or response is lost.
     func arrival(from: Int, to: Int) -> UInt64? {
@@ -77,6 +91,12 @@ extension SimulatedCluster {
                 case .failure(let error): try respond(.failed(error))
                 }
             }
+        case .leaseTimes where member.release.program == .etcd:
+            try respond(.leaseTimes(LeaseTimes()))
+        case .leaseTimes(_, let term, _):
+            let times = process.handler.leases.handOver(LeaseTimesRequest(term: term.rawValue))
+            if times?.leases.isEmpty == false { occurrences[.handedOverLeases] += 1 }
+            try respond(times.map { .leaseTimes($0) } ?? .failed(.other("the term has not ended")))
         case .hash(_, let request, _):
             occurrences[.peerHash] += 1
             let address = process.procedures.address { reply in

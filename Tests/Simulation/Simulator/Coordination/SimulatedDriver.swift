@@ -12,6 +12,7 @@ final class ProcedureHost {
     let lines = RecordingPort<(level: Logger.Level, text: String)>()
     let port = SimulatedReplyPort(number: 0)
     var versionMonitor: SimulatedDriver<VersionMonitor>?
+    var leaseInheritance: SimulatedDriver<LeaseInheritance>?
     /// The times of the run at which a leader must know that its consensus role was paused.
     var stalls: [Range<UInt64>] = []
     private var waiters: [UInt64: (Reply) throws -> Void] = [:]

@@ -1,0 +1,56 @@
+//  What a former leader tells its successor about leases (MVCCAndWatch.md, "Leases across
+//  leaders"). etcd has no such messages.
+
+/// Asks a member for the times of the leases at the end of a term that it has led.
+package struct LeaseTimesRequest: ProtobufMessage {
+    package static let messageName = "etcdswift.LeaseTimesRequest"
+
+    package var term: UInt64 = 0
+
+    package init() {}
+
+    package init(term: UInt64) { self.term = term }
+
+    package mutating func visit<V: FieldVisitor>(_ visitor: inout V) {
+        visitor.field(1, "term", &term)
+    }
+}
+
+/// The remaining times of leases. It has none if the member does not know them.
+package struct LeaseTimes: ProtobufMessage {
+    package struct Remaining: ProtobufMessage {
+        package static let messageName = "etcdswift.LeaseTimes.Remaining"
+
+        package var lease: Int64 = 0
+        /// Negative if the TTL had passed, and the lease lived on a grace period.
+        package var milliseconds: Int64 = 0
+
+        package init() {}
+
+        package init(lease: Int64, milliseconds: Int64) {
+            (self.lease, self.milliseconds) = (lease, milliseconds)
+        }
+
+        package mutating func visit<V: FieldVisitor>(_ visitor: inout V) {
+            visitor.field(1, "lease", &lease)
+            visitor.field(2, "milliseconds", &milliseconds)
+        }
+    }
+
+    package static let messageName = "etcdswift.LeaseTimes"
+
+    /// An index that the sender had applied. A later entry may have granted one of the ids again.
+    package var appliedIndex: UInt64 = 0
+    package var leases: [Remaining] = []
+
+    package init() {}
+
+    package init(appliedIndex: UInt64, leases: [Remaining]) {
+        (self.appliedIndex, self.leases) = (appliedIndex, leases)
+    }
+
+    package mutating func visit<V: FieldVisitor>(_ visitor: inout V) {
+        visitor.field(1, "applied_index", &appliedIndex)
+        visitor.field(2, "leases", &leases)
+    }
+}

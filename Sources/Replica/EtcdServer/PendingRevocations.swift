@@ -1,0 +1,31 @@
+//  The revocations of leases that a leader has appended and not applied yet.
+
+import EtcdProto
+import Raft
+import Synchronization
+
+/// Tells a leader whose disk lags which leases its followers may have revoked already, so that only
+/// the renewals of those have to wait for it. The consensus role writes, and any thread may read.
+final class PendingRevocations: Sendable {
+    /// By lease, the indexes of its first and its last revocation.
+    private let indexes = Mutex<[Int64: (first: LogIndex, last: LogIndex)]>([:])
+
+    /// Whether the entries after `applied` and up to `committed` may revoke the lease.
+    func contain(_ lease: Int64, after applied: LogIndex, upTo committed: LogIndex) -> Bool {
+        guard applied < committed, let known = indexes.withLock({ $0[lease] }) else { return false }
+        return known.first <= committed && applied < known.last
+    }
+
+    func add(among entries: [Entry]) {
+        for entry in entries where entry.kind == .normal {
+            guard let lease = EntryPayload.revokedLease(in: entry.data) else { continue }
+            indexes.withLock {
+                $0[lease] = (min($0[lease]?.first ?? entry.index, entry.index), entry.index)
+            }
+        }
+    }
+
+    func remove(upTo applied: LogIndex) {
+        indexes.withLock { if !$0.isEmpty { $0 = $0.filter { $0.value.last > applied } } }
+    }
+}
