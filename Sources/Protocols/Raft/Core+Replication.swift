@@ -82,11 +82,8 @@ extension Core {
             wantSnapshot(member)
             return false
         }
-        // With a full window only an empty append is allowed. The response of a member that lost
-        // messages restarts replication.
-        let mayCarryEntries = progress.state != .replicate || !progress.isWindowFull
         let entries =
-            mayCarryEntries
+            progress.takesEntries
             ? log.entries(
                 from: progress.next, through: log.lastIndex, bytesMax: settings.maxMessageBytes)
             : []

@@ -71,6 +71,9 @@ struct Progress: Sendable {
     /// Send nothing before the next heartbeat response (or, in replicate state, before an
     /// acknowledgement frees a slot of the window).
     var flowPaused = false
+    /// In probe state: whether the entries from `next` on have been sent. The probe is then repeated
+    /// without them, because on a slow link each heartbeat would queue another copy.
+    private var hasProbed = false
     var isLearner = false
     /// The highest commit index sent to the member.
     private(set) var sentCommit: LogIndex = 0
@@ -83,7 +86,9 @@ struct Progress: Sendable {
         inflights = Inflights(capacity: inflightMax)
     }
 
-    var isWindowFull: Bool { inflights.isFull }
+    /// False if only an empty append may be sent. The response of a member that has lost messages
+    /// restarts the replication.
+    var takesEntries: Bool { state == .replicate ? !inflights.isFull : !hasProbed }
 
     /// True if an append must not be sent now.
     var isPaused: Bool { state == .snapshot || flowPaused }
@@ -175,6 +180,7 @@ struct Progress: Sendable {
             return false
         }
         next = lower
+        hasProbed = false
         sentCommit = min(sentCommit, next - 1)
         flowPaused = false
         return true
@@ -184,17 +190,13 @@ struct Progress: Sendable {
     /// is repeated if it is lost.
     mutating func sent(entries: Int, commit: LogIndex) {
         sentCommit = max(sentCommit, commit)
-        guard entries > 0 else {
-            if state == .replicate { flowPaused = inflights.isFull }
-            return
-        }
-        if state == .replicate {
+        if state == .replicate, entries > 0 {
             next = next + entries
             inflights.add(next - 1)
-            flowPaused = inflights.isFull
-        } else {
-            flowPaused = true
+        } else if entries > 0 {
+            hasProbed = true
         }
+        flowPaused = !takesEntries
     }
 
     /// Frees the window of the appends up to `index`.
@@ -218,6 +220,7 @@ struct Progress: Sendable {
     private mutating func resetState(to state: MemberProgress.State) {
         self.state = state
         flowPaused = false
+        hasProbed = false
         pendingSnapshot = 0
         inflights.removeAll()
     }

@@ -328,6 +328,19 @@ struct RawNodeTests {
         #expect(bench.step(denial).isEmpty)
     }
 
+    @Test("a probe is repeated without its entries, which follow if they were lost")
+    func repeatedProbe() throws {
+        let bench = Bench(log: [1, 1, 1, 1])
+        bench.lead()
+        _ = bench.acknowledge(from: 2, index: 5)
+        bench.member.node.reportUnreachable(2)
+        try bench.member.node.propose([Bytes("a")])
+        #expect(bench.collect().filter { $0.to == 2 }.map(\.entries.count) == [1])
+        let beat = Message(.heartbeatResponse, from: 2, term: bench.status.term)
+        #expect(bench.step(beat).map(\.entries.count) == [0])
+        #expect(bench.acknowledge(from: 2, index: 5).flatMap(\.entries).map(\.index) == [6])
+    }
+
     @Test("a snapshot without a receiver is not sent, and the driver is notified")
     func snapshotNotWanted() {
         let bench = Bench()
