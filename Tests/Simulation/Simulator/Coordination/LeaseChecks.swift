@@ -26,6 +26,8 @@ extension SimulatedMember.Process {
     /// Records a pause of the consensus role, in times of the run. A leader notices one of half an
     /// election timeout, and then doubts for two of them; the margins are for clocks that drift.
     func noteStall(from start: UInt64, to end: UInt64) {
+        // Before its first tick, a member leads no term that the pause could end.
+        guard replica.status.lastProgressAt != nil else { return }
         let noticed = start + 600_000_000
         if noticed < end { procedures.stalls.append(noticed..<end + 1_800_000_000) }
     }

@@ -65,8 +65,9 @@ extension SimulatedCluster {
         }
     }
 
-    /// Whether no response with the times of leases arrives from the leader of this term.
-    func losesLeaseTimes(of term: Term) -> Bool { term.rawValue % 7 == 0 }
+    /// Whether no response with the times of leases arrives from the leader of this term. Later
+    /// terms lose none, so that leases end although the leader keeps changing.
+    func losesLeaseTimes(of term: Term) -> Bool { [4, 7, 14, 21].contains(term.rawValue) }
 
     /// `nil` if the request or response is lost.
     func arrival(from: Int, to: Int) -> UInt64? {
