@@ -69,6 +69,7 @@ extension SimulatedCluster {
     func restartGracefully(_ member: SimulatedMember, after nanoseconds: UInt64) throws {
         guard let process = member.process else { return }
         trace.add(time.now, member.number, "is asked to stop")
+        process.procedures.hasAnnouncedStop = true
         let transfer = LeadershipTransfer(
             handler: process.handler,
             heartbeatMilliseconds: process.replica.configuration.heartbeatMilliseconds,

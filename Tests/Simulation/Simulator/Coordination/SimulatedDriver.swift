@@ -13,6 +13,8 @@ final class ProcedureHost {
     let port = SimulatedReplyPort(number: 0)
     var versionMonitor: SimulatedDriver<VersionMonitor>?
     var leaseInheritance: SimulatedDriver<LeaseInheritance>?
+    /// Whether the process has told its peers that it stops. It runs on if the faults end first.
+    var hasAnnouncedStop = false
     /// The times of the run at which a leader must know that its consensus role was paused.
     var stalls: [Range<UInt64>] = []
     private var waiters: [UInt64: (Reply) throws -> Void] = [:]
