@@ -71,8 +71,8 @@ struct Progress: Sendable {
     /// Send nothing before the next heartbeat response (or, in replicate state, before an
     /// acknowledgement frees a slot of the window).
     var flowPaused = false
-    /// In probe state: whether the entries from `next` on have been sent. The probe is then repeated
-    /// without them, because on a slow link each heartbeat would queue another copy.
+    /// In probe state: whether the entries from `next` on have been sent. The probe is then
+    /// repeated without them, because on a slow link each heartbeat would queue another copy.
     private var hasProbed = false
     var isLearner = false
     /// The highest commit index sent to the member.

@@ -22,10 +22,10 @@ struct Lease {
     var revocationRetry: Instant?
     /// A checkpoint has been proposed but not applied yet.
     var hasProposedCheckpoint = false
-    /// Whether the deadline is a guess: a promotion has restarted the TTL, and no renewal followed.
+    /// Whether the deadline is a guess: a promotion has restarted the TTL, and no client knows it.
     var isRestarted = false
     /// The part of the time until the deadline that a transfer has added, and nobody was promised.
-    var graceMilliseconds: UInt16 = 0
+    var graceMilliseconds: UInt32 = 0
     /// The times of this lease's valid entries in the two queues; its other entries are stale.
     var expiryEntry = Instant.never
     var checkpointEntry = Instant.never

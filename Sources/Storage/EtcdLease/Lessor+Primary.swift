@@ -13,7 +13,7 @@ extension Lessor {
     package func promote(term: UInt64, extendMilliseconds: UInt64, now: Instant) {
         state.withLock { state in
             (state.isPrimary, state.isHandedOver) = (true, false)
-            (state.term, state.lastCheck) = (term, now)
+            (state.promotion, state.lastCheck) = ((term, now), now)
             let full = state.leases.map { id, lease in
                 let deadline = now.advanced(byMilliseconds: extendMilliseconds)
                     .advanced(bySeconds: lease.startingTTL)
@@ -43,7 +43,7 @@ extension Lessor {
     /// - Parameter term: the term that this member leads. The lessor may lag behind it.
     package func renew(_ id: Int64, term: UInt64, now: Instant) -> LeaseRenewal {
         state.withLock { state in
-            guard state.isPrimary, state.term == term else { return .notPrimary }
+            guard state.isPrimary, state.promotion?.term == term else { return .notPrimary }
             guard let index = state.leases.index(forKey: id) else { return .notFound }
             let isRenewed = state.leases.values[index].renew(now: now)
             let lease = state.leases.values[index]

@@ -5,9 +5,6 @@ package import RuntimeCore
 import Synchronization
 
 extension Lessor {
-    /// The time that a transfer leaves to a lease that is about to end, because its client may have
-    /// to reconnect. A lease gets it once between two renewals, however many transfers there are.
-    static let graceMilliseconds: Int64 = 3_000
     /// How long after its last check for expired leases a primary is taken to have served.
     private static let serviceMilliseconds: UInt64 = 200
 
@@ -21,7 +18,7 @@ extension Lessor {
     /// afterwards. Call it only once a later term has begun, from any thread.
     package func handOver(term: UInt64, now: Instant) -> [LeaseTimes.Remaining] {
         state.withLock { state in
-            guard state.term == term, let lastCheck = state.lastCheck else { return [] }
+            guard state.promotion?.term == term, let lastCheck = state.lastCheck else { return [] }
             state.demote()
             state.isHandedOver = true
             // The time since its last check does not count: clients may have found no leader.
@@ -35,18 +32,24 @@ extension Lessor {
     }
 
     /// Shortens the TTLs that the promotion for `term` has restarted. Leaves those alone that this
-    /// member has granted, renewed or shortened since. From any thread.
+    /// member has granted, renewed, reported or shortened since. From any thread.
     ///
-    /// - Parameter times: from the primary of the term before. They count from `now`, so that their
-    ///   delay can only lengthen a lease.
-    package func inherit(_ times: LeaseTimes, term: UInt64, now: Instant) {
+    /// - Parameters:
+    ///   - times: from the primary of the term before. They count from `now`, so that their delay
+    ///     can only lengthen a lease.
+    ///   - graceMilliseconds: the time that is left to a lease that is about to end. A lease gets
+    ///     it once between two renewals, however many transfers there are.
+    package func inherit(
+        _ times: LeaseTimes, term: UInt64, graceMilliseconds: UInt32, now: Instant
+    ) {
         state.withLock { state in
             // A member that has passed the leadership on already may yet pass these times on, too.
-            guard state.term == term else { return }
+            guard state.promotion?.term == term else { return }
             for time in times.leases {
                 guard let index = state.leases.index(forKey: time.lease),
                     state.leases.values[index].grantIndex <= times.appliedIndex,
-                    state.leases.values[index].shorten(to: time.milliseconds, now: now)
+                    state.leases.values[index].shorten(
+                        to: time.milliseconds, grace: Int64(graceMilliseconds), now: now)
                 else { continue }
                 if state.isPrimary { state.queueExpiry(of: time.lease) }
             }
@@ -56,14 +59,15 @@ extension Lessor {
 
 extension Lease {
     /// Returns whether the deadline has changed.
-    fileprivate mutating func shorten(to milliseconds: Int64, now: Instant) -> Bool {
+    fileprivate mutating func shorten(to milliseconds: Int64, grace full: Int64, now: Instant)
+        -> Bool
+    {
         guard exchange(&isRestarted, with: false) else { return false }
-        let full = Lessor.graceMilliseconds
         let left = min(max(milliseconds, -full), Lessor.ttlSecondsMax * 1_000)
         let grace = min(max(full - left, 0), full)
         let inherited = now.advanced(byMilliseconds: UInt64(left + grace))
         guard inherited < deadline else { return false }
-        (deadline, graceMilliseconds) = (inherited, UInt16(grace))
+        (deadline, graceMilliseconds) = (inherited, UInt32(grace))
         return true
     }
 }

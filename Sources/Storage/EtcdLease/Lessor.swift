@@ -53,8 +53,8 @@ package final class Lessor: Sendable {
     struct State {
         var leases: [Int64: Lease] = [:]
         var isPrimary = false
-        /// The term of the last promotion, to which the deadlines belong.
-        var term: UInt64?
+        /// The last promotion, to which the deadlines belong.
+        var promotion: (term: UInt64, at: Instant)?
         /// When the primary of that term has last looked for expired leases.
         var lastCheck: Instant?
         /// Whether its successor has asked for the deadlines.
@@ -75,8 +75,8 @@ package final class Lessor: Sendable {
 
     package var isPrimary: Bool { state.withLock { $0.isPrimary } }
 
-    /// The term of the last promotion; `nil` if there has been none since the recovery.
-    package var term: UInt64? { state.withLock { $0.term } }
+    /// The last promotion; `nil` if there has been none since the recovery.
+    package var promotion: (term: UInt64, at: Instant)? { state.withLock { $0.promotion } }
 
     /// The keys attached to a lease, sorted.
     package func keys(of id: Int64) throws(LeaseError) -> [Bytes] {
@@ -89,9 +89,12 @@ package final class Lessor: Sendable {
         state.withLock { $0.leases[id]?.keys } ?? []
     }
 
-    /// `nil` if the lease does not exist.
+    /// `nil` if the lease does not exist. It lasts for the time that the primary reports.
     package func timeToLive(_ id: Int64, withKeys: Bool, now: Instant) -> LeaseView? {
-        let found = state.withLock { state in state.leases[id].map { ($0, state.isPrimary) } }
+        let found = state.withLock { state in
+            if state.isPrimary { state.leases[id]?.isRestarted = false }
+            return state.leases[id].map { ($0, state.isPrimary) }
+        }
         guard let (lease, isPrimary) = found else { return nil }
         let left = lease.deadline.nanoseconds(since: now) / 1_000_000_000
         return LeaseView(

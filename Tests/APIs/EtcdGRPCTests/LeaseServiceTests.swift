@@ -120,9 +120,9 @@ struct LeaseServiceTests {
         let stream = try beginGrant(ttl: ttl, fixture)
         fixture.member.handler.status.publish(leader: .none, raftState: .follower)
         _ = try stall(fixture.member)
-        fixture.member.loop.advanceTime(by: .seconds(1))
+        fixture.member.loop.advanceTime(by: .seconds(2))
         let responses: [LeaseGrantResponse] = try fixture.client.take(stream: stream)
-        #expect(responses.map(\.ttl) == (ttl == 60 ? [54] : []))
+        #expect(responses.map(\.ttl) == (ttl == 60 ? [53] : []))
     }
 
     @Test("a JSON stream wraps an error before its first message, unless the request is invalid")

@@ -79,7 +79,11 @@ extension Lessor {
 
     /// Renews a lease in the term of the last promotion.
     func renew(_ id: Int64, now: Instant) -> LeaseRenewal {
-        renew(id, term: term ?? 0, now: now)
+        renew(id, term: promotion?.term ?? 0, now: now)
+    }
+
+    func inherit(_ times: LeaseTimes, term: UInt64, now: Instant) {
+        inherit(times, term: term, graceMilliseconds: 3_000, now: now)
     }
 
     func ttl(_ id: Int64, at now: Instant) -> Int64? {

@@ -82,6 +82,14 @@ struct LeaseTransferTests {
         #expect(second.lessor.expired(at: at(619)).isEmpty)
     }
 
+    @Test("a lease lasts for a TTL that the successor has reported")
+    func reported() {
+        let times = elect(second, after: first, at: 20)
+        #expect(second.lessor.ttl(1, at: at(20)) == 61)
+        second.lessor.inherit(times, term: 2, now: at(20))
+        #expect(second.lessor.expired(at: at(80)).isEmpty)
+    }
+
     @Test("times are neither given nor taken for another term")
     func otherTerm() {
         let times = elect(second, after: first, at: 20)

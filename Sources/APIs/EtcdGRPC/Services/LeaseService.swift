@@ -5,6 +5,7 @@ import EtcdMVCC
 import EtcdNet
 import EtcdProto
 package import EtcdRequests
+import EtcdServer
 import EtcdStateMachine
 import NIOCore
 import RuntimeCore
@@ -19,11 +20,6 @@ package struct LeaseService: Sendable {
     }
 
     private static let name = "etcdserverpb.Lease"
-    /// A grant that has taken longer is renewed before the response. Its TTL began when the leader
-    /// applied it, which may have been long before this member did.
-    private static let grantDelayMax = TimeAmount.milliseconds(500)
-    /// The time limit of that renewal.
-    private static let grantRenewalMilliseconds: UInt64 = 1_000
 
     package var methods: [MethodDescriptor] {
         [
@@ -53,18 +49,21 @@ package struct LeaseService: Sendable {
                 guard case .v3(.success(.leaseGrant(let response))) = reply else {
                     return call.fail(.unknownMethod)
                 }
-                if call.eventLoop.now - began < Self.grantDelayMax { return call.respond(response) }
+                let patience = TimeAmount.milliseconds(Int64(handler.settings.electionMilliseconds))
+                if call.eventLoop.now - began < patience { return call.respond(response) }
                 renew(response, before: call, began: began)
             })
     }
 
-    /// Responds to a slow grant. If the renewal fails, the response has the TTL that is left at
+    /// Responds to a slow grant. Its TTL began when the leader applied it, which may have been long
+    /// before this member did. If the renewal fails, the response has the TTL that is left at
     /// least, or the call times out.
     private func renew(
         _ granted: LeaseGrantResponse, before call: ServerCall<LeaseGrantResponse>,
         began: NIODeadline
     ) {
-        let end = call.eventLoop.instant.advanced(byMilliseconds: Self.grantRenewalMilliseconds)
+        let end = call.eventLoop.instant.advanced(
+            byMilliseconds: 2 * handler.settings.electionMilliseconds)
         run(.renew(granted.id), for: call, deadline: end) { outcome in
             var response = granted
             if case .failure = outcome {

@@ -29,11 +29,17 @@ package struct LeaseInheritance: CoordinatedProcedure {
         self.logger = logger
     }
 
+    /// What a lease that is about to end is left: three seconds by default. Its client may have to
+    /// reconnect, and a follower that runs etcd holds its renewals for an election timeout.
+    private var graceMilliseconds: UInt32 {
+        UInt32(clamping: max(3_000, 3 * handler.settings.electionMilliseconds))
+    }
+
     package mutating func run(_ event: CoordinatorEvent, now: Instant) -> CoordinatorStep<Never> {
         switch event {
         case .termStarted:
             guard let predecessor = handler.status.predecessor, predecessor != asked,
-                handler.v3.lessor.term == predecessor.term.next.rawValue
+                handler.v3.lessor.promotion?.term == predecessor.term.next.rawValue
             else { return .wait }
             (asked, attempts) = (predecessor, 0)
             return ask()
@@ -42,7 +48,8 @@ package struct LeaseInheritance: CoordinatedProcedure {
             guard let asked else { return .wait }
             // Leases are timed by the member's clock, which need not be the driver's.
             handler.v3.lessor.inherit(
-                times, term: asked.term.next.rawValue, now: handler.clock.monotonic())
+                times, term: asked.term.next.rawValue, graceMilliseconds: graceMilliseconds,
+                now: handler.clock.monotonic())
             return end()
         case .response(.failed(let error)) where attempts == Self.attemptsMax:
             logger.info(

@@ -216,8 +216,7 @@ package struct LeaseQuery: CoordinatedProcedure {
         let lessor = handler.v3.lessor
         switch request {
         case .timeToLive(let id, let withKeys):
-            // The predecessor's time may yet shorten the lease.
-            if handler.status.predecessor?.term.next == term { return .notYet }
+            if awaitsPredecessor(term: term, at: time) { return .notYet }
             guard let view = lessor.timeToLive(id, withKeys: withKeys, now: time) else {
                 return .notFound
             }
@@ -237,6 +236,16 @@ package struct LeaseQuery: CoordinatedProcedure {
             case .notPrimary: return .notYet
             }
         }
+    }
+
+    /// Whether the times of a transfer are about to arrive. A TTL that is reported before cannot be
+    /// shortened any more.
+    private func awaitsPredecessor(term: Term, at time: Instant) -> Bool {
+        guard handler.status.predecessor?.term.next == term else { return false }
+        guard let promotion = handler.v3.lessor.promotion, promotion.term == term.rawValue else {
+            return true
+        }
+        return time < promotion.at.advanced(byMilliseconds: handler.settings.electionMilliseconds)
     }
 
     private mutating func forward(to leader: [String], _ now: Instant) -> CoordinatorStep<Outcome> {

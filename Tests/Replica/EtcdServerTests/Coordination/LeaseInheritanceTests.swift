@@ -56,6 +56,13 @@ struct LeaseInheritanceTests {
         "nobody is asked unless the term has begun by a transfer", arguments: [nil, 3] as [Term?])
     func noTransfer(term: Term?) { #expect(begin(after: term).sent.isEmpty) }
 
+    @Test("a lease that is about to end gets three election timeouts")
+    func grace() {
+        let times = LeaseTimes(appliedIndex: 1, leases: [.init(lease: 7, milliseconds: 1)])
+        begin(after: 4).respond(.leaseTimes(times))
+        #expect(ttl == 3)
+    }
+
     @Test("after three failures the lease keeps its full TTL, even if the times still come")
     func givesUp() {
         let bench = begin(after: 4)

@@ -154,6 +154,14 @@ struct LeaseQueryTests {
         #expect(bench.ttl == .success(10))
     }
 
+    @Test("that wait ends after an election timeout")
+    func silentPredecessor() throws {
+        status.publish(leadsUntil: Instant(nanoseconds: .max))
+        status.predecessor = Predecessor(member: 2, term: 0)
+        try #require(fixture.replica.clock as? ManualClock).advance(milliseconds: 1_000)
+        #expect(start(.timeToLive(5, withKeys: false)).ttl == .success(9))
+    }
+
     // MARK: the applied index
 
     /// Lets the followers commit entries that this member has not applied for a long time. One of

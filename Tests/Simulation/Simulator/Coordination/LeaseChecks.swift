@@ -99,7 +99,8 @@ extension SimulatedMember {
     fileprivate func mustRenewAtOnce(_ lease: Int64) -> Bool {
         let (status, lessor) = (process!.replica.status, process!.replica.v3.lessor)
         let now = clock.monotonic()
-        return status.leads(at: now) && lessor.isPrimary && lessor.term == status.term.rawValue
+        return status.leads(at: now) && lessor.isPrimary
+            && lessor.promotion?.term == status.term.rawValue
             && lessor.timeToLive(lease, withKeys: false, now: now)?.ttl ?? 0 > 0
             && !status.lacksRevocation(of: lease)
     }

@@ -67,7 +67,7 @@ extension Simulation {
         cluster.running.first { member in
             let replica = member.process!.replica
             return replica.status.raftState == .leader && replica.v3.lessor.isPrimary
-                && replica.v3.lessor.term == replica.status.term.rawValue
+                && replica.v3.lessor.promotion?.term == replica.status.term.rawValue
         }
     }
 
