@@ -65,6 +65,10 @@ class Run:
                 tests.append(background.submit(self.simulate))
             if self.folders:
                 self.build_program()
+            # Python runs signal handlers only in the main thread, and a signal that another thread
+            # receives does not wake it. A wait without a timeout would therefore miss an interruption.
+            while concurrent.futures.wait(tests, timeout=0.2).not_done:
+                pass
             for each in tests:
                 each.result()
         if self.folders:

@@ -171,9 +171,11 @@ def test_run_without_results_or_with_lost_ones_fails(tree):
 
 
 def test_signal_ends_the_run_with_its_results(tree):
+    # Any thread may receive the signal of a process. Given the id of a thread, Linux prefers that
+    # one, so the signal goes to the thread that runs the simulator, which is the harder case.
     tree.program(".build/release/etcd-sim", """case $* in
         --workers*--mutations*) echo 'etcd-sim --seed 7: a write is lost'; exit 1 ;;
-        *) kill $PPID; exec sleep 3000 ;;
+        *) kill $(ls /proc/$PPID/task | grep -vx $PPID); exec sleep 3000 ;;
         esac""")
     code, output = tree.run("scripts/test.sh simulation")
     assert code == 1 and "a write is lost\n    .build" in output and "the run was interrupted" in output, output
