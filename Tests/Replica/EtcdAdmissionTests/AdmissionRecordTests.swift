@@ -77,4 +77,22 @@ struct AdmissionRecordTests {
         default: Issue.record("the start neither opens its files nor ends")
         }
     }
+
+    @Test("without a log, --force-new-cluster has no effect")
+    func forceWithoutLog() {
+        let disk = SimulatedDisk()
+        var settings = AdmissionSettings(
+            directory: directory,
+            newcomer: Newcomer(
+                name: "a", peerURLs: ["http://a:1"], endpoints: [], replaces: "", promotes: true,
+                maxLearners: 1, electionMilliseconds: 1_000))
+        settings.initialMembers = [Member(id: 1, peerURLs: ["http://a:1"], name: "a")]
+        settings.forcesNewCluster = true
+        var admission = Admission(
+            LocalMember(settings, files: disk, clock: ManualClock(), seed: 1, logger: .silent))
+        guard case .ask(.listen) = admission.run(.wake, now: ManualClock.start.monotonic) else {
+            Issue.record("the member does not begin to form its cluster")
+            return
+        }
+    }
 }

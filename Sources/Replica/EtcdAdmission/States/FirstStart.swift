@@ -26,13 +26,6 @@ struct FirstStart: AdmissionState {
             local.logger.info("the data directory has a log now; starting with it")
             return .stop(.repaired)
         }
-        if settings.forcesNewCluster {
-            throw BootstrapError(
-                description: "--force-new-cluster needs a data directory with a log: there is "
-                    + "none in \(settings.directory.log). Mount it, or set --data-dir and "
-                    + "--wal-dir; without the flag, the member starts with no keys",
-                obstacle: .missingFiles)
-        }
         if plan != nil { return try formOrJoin(round) }
         if let rejoin = local.record.rejoin {
             return begin(.returning(rejoin), among: settings.initialMembers, round)
