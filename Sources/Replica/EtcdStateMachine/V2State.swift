@@ -71,10 +71,10 @@ package final class V2State: Sendable {
     package var isOfLoweredCluster: Bool { lowered.load(ordering: .relaxed) }
     package func noteDowngrade() { lowered.store(true, ordering: .relaxed) }
 
-    /// What saving the keys would add to the database; negative if it would free space.
-    package var unsavedBytes: Int {
-        size.load(ordering: .relaxed) - sizeInDatabase.load(ordering: .relaxed)
-    }
+    /// The approximate size of the keys when they are saved.
+    package var savedBytes: Int { size.load(ordering: .relaxed) }
+    /// The space of the database that saving the keys would free; negative if it would grow.
+    package var freedBytes: Int { sizeInDatabase.load(ordering: .relaxed) - savedBytes }
 
     /// Call when the database has received the present store.
     func noteSaved() { noteDatabase(contains: content.withLock { $0.store.savedBytes }) }

@@ -282,21 +282,19 @@ def test_rejected_requests_leave_the_limit_of_a_prefix(start):
 # MARK: quota
 
 
-def test_writes_obey_the_quota_and_deletes_make_room(start):
+def test_the_keys_alone_may_fill_the_quota_and_deletes_make_room(start):
     member = start("--quota-backend-bytes", str(8 * MIB), "--election-timeout", "500")
     assert put_raw(member, "/huge", b"\x01" * (2 * MIB)).status == 500
-    assert member.put("/alive", "1", ttl=1000).status == 201 and not alarms(member)
+    assert member.put("/alive", "1", ttl=1000).status == 201
     responses = [put_raw(member, f"/fill/{n}", b"\x01" * 50_000) for n in range(40)]
     assert 15 < sum(response.status == 201 for response in responses) < 28
-    assert "database space exceeded" in responses[-1].json()["cause"]
-    harness.eventually(lambda: alarms(member), 20, "the alarm")
-    assert member.put("/small", "1").status == 500
-    assert member.request("POST", "/v2/keys/q?refresh=true&ttl=9").status == 500
-    assert member.request("PUT", "/v2/auth/roles/r", json_body={"role": "r"}).status == 500
+    assert "database space exceeded" in responses[-1].json()["cause"] and not alarms(member)
     assert member.request("PUT", "/v2/keys/alive?refresh=true&ttl=1000").status == 200
-    harness.eventually(lambda: status(member).dbSizeInUse > 6 * MIB, 20, "the true size")
+    member.terminate()
+    assert status(member.start().wait_ready()).dbSizeInUse > 6 * MIB
     assert member.delete("/fill", "?recursive=true").status == 200
-    harness.eventually(lambda: member.put("/small", "1").status == 201, 40, "the end of the alarm")
+    assert put_raw(member, "/more", b"\x01" * 50_000).status == 201
+    harness.eventually(lambda: status(member).dbSizeInUse < 4 * MIB, 20, "the freed space")
 
 
 # MARK: cost

@@ -10,6 +10,7 @@ import Simulator
 import TestSupport
 import Testing
 
+@testable import EtcdRequests
 @testable import EtcdServer
 @testable import EtcdStateMachine
 
@@ -20,6 +21,7 @@ struct SpaceTests {
 
     /// An apply role whose proposals are committed at once.
     private final class Member {
+        let fixture: ReplicaFixture
         let v3State: V3State
         private var role: ApplyRole
         private var inputs: [ApplyInput] = []
@@ -27,7 +29,7 @@ struct SpaceTests {
         private var milliseconds: UInt64 = 0
 
         init(freeBytesMax: Int = Limits.databaseFreeBytesMax) {
-            let fixture = ReplicaFixture(
+            fixture = ReplicaFixture(
                 settings: V3State.Settings(
                     quotaBytes: Int64(SpaceTests.quota), freeBytesMax: freeBytesMax))
             v3State = fixture.v3
@@ -95,6 +97,15 @@ struct SpaceTests {
         member.advance(seconds: 5)
         #expect(member.alarms == [])
         #expect(member.v3State.views.backend.inUseBytes < SpaceTests.quota / 4)
+    }
+
+    @Test("a full database and its alarm stop no v2 write")
+    func v2Writes() throws {
+        let member = Member()
+        member.fill()
+        try #require(member.alarms == [SpaceTests.ownAlarm])
+        let put = V2Request(method: .put, path: Bytes("/1/a"), value: Bytes("v"))
+        _ = try member.fixture.handler.v2.propose(put, address: nil).get()
     }
 
     @Test("alarms that clients have raised, and those of other members, stay")

@@ -20,8 +20,7 @@ struct V2AuthChanges: Sendable {
 
     /// The error for a failed proposal or an invalid record.
     private var failed: V2AuthError {
-        let full: ServerError? = handler.v3.alarms.isOutOfSpace ? .databaseSpaceExceeded : nil
-        return V2AuthError(500, (handler.v2.writeError ?? full)?.text ?? "Internal Server Error")
+        V2AuthError(500, handler.v2.writeError?.text ?? "Internal Server Error")
     }
 
     // MARK: reading

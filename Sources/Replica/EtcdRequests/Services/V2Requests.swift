@@ -13,17 +13,15 @@ package import RuntimeCore
 package final class V2Requests: Sendable {
     private let replica: Replica
     private let proposer: Proposer
-    private let quota: QuotaCheck
     private let apply: any Port<ApplyInput>
     private let peers: any PeerConnectivity
 
     init(
-        _ replica: Replica, proposer: Proposer, quota: QuotaCheck, apply: any Port<ApplyInput>,
+        _ replica: Replica, proposer: Proposer, apply: any Port<ApplyInput>,
         peers: any PeerConnectivity
     ) {
         self.replica = replica
         self.proposer = proposer
-        self.quota = quota
         self.apply = apply
         self.peers = peers
     }
@@ -47,7 +45,7 @@ package final class V2Requests: Sendable {
         -> Result<RequestID, ServerError>
     {
         if let error = writeError { return .failure(error) }
-        guard quota.admits(request) else { return .failure(.databaseSpaceExceeded) }
+        guard hasRoom(for: request) else { return .failure(.databaseSpaceExceeded) }
         let (id, release) = (proposer.makeID(), members.clusterRelease)
         var request = request
         request.id = id.rawValue
@@ -55,6 +53,15 @@ package final class V2Requests: Sendable {
             release.hasV2KeysEntries
             ? proposer.encode(.v2Keys(.request(request)), id) : request.entry(in: release)
         return proposer.propose(id, data, address: address)
+    }
+
+    /// Whether the v2 keys by themselves stay within the quota, which bounds their memory. As in
+    /// etcd, the v3 keys and the alarm NOSPACE do not count. Deletes and refreshes need no space.
+    private func hasRoom(for request: V2Request) -> Bool {
+        let isRefresh = request.refresh == true && request.previousExists != false
+        guard request.method == .post || request.method == .put && !isRefresh else { return true }
+        return replica.v3.quota.admits(
+            cost: V2Store.cost(of: request.path, value: request.value), inUse: v2State.savedBytes)
     }
 
     // MARK: Equal copies

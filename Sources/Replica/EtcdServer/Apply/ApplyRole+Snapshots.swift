@@ -22,12 +22,11 @@ extension ApplyRole {
             data: store ?? ClusterRecords.saved(members.snapshot))
     }
 
-    /// Whether the database should receive the v2 keys ahead of the schedule: to free the space of
-    /// deleted ones, or because the end of the alarm NOSPACE depends on its true size.
+    /// Whether the database should receive the v2 keys ahead of the schedule, to free the space of
+    /// deleted ones.
     private var isV2SizeOutdated: Bool {
-        let unsaved = v2State.unsavedBytes
-        guard abs(unsaved) > 256 << 10, appliedIndex > snapshots.last else { return false }
-        return unsaved > 0 ? v3.alarms.isOutOfSpace : -unsaved > v2Records.savedBytes / 16
+        v2State.freedBytes > max(256 << 10, v2Records.savedBytes / 16)
+            && appliedIndex > snapshots.last
     }
 
     mutating func saveIfDue(_ now: Instant, _ outputs: inout [ApplyOutput]) {
