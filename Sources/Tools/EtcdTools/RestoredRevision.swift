@@ -23,7 +23,7 @@ struct RestoredRevision {
     /// Returns the amount by which to raise the revision.
     ///
     /// - Parameter restored: returns the revision of the database.
-    /// - Throws: if the amount depends on what only this member may have seen.
+    /// - Throws: if the amount for a URL depends on what only this member may have seen.
     func bump(restored: () throws -> Int64) throws -> UInt64 {
         let known = try highest > 0 ? UInt64(clamping: highest - restored()) : 0
         let gap = max(known, mayPrecedeRestore ? Self.margin : 0)
@@ -36,11 +36,13 @@ struct RestoredRevision {
         let needed = Self.margin + (isFar ? gap : 0)
         let reason =
             known > 0 ? "another backup has revision \(highest)" : "the end of the log may be lost"
-        if let given, given == 0 || isShared {
+        // Only this member may know the reason, so a file keeps its revision, as with etcd's tool.
+        if given == 0 || isShared && (given != nil || !isScheduled) {
+            let advice = Self.flags(needed) + (isShared ? ", on all members alike" : "")
             ToolOutput.note(
                 "the revision goes back; resumed watchers will miss events",
-                ["reason": reason, "recommended": Self.flags(needed)], level: "warn")
-            return given
+                ["reason": reason, "recommended": advice], level: "warn")
+            return usual
         }
         if !isShared { return needed }
         throw ToolError(

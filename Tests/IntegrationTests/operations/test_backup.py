@@ -151,6 +151,11 @@ def test_older_backup_after_a_restore(start, closing, tmp_path):
     assert "goes back" not in harness.run([*words, *advice[0].split()], check=True).stderr
     shutil.rmtree(tmp_path / "a")
     assert "the revision goes back" in harness.run([*words, "--bump-revision", "0"], check=True).stderr
+    # A file keeps its revision, as with etcd's tool.
+    shutil.rmtree(tmp_path / "a")
+    words[3] = f"{tmp_path}/backups/{name}"
+    errors = harness.run(words, check=True).stderr
+    assert "the revision goes back" in errors and "bumping" not in errors
 
 
 def test_damage(start, tmp_path):

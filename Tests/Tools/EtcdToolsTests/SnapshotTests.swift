@@ -192,21 +192,17 @@ import Testing
         #expect(after == log)
     }
 
-    @Test("A database can be restored beside an unreadable log, with one raised revision for all")
+    @Test("A database can be restored beside an unreadable log, and keeps its revision")
     func withDamagedLog() async throws {
         try place.makeMember(entries: 10, commit: 8)
         let root = "\(place.root)/crashed"
         try place.files.rename(place.data.root, to: root)
         let database = "\(root)/member/snap/db"
         try place.makeDatabase(database, keys: 3)
-        let error = await #expect(throws: ToolError.self) {
-            try await restore(database, skipsDigest: true)
-        }
-        #expect(error?.message.contains("--bump-revision 1000000000 --mark-compacted") == true)
-        let restored = try await restore(database, skipsDigest: true, bump: 1_000_000_000)
+        let restored = try await restore(database, skipsDigest: true)
         let survey = try DataDirectoryInspection(restored)
         #expect(survey.findings.isEmpty)
-        #expect(survey.database?.revision == 1_000_000_004)
+        #expect(survey.database?.revision == 4)
     }
 
     @Test("Existing files are not overwritten")
