@@ -83,6 +83,9 @@ def test_copied_flag_is_no_key(start):
     assert run(f"{ctl} get z").stdout == "z\n1\n"
     assert "set /a b --ttl 5" in run(f"{ctl} set /a b –ttl 5", ETCDCTL_API="2").stderr
     assert member.get("/a").status == 404
+    # A value may be any text.
+    assert run(f"{ctl} put a –debug").stdout == "OK\n" and run(f"{ctl} get a").stdout == "a\n–debug\n"
+    assert run(f"{ctl} set /a –ttl", ETCDCTL_API="2").stdout == "–ttl\n"
     for words in ("-- –debug “a”", "—anonymous “a”"):
         done = run(f"{ctl} put {words}")
         assert (done.stdout, done.stderr) == ("OK\n", "")

@@ -59,4 +59,7 @@ package struct ToolCommand: Sendable {
 
     /// The part of `use` after the name.
     package var arguments: String { String(use.dropFirst(name.count + 1)) }
+
+    /// Whether the second argument is the value of a key, which may be any text.
+    package var takesValue: Bool { use.contains("<key> <value>") }
 }

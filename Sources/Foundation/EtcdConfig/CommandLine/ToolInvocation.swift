@@ -28,9 +28,10 @@ package struct ToolInvocation: Sendable {
     /// Parses `words`. The arguments among them replace those of an earlier call; the flags of an
     /// earlier call keep their values.
     ///
+    /// - Parameter takesValue: as in `ToolCommand`.
     /// - Throws: the first error, with the text of the dialect.
     package mutating func parse(
-        _ words: [String], flags: [ToolFlag], dialect: FlagDialect
+        _ words: [String], flags: [ToolFlag], dialect: FlagDialect, takesValue: Bool = false
     ) throws(ValueError) {
         self.flags += flags
         self.dialect = dialect
@@ -44,6 +45,7 @@ package struct ToolInvocation: Sendable {
             case .argument(let word):
                 arguments.append(word)
                 guard dialect == .cobra else { break reading }
+                if takesValue, arguments.count == 2 { continue }
                 try CopiedText.rejectDisguisedFlag(word, among: flags)
             }
         }

@@ -110,7 +110,8 @@ package struct ToolPath: Sendable {
         _ arguments: [String], line: [String] = []
     ) throws(ValueError) -> ToolInvocation? {
         var invocation = ToolInvocation(program: root.name, words: words, line: line)
-        try invocation.parse(arguments, flags: flags, dialect: dialect)
+        try invocation.parse(
+            arguments, flags: flags, dialect: dialect, takesValue: command.takesValue)
         return invocation.isOn("help") ? nil : invocation
     }
 

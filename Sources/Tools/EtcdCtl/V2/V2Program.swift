@@ -103,7 +103,8 @@ struct V2Program {
         }
         if invocation.isOn("help") { return show(V2Help.command(command, path: path)) }
         do {
-            for word in words.prefix(while: { $0 != "--" }) {
+            let value = command.takesValue ? invocation.arguments.dropFirst().first : nil
+            for word in words.prefix(while: { $0 != "--" }) where word != value {
                 try CopiedText.rejectDisguisedFlag(word, among: flags)
             }
             return try await body(invocation)
