@@ -124,12 +124,6 @@ package final class AccessControl: Sendable {
         rejection(context) { $0.info.username.isEmpty ? .userEmpty : nil }
     }
 
-    /// Returns an error if the caller may not list the members. Most releases of etcd 3.4 and 3.5
-    /// let every client do that, and clients of their time ask before they log in.
-    package func memberListError(_ context: CallContext) -> ServerError? {
-        replica.configuration.serverVersion < .etcd36 ? nil : authenticationError(context)
-    }
-
     /// Returns an error if the caller may not watch these keys.
     package func watchPermissionError(_ request: WatchCreateRequest, _ context: CallContext)
         -> ServerError?

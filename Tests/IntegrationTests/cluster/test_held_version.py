@@ -82,18 +82,6 @@ def findings(*words):
     return {finding["name"]: finding["summary"] for finding in report["findings"]}
 
 
-@of(ETCD34, ETCD35, ETCD36)
-def test_member_list_needs_a_login_from_3_6_on(release, closing):
-    """Patroni 3.0.2 asks for it before it logs in."""
-    member = created(release, 1, closing).members[0]
-    with Client(swap(member, PROGRAM).client) as client:
-        done(client.call("UserAdd", name="root", password="r"))
-        done(client.call("UserGrantRole", user="root", role="root"))
-        done(client.call("AuthEnable"))
-        assert client.call("MemberList").ok == (release is not ETCD36)
-        assert not client.call("Range", key="a").ok
-
-
 @of(ETCD33, ETCD34, ETCD35, ETCD36)
 @pytest.mark.parametrize("size", [1, 3], ids=["alone", "three"])
 @pytest.mark.long_except("three-3.5", "alone-3.4")

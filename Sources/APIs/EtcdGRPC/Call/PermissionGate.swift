@@ -112,9 +112,8 @@ package struct PermissionGate: Sendable {
         case is LeaderRequest, is ProclaimRequest, is ResignRequest: return Decision()
         case let add as MemberAddRequest where !ClusterService.areValid(add.peerURLs):
             return Decision()
-        case is MemberListRequest:
-            return Decision(error: handler.access.memberListError(context), isLocal: true)
-        case is StatusRequest, is LeaseTimeToLiveRequest, is LeaseLeasesRequest, is RevisionTimes:
+        case is StatusRequest, is MemberListRequest, is LeaseTimeToLiveRequest,
+            is LeaseLeasesRequest, is RevisionTimes:
             return Decision(error: handler.access.authenticationError(context), isLocal: true)
         case is LeaseGrantRequest:
             return Decision(error: handler.access.authenticationError(context))

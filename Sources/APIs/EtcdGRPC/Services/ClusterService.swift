@@ -132,7 +132,7 @@ package enum ClusterService {
                     header: header(handler),
                     members: handler.members.list.map { ClusterMember($0) }))
         }
-        if let rejection = handler.access.memberListError(call.context) {
+        if let rejection = handler.access.authenticationError(call.context) {
             return call.fail(rejection)
         }
         guard request.linearizable else { return response() }
