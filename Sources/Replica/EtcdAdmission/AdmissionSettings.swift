@@ -47,9 +47,8 @@ package struct AdmissionSettings: Sendable {
 }
 
 extension Cluster {
-    /// Like etcd 3.6, rejects a cluster with more learners than `--max-learners`. A member that
-    /// joined it would skip etcd's entries that have added them.
-    func checkLearners(max limit: Int) throws(BootstrapError) {
+    /// Like etcd 3.6, rejects a cluster with more learners than `--max-learners`.
+    package func checkLearners(max limit: Int) throws(BootstrapError) {
         let count = members.count(where: \.isLearner)
         if count <= limit { return }
         throw BootstrapError(

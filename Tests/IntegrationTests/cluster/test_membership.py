@@ -1,6 +1,7 @@
 """Changing the set of members at run time: add, update, remove, the refusals, and the rescue of a
 cluster that lost its majority."""
 
+import pathlib
 
 import pytest
 
@@ -206,13 +207,16 @@ def test_lost_majority(three):
 
 @pytest.mark.skipif(harness.TESTING_REFERENCE, reason="a flag of etcd 3.6")
 def test_learner_limit(start):
-    """--max-learners counts when a learner is added, and does not stop a restart."""
+    """--max-learners counts when a learner is added, and when a member starts."""
     member = start(flags=["--max-learners", "2"])
     with Client(member.client) as client:
         for port, code in [(1, "OK"), (2, "OK"), (3, "FAILED_PRECONDITION")]:
             answer = client.call("MemberAdd", peerURLs=[f"http://127.0.0.1:{port}"], isLearner=True)
             assert answer.code == code, answer
+    # The check at start reads the database, which follows the log ten times a second.
+    database = pathlib.Path(member.data_dir, "member/snap/db")
+    harness.eventually(lambda: database.read_bytes().count(b"isLearner") >= 2, 10, "both learners")
     member.terminate()
     member.flags = []
-    with Client(member.start().wait_ready().client) as client:
-        assert sum(each.isLearner for each in client.call("MemberList").members) == 2
+    assert member.start().wait_exit() == 1
+    assert "too many learner members in cluster: it has 2, but --max-learners is 1" in member.log()

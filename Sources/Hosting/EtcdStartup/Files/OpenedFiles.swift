@@ -1,5 +1,6 @@
 //  The state of a member as its files have it, before any role runs.
 
+import EtcdAdmission
 package import EtcdAuth
 import EtcdConfig
 package import EtcdDataDirectory
@@ -43,6 +44,7 @@ extension MemberStorage {
         let applied = DatabaseRecords.membership(in: database.backend, otherwise: cluster)
         try ReleaseCheck.run(
             database, applied, own: release, newest: config.serverVersion, logger: logger)
+        try applied.checkLearners(max: config.maxLearners)
         if mode == .restart(forcesNewCluster: true) {
             try forceNewCluster(&opened, applied: database.appliedIndex)
         }
