@@ -104,6 +104,11 @@ package struct ReservedPorts: Sendable {
         for socket in own { try socket.listen() }
     }
 
+    /// Lets the connections of peers wait in the kernel's accept queue.
+    package func listenForPeers() throws(ListenError) {
+        for port in peers { try port.socket.listen() }
+    }
+
     /// Closes the sockets after a failed start.
     package func release() {
         for socket in own { socket.close() }

@@ -226,10 +226,9 @@ def test_emptied_with_state_new(three):
     holder.kill()
     wipe(emptied)
     logs(emptied, "listening for peer traffic")
-    lagging.start()
-    assert emptied.wait_exit() == 1
+    logs(emptied, '"situation":"lost-quorum"', lagging.start)
     # The log that it has created meanwhile changes nothing.
-    assert emptied.start().wait_exit() == 1
-    assert emptied.log().count("has already been bootstrapped") == 2
-    serve(holder, lagging)
+    emptied.kill()
+    logs(emptied, '"situation":"lost-quorum"')
+    serve(holder, lagging, emptied)
     assert call(lagging, "Range", key="acknowledged").count == 1

@@ -196,6 +196,48 @@ struct OperatorScenarioTests {
         #expect(run[0].obstacle == .otherData, "\(run.states)")
     }
 
+    @Test("a member names its other data if an etcd follows the leader of the real data")
+    func leftOutBesideEtcd() throws {
+        var plan = OperatorPlan()
+        plan.hasEtcd = true
+        let run = try OperatorSimulation(plan, seed: 1)
+        run[1].release = run[0].release
+        try run.form()
+        try run.pass(5_000)
+        run.stop(run[0])
+        try run.make(.bootsWithoutVolume, on: [1, 2], inTurn: false)
+        try #require(try run.wait { run[1].isServing })
+        run.stop(run[1])
+        try run.mountVolumes(of: [2])
+        try run.start([run[0]])
+        try run.moveLeader(to: 0)
+        try run.start([run[1]])
+        try run.expect(.otherData, of: 1)
+    }
+
+    @Test("with the state new, an emptied member catches up if it has started before the others")
+    func emptiedBeforeOthers() throws {
+        let run = try formed(.new)
+        run.cluster.members.forEach(run.stop)
+        try run.make(.empties, on: [0])
+        try run.pass(1_000)
+        try run.start([run[1], run[2]])
+        try run.expectRecovery()
+    }
+
+    @Test("a member without data does not give up on peers that are started a moment later")
+    func startedTogether() throws {
+        let run = try formed()
+        run.cluster.members.forEach(run.stop)
+        run[0].disk.restore(from: SimulatedDisk())
+        run[0].isRetired = false
+        try run.cluster.start(run[0])
+        try run.pass(1_000)
+        #expect(run[0].refusal == nil, "\(run.states)")
+        try run.start([run[1], run[2]])
+        try run.expectRecovery()
+    }
+
     @Test("one of two voters catches up", arguments: [Mistake.putsOlderCopyBack, .empties])
     func twoVoters(mistake: Mistake) throws {
         let run = try formed(voters: 2)

@@ -132,7 +132,8 @@ struct MemberStart: AdmissionHost {
     {
         for early in exchange(&earlyListeners, with: []) { await early.drain(graceMilliseconds: 0) }
         // Only listening proves that the ports are free, so it must precede the first log.
-        if case .restart = mode {} else { try ports.listen() }
+        // Peers that start meanwhile wait for a response, as they do while etcd opens its files.
+        if case .restart = mode { try ports.listenForPeers() } else { try ports.listen() }
         CrashReport.markBusError(at: admission.local.files.busErrorMark)
         let files = try storage.open(mode, joined: joined, tokens: tokens)
         let parts = try assemble(files)

@@ -15,13 +15,17 @@ struct FirstStart: AdmissionState {
     private static let pauseAfterJoinMilliseconds: UInt64 = 3_000
     /// Twice the interval at which members dial a peer that is down.
     private static let callMilliseconds: UInt64 = 200
+    /// Peers that were started at the same time as this member respond within this time.
+    private static let startSeconds = 2
 
     /// Set once the peers are to decide, with `auto` or for a return under a new id.
     private var plan: FormationPlan?
     private var hasWaitedForCalls = false
+    private var began: Instant?
 
     mutating func step(_ round: Round) throws -> Admission.Transition {
         let (local, settings) = (round.local, round.settings)
+        began = began ?? round.now
         if round.responses.isEmpty, try Bootstrap.hasLog(settings.directory, in: local.fileSystem) {
             local.logger.info("the data directory has a log now; starting with it")
             return .stop(.repaired)
@@ -127,6 +131,9 @@ struct FirstStart: AdmissionState {
         // A peer may not have applied the addition of this member yet.
         let complete = lists.first { $0.members.count == configured.count }
         guard let cluster = complete ?? lists.first else {
+            if began.map(round.seconds) ?? 0 < Self.startSeconds {
+                return .wait(milliseconds: Self.callMilliseconds)
+            }
             throw BootstrapError(
                 description: "cannot fetch cluster info from peer urls: could not retrieve "
                     + "cluster information from the given URLs: \(survey.problems(at: urls)). "

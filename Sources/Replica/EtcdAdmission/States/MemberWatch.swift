@@ -169,7 +169,9 @@ struct MemberWatch: AdmissionState {
             peers[voter].map { !differs($0) } ?? (status.isServing || voter.id == opened.id)
         }
         let others = peers.filter(differs)
-        if !others.isEmpty, conflictsWithLeader || allies <= voters.count / 2 {
+        // A member of etcd shows no history, and may follow a leader of the other one.
+        let isLeftOut = isLeaderless && others.contains { $0.isRunning && $0.canWrite }
+        if !others.isEmpty, conflictsWithLeader || isLeftOut || allies <= voters.count / 2 {
             notice = try round.conflict(of: own, with: others)
             return status.isServing ? notice : nil
         }

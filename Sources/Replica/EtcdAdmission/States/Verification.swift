@@ -173,9 +173,6 @@ struct Verification: AdmissionState {
                 let notice = try round.conflict(of: opened.holdings, with: witnesses)
                 return .wait(milliseconds: Self.conflictPauseMilliseconds, notice)
             }
-            if round.settings.clusterState == .new, !round.settings.joins {
-                throw BootstrapError.emptied(opened.id, round.settings)
-            }
             return admit(among: witnesses, hasRun: true, round)
         }
         // The transport rejects and reports the members of other clusters.
