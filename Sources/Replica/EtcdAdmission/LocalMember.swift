@@ -171,7 +171,11 @@ package final class LocalMember: Sendable {
         opened?.replica.status.abstains = true
         opened?.replica.status.mayLeadAlone = reason == .tornTail
         status.withLock { $0.abstention = reason }
-        try? update { $0.abstention = reason }
+        let applied = opened?.summary.applied
+        try? update {
+            $0.abstention = reason
+            $0.abstentionIndex = applied
+        }
         logger.warning(
             "this member may lack entries that it acknowledged; not voting until it has caught up",
             metadata: ["reason": "\(reason.rawValue)", "data-dir": "\(settings.directory.root)"])

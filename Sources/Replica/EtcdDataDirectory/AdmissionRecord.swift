@@ -48,7 +48,10 @@ package struct AdmissionRecord: Sendable, Equatable {
     /// The applied index of a database that the log may not have reached yet: that of a peer, or
     /// the own one beside a log that has lost its end.
     package var fetchedIndex: LogIndex?
-    package var abstention: Abstention?
+    package var abstention: Abstention? { didSet { abstentionIndex = nil } }
+    /// The applied index with which the member has last begun to abstain. If etcd has applied later
+    /// entries in this directory, it has voted as the member, and the abstention is over.
+    package var abstentionIndex: LogIndex?
     /// What the member and its peers have held when they did not fit together, for `diagnose`.
     /// Until the member serves again, each start compares them anew before it takes a snapshot.
     package var conflict: String?
@@ -187,6 +190,7 @@ extension AdmissionRecord {
         lines.add("fetched", fetchedIndex?.rawValue)
         lines.add("conflict", conflict)
         lines.add("abstains", abstention?.rawValue)
+        lines.add("abstains-at", abstentionIndex?.rawValue)
         lines.add("was-removed", wasRemoved)
         return lines
     }
@@ -219,6 +223,7 @@ extension AdmissionRecord {
         fetchedIndex = (lines["fetched"] as UInt64?).map { LogIndex($0) }
         conflict = lines["conflict"]
         abstention = Abstention(rawValue: lines["abstains"] ?? "")
+        abstentionIndex = (lines["abstains-at"] as UInt64?).map { LogIndex($0) }
         wasRemoved = lines["was-removed"] ?? false
     }
 }

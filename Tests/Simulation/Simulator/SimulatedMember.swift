@@ -329,7 +329,7 @@ final class SimulatedMember {
         let summary = LogSummary(
             opened, snapshot: cluster,
             stored: DatabaseRecords.membership(in: database.backend, otherwise: cluster),
-            applied: database.appliedIndex)
+            applied: database.appliedIndex, history: HistoryRecord(in: database.backend))
         return (process, summary, opened.tear != nil)
     }
 

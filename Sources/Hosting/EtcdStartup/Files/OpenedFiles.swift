@@ -44,13 +44,17 @@ extension MemberStorage {
         let applied = DatabaseRecords.membership(in: database.backend, otherwise: cluster)
         try ReleaseCheck.run(
             database, applied, own: release, newest: config.serverVersion, logger: logger)
-        try applied.checkLearners(max: config.maxLearners)
+        // etcd 3.5.1 to 3.5.19 record no promotion in the database, and etcd checks from 3.6 on.
+        if applied.version.flatMap({ SemanticVersion($0) }) ?? .etcd33 >= .etcd36 {
+            try applied.checkLearners(max: config.maxLearners)
+        }
         if mode == .restart(forcesNewCluster: true) {
             try forceNewCluster(&opened, applied: database.appliedIndex)
         }
         record(release)
         let summary = LogSummary(
-            opened, snapshot: cluster, stored: applied, applied: database.appliedIndex)
+            opened, snapshot: cluster, stored: applied, applied: database.appliedIndex,
+            history: HistoryRecord(in: database.backend))
         return OpenedFiles(
             mode: mode, localID: opened.localID, clusterID: opened.clusterID, release: release,
             snapshot: (opened.snapshotMetadata, cluster), summary: summary, v2State: v2State,

@@ -60,6 +60,11 @@ extension Round {
             record.founder = nil
             // An operator has put the files of the former member back.
             if record.rejoin?.formerID == opened.id { record.rejoin = nil }
+            if opened.summary.wasUsedByEtcd, let index = record.abstentionIndex,
+                index < opened.summary.applied
+            {
+                record.abstention = nil
+            }
         }
         return .enter(.unverified(Verification(opened, isForced: isForced)))
     }

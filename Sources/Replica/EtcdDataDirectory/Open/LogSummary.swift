@@ -3,7 +3,7 @@
 package import EtcdMembership
 import EtcdProto
 package import EtcdServer
-import EtcdStateMachine
+package import EtcdStateMachine
 package import Raft
 import RuntimeCore
 
@@ -19,12 +19,20 @@ package struct LogSummary: Sendable {
     package let isNew: Bool
     /// Whether the log is new, and `snapshot restore` has created it.
     package let isRestored: Bool
+    /// The last entry in the database.
+    package let applied: LogIndex
+    /// Whether etcd has applied that entry.
+    package let wasUsedByEtcd: Bool
 
     /// - Parameters:
     ///   - snapshot: the membership in the newest snapshot.
     ///   - stored: the membership in the database, whose last entry is `applied`.
-    package init(_ log: borrowing OpenedLog, snapshot: Cluster, stored: Cluster, applied: LogIndex)
-    {
+    ///   - history: the record in that database.
+    package init(
+        _ log: borrowing OpenedLog, snapshot: Cluster, stored: Cluster, applied: LogIndex,
+        history: HistoryRecord
+    ) {
+        (self.applied, wasUsedByEtcd) = (applied, !history.isCurrent)
         commit = max(log.hardState.commit, log.isBehindDatabase ? 0 : applied)
         end = LogEnd(
             term: max(log.hardState.term, log.entries.last?.term ?? 0, log.snapshotMetadata.term),

@@ -134,10 +134,12 @@ package struct History: Sendable, Hashable {
 }
 
 /// The record in the database. It is written with every commit, and names the applied index.
-package struct HistoryRecord {
+package struct HistoryRecord: Sendable {
     package var history = History()
     /// Whether the database has come from a peer, and no comparison has confirmed it since.
     var isCopy = false
+    /// Whether the record that was read has named the applied index of its database.
+    package private(set) var isCurrent = false
 
     /// Reads the record. Its id is unknown if the applied index has changed without it: etcd has
     /// then used the database, and may have restored it or missed a change.
@@ -146,7 +148,8 @@ package struct HistoryRecord {
         let words = text.split(separator: " ")
         let numbers = words.dropFirst().compactMap { UInt64($0) }
         guard numbers.count == 7 else { return }
-        if numbers[0] == DatabaseRecords.appliedIndex(in: backend).rawValue {
+        isCurrent = numbers[0] == DatabaseRecords.appliedIndex(in: backend).rawValue
+        if isCurrent {
             history = History(
                 id: HistoryID(text: words[0]), idIndex: LogIndex(numbers[1]),
                 term: Term(numbers[2]),
