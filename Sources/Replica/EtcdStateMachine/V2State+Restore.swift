@@ -55,6 +55,16 @@ extension V2State {
         }
     }
 
+    /// Whether the present keys, which are those of the newest snapshot, and the entries after it
+    /// give the whole store. Holds only in a cluster that has never had the version 3.6.
+    package var followsFromLog: Bool {
+        content.withLock { content in
+            // The first snapshot of a restored cluster, of term 1, has all keys, or there are none.
+            content.status.isCurrent && content.status.index > 0
+                && (!ClusterRecords.isMembershipOnly(content.store) || content.status.term == 1)
+        }
+    }
+
     /// Chooses between the present keys, which are those of the newest snapshot, and those in the
     /// database, which are usually newer.
     ///
@@ -148,10 +158,14 @@ extension V2State {
     /// Completes the replay of the entries that the restored store already contains.
     ///
     /// - Parameter term: the term of the last of them. Another one than that of the saved status
-    ///   shows that the store belongs to another log.
+    ///   shows that the store belongs to another log, and so do other members.
     package func finishReplay(in term: Term, membership: Cluster) {
         content.withLock { content in
-            if content.status.term == term { return }
+            let saved = try? ClusterRecords.cluster(in: content.store)
+            if content.status.term == term, saved?.members.map(\.id) == membership.members.map(\.id)
+            {
+                return
+            }
             content.status.outdate()
             // Indexes of another log cannot be compared. With the lowest one, any member that has
             // changed its keys in this log counts as having a newer copy.

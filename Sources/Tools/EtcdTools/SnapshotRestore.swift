@@ -204,6 +204,13 @@ struct SnapshotRestore {
         let (place, path) = ("/member/snap/db", realSource)
         guard path.hasSuffix(place) else { return }
         let origin = DataDirectory(root: String(path.dropLast(place.count)), walDirectory: "")
+        // Another member may be restored from a copy of the file, and all need the same state.
+        if initialCluster.members.count > 1 {
+            return ToolOutput.note(
+                "ignoring the log beside the database; the last writes and v2 keys may be missing",
+                ["recommended": "to keep them, restore one member alone, and let the others join"],
+                level: "warn")
+        }
         let (problem, outcome): (String, String)
         do {
             let log = try origin.showingProgress("applying") {

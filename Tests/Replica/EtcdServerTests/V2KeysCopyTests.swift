@@ -32,34 +32,85 @@ struct V2KeysCopyTests {
 
     private let directory = DataDirectory(root: "/data", walDirectory: "")
 
-    @Test("a restored backup contains the v2 keys")
-    func backup() throws {
+    private let newMembers = [
+        Member(id: 8, peerURLs: ["http://h:1"]), Member(id: 9, peerURLs: ["http://i:1"]),
+    ]
+
+    /// Restores the database of a member that has written the key `a` in a cluster of this version,
+    /// and returns the disk, the record of the backup, and the keys in the first snapshot.
+    private func restoredDisk(version: String) throws -> (
+        SimulatedDisk, (status: V2KeysStatus, store: Bytes), inSnapshot: V2State
+    ) {
         var member = V2Member()
         let disk = member.fixture.disk
-        member.apply(.version37, .put("a", "1"), .suspend)
+        let request = V2Request(method: .put, path: Bytes("/1/a"), value: Bytes("1"))
+        let write: InternalRaftRequest.Kind = version < "3.6" ? .v2(request) : .put("a", "1")
+        member.apply(.clusterVersionSet(version), write, .suspend, term: 2)
         member.send(.stop)
-        let members = [
-            Member(id: 8, peerURLs: ["http://h:1"]), Member(id: 9, peerURLs: ["http://i:1"]),
-        ]
+        let record = try #require(
+            try V2KeysRecords.load(unlocked: directory.database, in: disk))
         let damage = try Bootstrap.restore(
-            directory, in: disk, localID: 8, initialMembers: members, revisionBump: 0)
+            directory, in: disk, localID: 8, initialMembers: newMembers, revisionBump: 0)
         #expect(damage == nil)
-        let opened = try Bootstrap.open(directory, in: disk)
+        let (opened, state) = (try Bootstrap.open(directory, in: disk), V2State())
         defer { opened.wal.close() }
-        let state = V2State()
-        let cluster = try Bootstrap.restoreState(of: opened, into: state)
-        #expect(cluster.members == members)
+        #expect(try Bootstrap.restoreState(of: opened, into: state).members == newMembers)
+        return (disk, record, state)
+    }
+
+    /// Starts the apply role with these keys of the first snapshot, after a change of the database.
+    private func start(
+        _ state: V2State, on disk: SimulatedDisk, change: (Backend) -> Void = { _ in }
+    )
+        throws
+    {
+        let (cluster, metadata) = (
+            Cluster(members: newMembers),
+            SnapshotMetadata(confState: ConfState(voters: [8, 9]), index: 2, term: 1)
+        )
+        let backend = try Backend.open(
+            path: directory.database, in: disk, buckets: V3State.buckets, settings: .init())
+        change(backend)
+        try backend.commit()
+        backend.close()
         let v3State = try Bootstrap.openV3State(
-            directory, in: disk, snapshot: opened.snapshotMetadata, cluster: cluster,
+            directory, in: disk, snapshot: metadata, cluster: cluster,
             settings: V3State.Settings(), random: RandomSource(seed: 1))
         let replica = Replica(
             configuration: ReplicaConfiguration(name: "h", clientURLs: []), localID: 8,
-            clusterID: opened.clusterID, snapshot: opened.snapshotMetadata, v2State: state,
-            v3: v3State.views, cluster: cluster, clock: ManualClock(), logger: .silent)
+            clusterID: 7, snapshot: metadata, v2State: state, v3: v3State.views, cluster: cluster,
+            clock: ManualClock(), logger: .silent)
         _ = replica.makeApplyRole(v3: v3State)
+    }
+
+    @Test(
+        "a restored backup contains the v2 keys, before 3.6 also where etcd reads them",
+        arguments: ["3.5.0", "3.7.0"])
+    func backup(version: String) throws {
+        let (disk, _, state) = try restoredDisk(version: version)
+        #expect((state.peek(Bytes("/1/a")) != nil) == (version == "3.5.0"))
+        try start(state, on: disk)
         #expect(state.isWritable && state.peek(Bytes("/1/a")) == Bytes("1"))
         #expect(state.peek(Bytes("/0/members/8/raftAttributes")) != nil)
         #expect(state.peek(Bytes("/0/members/1/raftAttributes")) == nil)
+    }
+
+    @Test(
+        "before 3.6, the record that a restore by etcd has left counts for nothing",
+        arguments: [LogIndex(2), 100])
+    func restoredByEtcd(applied: LogIndex) throws {
+        let (disk, record, _) = try restoredDisk(version: "3.5.0")
+        let (state, confState) = (V2State(), ConfState(voters: [8, 9]))
+        let snapshot = Snapshot(
+            metadata: SnapshotMetadata(confState: confState, index: 2, term: 1),
+            data: ClusterRecords.saved(Cluster(members: newMembers)))
+        _ = try state.restore(snapshot).get()
+        try start(state, on: disk) { backend in
+            V2KeysRecords.put(record, in: backend)
+            DatabaseRecords.setApplied(applied, applied > 2 ? 2 : 1, confState, in: backend)
+        }
+        #expect(state.isWritable && state.peek(Bytes("/1/a")) == nil)
+        #expect(state.peek(Bytes("/0/members/8/raftAttributes")) != nil)
     }
 
     @Test("the log of a copied database contains its last v2 requests")

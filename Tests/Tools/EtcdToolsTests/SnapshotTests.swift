@@ -32,10 +32,12 @@ import Testing
     }
 
     private func restore(
-        _ source: String? = nil, skipsDigest: Bool = false, bump: UInt64 = 0
+        _ source: String? = nil, skipsDigest: Bool = false, bump: UInt64 = 0, isAlone: Bool = false
     ) async throws -> DataDirectory {
         let initialCluster = try InitialCluster(
-            name: "a", cluster: "a=http://127.0.0.1:2380,b=http://127.0.0.1:2381", token: "t",
+            name: "a",
+            cluster: "a=http://127.0.0.1:2380" + (isAlone ? "" : ",b=http://127.0.0.1:2381"),
+            token: "t",
             peerURLs: "http://127.0.0.1:2380")
         try await SnapshotRestore(
             source: source ?? backup, directory: place.data, initialCluster: initialCluster,
@@ -166,8 +168,10 @@ import Testing
         #expect(try DataDirectoryInspection(directory).findings.isEmpty)
     }
 
-    @Test("A database restored from its data directory includes the entries of its log")
-    func withLog() async throws {
+    @Test(
+        "A restore from a data directory applies its log, unless other members may get a copy",
+        arguments: [true, false])
+    func withLog(isAlone: Bool) async throws {
         let origin = DataDirectory(root: "\(place.root)/crashed", walDirectory: "")
         let opened = try Bootstrap.create(
             origin, in: place.files, localID: ToolDirectory.local.id, clusterID: 1,
@@ -185,24 +189,25 @@ import Testing
         }
         opened.wal.close()
         let log = try place.files.list(origin.log).map { try place.bytes("\(origin.log)/\($0)") }
-        let survey = try await DataDirectoryInspection(restore(origin.database, skipsDigest: true))
+        let survey = try await DataDirectoryInspection(
+            restore(origin.database, skipsDigest: true, isAlone: isAlone))
         #expect(survey.findings.isEmpty)
-        #expect(survey.database?.revision == 6)
+        #expect(survey.database?.revision == (isAlone ? 6 : 4))
         let after = try place.files.list(origin.log).map { try place.bytes("\(origin.log)/\($0)") }
         #expect(after == log)
     }
 
-    @Test("A database can be restored beside an unreadable log, and keeps its revision")
+    @Test("A database can be restored beside an unreadable log, with a raised revision")
     func withDamagedLog() async throws {
         try place.makeMember(entries: 10, commit: 8)
         let root = "\(place.root)/crashed"
         try place.files.rename(place.data.root, to: root)
         let database = "\(root)/member/snap/db"
         try place.makeDatabase(database, keys: 3)
-        let restored = try await restore(database, skipsDigest: true)
+        let restored = try await restore(database, skipsDigest: true, isAlone: true)
         let survey = try DataDirectoryInspection(restored)
         #expect(survey.findings.isEmpty)
-        #expect(survey.database?.revision == 4)
+        #expect(survey.database?.revision == 1_000_000_004)
     }
 
     @Test("Existing files are not overwritten")

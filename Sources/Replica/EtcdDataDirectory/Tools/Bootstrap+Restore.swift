@@ -37,7 +37,12 @@ extension Bootstrap {
             defer { backend.close() }
             let cluster = Cluster(members: initialMembers)
             DatabaseRecords.replaceMembership(with: cluster, in: backend)
-            let damage = adoptV2Keys(at: metadata, cluster, in: backend)
+            var (data, damage) = (ClusterRecords.saved(cluster), V2KeysDamage?.none)
+            do {
+                data = try adoptV2Keys(at: metadata, cluster, in: backend) ?? data
+            } catch {
+                damage = V2KeysDamage(description: "\(error)")
+            }
             if revisionBump > 0 { _ = try RevisionBump.apply(revisionBump, to: backend) }
             DatabaseRecords.setApplied(
                 metadata.index, metadata.term, metadata.confState, in: backend)
@@ -47,8 +52,7 @@ extension Bootstrap {
                 clusterID: clusterID(of: initialMembers.map(\.id)), initialMembers: initialMembers,
                 release: .etcd35, vote: initialMembers[0].id, segmentBytes: segmentBytes)
             defer { opened.wal.close() }
-            try opened.snapshotter.save(
-                Snapshot(metadata: metadata, data: ClusterRecords.saved(cluster)))
+            try opened.snapshotter.save(Snapshot(metadata: metadata, data: data))
             try opened.wal.saveSnapshot(
                 WALSnapshot(
                     index: metadata.index, term: metadata.term, confState: metadata.confState))
@@ -61,19 +65,20 @@ extension Bootstrap {
     }
 
     /// Makes the v2 keys in the database those of the new cluster at its first snapshot.
+    ///
+    /// - Returns: the store, if that snapshot must have it: before 3.6, etcd reads the keys there.
     private static func adoptV2Keys(
         at metadata: SnapshotMetadata, _ cluster: Cluster, in backend: Backend
-    ) -> V2KeysDamage? {
-        do {
-            guard let record = try V2KeysRecords.load(from: backend) else { return nil }
-            let v2State = V2State()
-            try v2State.replace(
-                by: record.store, at: metadata.index, membership: cluster)
-            var records = V2KeysRecords()
-            records.save(v2State, at: metadata.index, metadata.term, in: backend)
-            return nil
-        } catch {
-            return V2KeysDamage(description: "\(error)")
-        }
+    ) throws -> Bytes? {
+        guard let record = try V2KeysRecords.load(from: backend) else { return nil }
+        let v2State = V2State()
+        // A member with the same id must not inherit client URLs, which show that it has run.
+        try v2State.replace(by: record.store, at: metadata.index, membership: Cluster())
+        v2State.change { ClusterRecords.match(cluster, in: $0) }
+        var records = V2KeysRecords()
+        records.save(v2State, at: metadata.index, metadata.term, in: backend)
+        let isNeeded =
+            v2State.isInUse && !DatabaseRecords.clusterVersion(in: backend).hasV2KeysEntries
+        return isNeeded ? Bytes(v2State.save()) : nil
     }
 }

@@ -195,14 +195,26 @@ extension ApplyRole {
     var isReplayingV2Keys: Bool { v2ReplayEnd.map { appliedIndex < $0 } ?? false }
 
     /// Chooses the v2 keys of the newest snapshot or those of the database.
+    private var hasHadVersion36: Bool {
+        DatabaseRecords.clusterVersion(in: v3.backend).hasV2KeysEntries
+            || DatabaseRecords.hasDowngrade(in: v3.backend)
+    }
+
     mutating func restoreV2Keys() {
         v2Records.reset()
         v2State.noteDatabase(contains: 0)
         do {
-            if let record = try V2KeysRecords.load(from: v3.backend) {
+            let record = try V2KeysRecords.load(from: v3.backend)
+            // After a restore by etcd, the record is that of another log, and may look like one of
+            // this log.
+            if !hasHadVersion36, v2State.followsFromLog {
+                v2State.noteDatabase(contains: record?.store.count ?? 0)
+            } else if let record {
                 let ended = try v2State.restore(
                     record, databaseIndex: v3.appliedIndex, membership: members.snapshot)
                 for watch in ended { replies.add(watch, .v2WatchEnded) }
+                // The next start would take the record for one of this log, once that is longer.
+                if record.status.index > v3.appliedIndex { saveV2Keys() }
             }
         } catch {
             logger.error("cannot read the v2 keys in the database", metadata: ["error": "\(error)"])

@@ -104,7 +104,7 @@ package enum ClusterRecords {
     ///
     /// Keeps the names and client URLs in the store. Until a member has published its own, other
     /// members can have different ones of it, or none.
-    static func match(_ cluster: Cluster, in store: V2Store) {
+    package static func match(_ cluster: Cluster, in store: V2Store) {
         let present = (try? self.cluster(in: store)) ?? Cluster()
         var cluster = cluster
         for member in present.members {
