@@ -1,16 +1,17 @@
 #!/bin/bash
 # Searches for rare bugs on a spare machine, and prints what ran. Usage: scripts/soak.sh MINUTES
-# A quarter of the time goes to each of: fresh seeds of the simulator, the fuzzers, the tests with real
-# processes (which take root), and the thread sanitizer. Builds do not count, and take about an hour
-# of CPU time at first. Each part completes the round that it has begun. Logs are in .build/soak.
+# A fifth of the time goes to each of: fresh seeds of the simulator, the fuzzers, the tests with real
+# processes (which take root), the comparison with etcd, and the thread sanitizer. Builds do not count,
+# and take about an hour of CPU time at first. Each part completes the round that it has begun. Logs
+# are in .build/soak.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 [[ ${1:-} =~ ^[1-9][0-9]*$ ]] || { echo "usage: scripts/soak.sh MINUTES" >&2; exit 2; }
-share=$(($1 * 15))
+share=$(($1 * 12))
 logs=.build/soak
 mkdir -p "$logs"
 
-# Each part keeps `ran` up to date, and returns at its first failure.
+# Each part keeps `ran` up to date, and all but `etcd` return at their first failure.
 seeds() {
     scripts/swift.sh build -c release --product etcd-sim || return
     local first=$((10 ** 9 + RANDOM * 10 ** 6)) count=0 end=$((SECONDS + share))
@@ -41,6 +42,14 @@ processes() {
         Tests/IntegrationTests/v2/test_hostile_input.py::test_random_bytes
 }
 
+etcd() {
+    local program first=$((RANDOM * 10 ** 4))
+    scripts/install.sh etcd-client etcd-server openssl && program=$(scripts/build.sh) || return
+    ran="sequences of operations for $share s from seed $first"
+    ETCD_SWIFT_BINARY=$program "$(scripts/venv.sh)/bin/python" Tests/IntegrationTests/support/differential.py \
+        --first "$first" --seconds "$share" --logs "$PWD/$logs"
+}
+
 threads() {
     local runs=0 end=
     while [ -z "$end" ] || ((SECONDS < end)); do
@@ -53,7 +62,7 @@ threads() {
 
 scripts/install.sh --build
 status=0
-for part in seeds fuzzers processes threads; do
+for part in seeds fuzzers processes etcd threads; do
     ran="nothing" result=passed began=$SECONDS
     "$part" >"$logs/$part.log" 2>&1 || result="FAILED, see $logs/$part.log" status=1
     printf '%-10s %s, in %d s: %s\n' "$part" "$ran" $((SECONDS - began)) "$result"

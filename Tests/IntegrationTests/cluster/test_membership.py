@@ -1,5 +1,4 @@
-"""Changing the set of members at run time: add, update, remove, the refusals, and the rescue of a
-cluster that lost its majority."""
+"""Changing the set of members at run time: add, update, remove, and the refusals."""
 
 import pathlib
 
@@ -119,24 +118,6 @@ def test_same_answers_as_the_reference(reference):
     assert ours == theirs
     statuses = [line[1].split()[1] for line in ours[:-1]]
     assert statuses == ["201", "204", "409", "400", "204", "410", "500", "409", "409", "404"]
-
-
-def test_force_new_cluster(three):
-    """Two of three are lost for good: the third goes on alone with its data, then grows again."""
-    three.write_anywhere("/kept", "1")
-    survivor = three.members[0]
-    harness.eventually(lambda: survivor.get("/kept").status == 200, 10, "replication")
-    for member in three.members:
-        member.kill()
-    survivor.start(extra=["--force-new-cluster"]).wait_ready()
-    assert survivor.value("/kept", "?quorum=true") == "1"
-    assert [m["name"] for m in survivor.members()] == [survivor.name]
-    assert survivor.put("/new", "2").status == 201
-    survivor.terminate()
-    survivor.start().wait_ready()
-    assert survivor.value("/new") == "2"
-    late = three.add("late", through=survivor)
-    harness.eventually(lambda: late.value("/kept", "?quorum=true") == "1", 20, "the second member")
 
 
 def refused(member, *words, seconds=40):

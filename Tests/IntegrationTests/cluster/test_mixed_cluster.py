@@ -114,19 +114,6 @@ def test_all_killed(cluster):
         assert member.value("/all/49", "?quorum=true") == "v49"
 
 
-def test_change_of_members(cluster):
-    """A member of our kind joins a mixed cluster and leaves it again."""
-    late = cluster.add(f"late{cluster.members[0].peer[-4:]}", US)
-    try:
-        check_everywhere(cluster, "/joined")
-        assert cluster.remove(late).status == 204
-        late.wait_exit()
-        assert len(cluster.members[0].members()) == 3
-    finally:
-        cluster.members.remove(late)
-        late.close()
-
-
 @pytest.mark.parametrize("sender, receiver", [(GO, US), (US, GO)],
                          ids=["from etcd to us", "from us to etcd"])
 @pytest.mark.long

@@ -204,31 +204,6 @@ def test_v2_keys(release):
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("etcd", releases.GO, ids=str)
-def test_trial_on_a_restored_cluster(closing, tmp_path, etcd):
-    """From 3.6 on, no entry of its log has the cluster version."""
-    if not etcd.available:
-        pytest.skip(f"needs etcd {etcd}")
-    source = closing(etcd.member("source")).start().wait_ready()
-    keys = damage.fill(source, 5)
-    releases.save(source, tmp_path / "backup")
-    cluster = closing(etcd.cluster(3))
-    for member in cluster.members:
-        assert etcd.restore(tmp_path / "backup", member)[0] == 0
-    first, second, third = cluster.members
-    for member in (first, second):
-        member.start()
-    keys |= damage.fill(first.wait_ready(), 50)
-    # The third member has never run as etcd.
-    for member, release in [(third, releases.OURS[0]), (first, releases.OURS[0]), (first, releases.OURS[0]),
-                            (first, etcd), (third, etcd)]:
-        if member.alive():
-            member.terminate()
-        damage.expect_keys([release.run_by(member).start()], keys)
-        harness.eventually(lambda: member.cluster_version() == f"{etcd}.0", 30, "the cluster version")
-
-
-@pytest.mark.long
 @pytest.mark.parametrize("etcd", releases.GO[2:], ids=str)
 def test_member_that_was_not_restored(closing, tmp_path, etcd):
     """It has neither the keys nor the cluster version, and says what to do. etcd: serves without the keys."""

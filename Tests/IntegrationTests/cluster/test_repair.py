@@ -280,29 +280,6 @@ def test_rollback(closing):
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("peers", ["ours", "etcd"])
-@pytest.mark.parametrize("directory", ["older", "empty"])
-def test_former_leader_catches_up_without_a_login(closing, reference, peers, directory):
-    """etcd: catches up."""
-    cluster = closing(Three(reference if peers == "etcd" else harness.OURS)).start()
-    member, number = cluster.members[0], cluster.members[0].id()
-    save(member)
-    for leader in (cluster.members[1], member):
-        harness.eventually(lambda: cluster.offer_leadership(leader) or leader.is_leader(), SECONDS, "a transfer")
-    fill(member, 5)
-    enable_auth(member)
-    roll_back(member)
-    if directory == "empty":
-        shutil.rmtree(member.data_dir)
-        member.state = "existing"
-    cluster.leader()
-    member.start().wait_ready(SECONDS)
-    assert "value-4-" in harness.run([harness.OURS, "ctl", "get", "key4", "--endpoints", member.client,
-                                      "--user", "root:secret"]).stdout
-    assert member.id() == number and not has_moved_files(member)
-
-
-@pytest.mark.long
 def test_beside_etcd_with_a_voter_down(closing):
     """etcd 3.5.1 adds no member then. etcd: starts with the torn tail, and not with the changed record."""
     cluster = closing(releases.GO[1].cluster(5))

@@ -56,7 +56,7 @@ def destroy_database(member):
 def overwrite_log_end(member, data, records=0):
     """Writes the data after the last record of the log, or over so many of its last records."""
     with open(paths(member, "log")[-1], "r+b") as file:
-        content, offsets = file.read(1 << 20), [0]
+        content, offsets = file.read(16 << 20), [0]
         while word := struct.unpack_from("<Q", content, offsets[-1])[0]:
             offsets.append(offsets[-1] + 8 + (word & (1 << 56) - 1) + (word >> 56 & 7))
         os.pwrite(file.fileno(), data, offsets[-1 - records])

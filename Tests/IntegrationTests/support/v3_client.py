@@ -3,6 +3,7 @@ code, message and every field, streams that record what comes. No client library
 that bytes which are no message can be sent as well."""
 
 import os
+import pathlib
 import queue
 import threading
 import urllib.parse
@@ -53,6 +54,12 @@ def failed(error):
 
 def target_of(url):
     return urllib.parse.urlsplit(url).netloc if "://" in url else url
+
+
+def credentials(authority, pair):
+    """Those of a client that trusts this authority and presents this certificate (tls_certs.py)."""
+    return grpc.ssl_channel_credentials(
+        *(pathlib.Path(path).read_bytes() for path in (authority.cert, pair.key, pair.cert)))
 
 
 class Stream:
@@ -134,10 +141,11 @@ class Stream:
 
 
 class Client:
-    """One connection. `url` is http://host:port, or host:port."""
+    """One connection. `url` is http://host:port, or host:port; with `tls` from credentials(), it uses TLS."""
 
-    def __init__(self, url, options=()):
-        self.channel = grpc.insecure_channel(target_of(url), options=[*OPTIONS, *options])
+    def __init__(self, url, options=(), tls=None):
+        target, options = target_of(url), [*OPTIONS, *options]
+        self.channel = grpc.secure_channel(target, tls, options) if tls else grpc.insecure_channel(target, options)
 
     def __enter__(self):
         return self

@@ -1,0 +1,70 @@
+"""Fixed sequences of the differential test (support/differential.py), which scripts/soak.sh extends by a search."""
+
+import pytest
+
+import differential
+import harness
+import releases
+from differential_steps import parse
+
+pytestmark = pytest.mark.skipif(harness.TESTING_REFERENCE, reason="compares our program with etcd")
+
+# Each sequence with the situation that ends it, if any. With etcd, all commands succeed and all members serve.
+SEQUENCES = {
+    "trial on a restored cluster": ("""
+        form m0 m1 m2 tls; backup m0 tool=ours; restore m0 m1 m2 token=new; swap m2 to=ours; start m0 m1 m2;
+        swap m0 to=ours kill leader=m2; swap m0 m2 to=etcd leader=m1""", None),
+    # etcd 3.5.1 to 3.5.19 record no promotion in the database.
+    "grown by learners": ("""
+        form m0; add m1 learner; promote m1; add m2 learner; swap m0 m2 to=ours; promote m2; swap m1 to=ours""", None),
+    "forced cluster grows": ("""
+        form m0 m1 m2 ours=m0,m1 jwt snapshots; auth; stop m0 m1 m2 kill leader=m1; force m1; add m0 learner;
+        promote m0 tool=ours; passwd tool=ours; swap m1 to=etcd leader=m0""", None),
+    "former leader is behind": ("""
+        form m0 m1 m2 ours=m0 jwt; copy m0; auth leader=m1; rollback m0 leader=m0; start m0;
+        empty m0 leader=m0; start m0 state=existing""", None),
+    "members move and leave": ("""
+        form m0 m1 m2 ours=m0,m1; move m0 update=before leader=m1; move m1 update=after leader=m2;
+        add m3 program=ours; remove m2 leader=m2 tool=ours; transfer m3""", None),
+    "full database": ("""
+        form m0 m1 m2 quota; fill; swap m0 m1 to=ours; free tool=ours leader=m0; swap m0 m1 to=etcd""", None),
+    "emptied before the others start": ("""
+        form m0 m1 m2 ours=m0,m1; stop m0 m1 m2; empty m0; start m0; start m1 m2""", None),
+    "etcd catches up instead": ("""
+        form m0 m1 m2 ours=m0; copy m0 leader=m1; rollback m0 leader=m1; start m0; stop m0; swap m0 to=etcd;
+        start m0 leader=m2; stop m0 m1 m2; swap m0 to=ours; start m0 m1""", None),
+    "our backup is restored by etcd": ("""
+        form m0 ours=m0 v2; backup m0; restore m0 token=new; swap m0 to=etcd; start m0; pause m0;
+        swap m0 to=ours; swap m0 kill; swap m0 to=etcd""", None),
+    "database is restored in its place": ("""
+        form m0 m1 m2 ours=m0,m1 v2; stop m1 m2 kill leader=m0; restore m0 m1 m2 database=m0 tool=ours;
+        start m0 m1 m2""", None),
+    "one is not restored": ("""
+        form m0 m1 m2 ours=m0,m1,m2; backup m0; stop m0 m1 m2; restore m1 m2; empty m0; start m0 m1 m2""",
+        "other-data"),
+}
+
+
+@pytest.mark.long_except("grown by learners-3.5", "trial on a restored cluster-3.4", "forced cluster grows-3.5")
+@pytest.mark.parametrize("etcd", releases.GO, ids=str)
+@pytest.mark.parametrize("name", SEQUENCES)
+def test_no_worse_than_etcd(tmp_path, name, etcd):
+    if not etcd.available:
+        pytest.skip(f"needs etcd {etcd}")
+    steps, situation = parse(SEQUENCES[name][0]), SEQUENCES[name][1]
+    seconds = differential.ETCD_SECONDS if situation else harness.READY_SECONDS * harness.SLOWNESS
+    record = differential.run_etcd(tmp_path / "etcd", etcd, steps, seconds)
+    assert all(outcome.succeeded for _, outcome in record) and record[-1][1].views, "etcd is no yardstick"
+    verdict, reason, taken = differential.run_ours(tmp_path / "ours", etcd, record, seconds)
+    assert verdict in (["refused"] if situation else ["same", "better"]), f"{reason}; see {tmp_path}"
+    assert reason == situation if situation else taken == steps
+
+
+def test_notices_lost_writes(tmp_path, reference, monkeypatch):
+    """Our member is put back to an older copy where etcd is only stopped."""
+    monkeypatch.setattr(differential, "OUR_SECONDS", 0)
+    steps = parse("form m0 ours=m0; copy m0; stop m0; start m0")
+    record = differential.run_etcd(tmp_path / "etcd", releases.GO[0], steps, harness.READY_SECONDS * harness.SLOWNESS)
+    record[2] = *parse("rollback m0"), record[2][1]
+    verdict, reason, _ = differential.run_ours(tmp_path / "ours", releases.GO[0], record)
+    assert verdict == "worse" and "the writes of step 2" in reason

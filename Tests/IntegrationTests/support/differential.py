@@ -1,0 +1,369 @@
+"""The same operations on etcd alone, and with our program in the place of some members: nobody may be worse off.
+
+    differential.py --seconds 3600             searches, with all releases of etcd that releases.py finds
+    differential.py --etcd 3.5 --first 17      begins with this seed and this release
+    differential.py --etcd 3.5 --steps "form m0 m1 m2; swap m0 to=ours"
+
+A step is a method of differential_steps.Operator. After each one, the clients look at every member. The run with
+etcd comes first, and the run with our program gets ample time for whatever etcd has achieved."""
+
+import argparse
+import collections
+import concurrent.futures
+import dataclasses
+import itertools
+import multiprocessing
+import os
+import random
+import shutil
+import sys
+import tempfile
+import time
+import traceback
+
+import harness
+import releases
+from differential_steps import Operator, parse
+
+# How long etcd gets for a command, and to serve. It changes no members in the first five seconds of a connection.
+ETCD_SECONDS = 9
+# How long the members get to show that they serve although too few of them run.
+MINORITY_SECONDS = 2
+OUR_SECONDS = 20
+PROGRAMS = ["etcd", "ours"]
+LOGIN = "the last change of the login"
+# The steps after which acknowledged writes may be missing.
+DESTRUCTIVE = {"empty", "rollback", "restore", "force"}
+# The situations in which a member may refuse what etcd does, each with the steps of which one must have preceded
+# it. "Starts that are refused or wait" in differences.md has their reasons.
+REFUSALS = {
+    "other-data": DESTRUCTIVE,
+    "lost-quorum": {"empty", "rollback"},
+    "emptied": {"empty"},
+    "moved": {"move"},
+}
+
+
+@dataclasses.dataclass
+class Outcome:
+    """The state after a step. Acknowledged changes are named as in "the writes of step 3"."""
+    succeeded: bool
+    # By the name of each member that serves: its view, and the acknowledged changes of which it lacks any.
+    views: dict
+    lost: dict
+    # The changes of steps before and after which the members agreed. Where the others are depends on chance.
+    agreed: set
+    # The role of each member; None unless those that serve agree on the members and on the keys.
+    roles: dict | None
+    # What the watcher and the holder of leases have missed, although no key has been lost meanwhile.
+    missed: set
+
+    def shortcomings(self, other, may_lose):
+        """In which ways this outcome is worse than the other one."""
+        found = ["the command fails"] * (other.succeeded and not self.succeeded)
+        found += [f"{name} does not serve" for name in other.views.keys() - self.views.keys()]
+        for name, view in self.views.items():
+            if view.writes is not True and name in other.views and other.views[name].writes:
+                found.append(f"{name} takes no writes")
+            lost = self.lost[name] - other.lost.get(name, set().union(*other.lost.values()))
+            if may_lose:
+                # Each part of a split cluster gets renewals only by chance.
+                lost = {change for change in lost & other.agreed if other.roles or other.views and "lease" not in change}
+            if lost:
+                found.append(f"{name} lacks {', '.join(sorted(lost))}")
+        if other.roles is not None and self.views and self.roles is None:
+            found.append("the members disagree")
+        elif other.roles and self.roles not in (None, other.roles) and self.succeeded == other.succeeded:
+            found.append(f"the members are {self.roles} instead of {other.roles}")
+        return found + sorted(self.missed - other.missed if other.roles else ())
+
+
+class Run:
+    """One execution of a sequence. The logs of the members and the file `commands` remain in the folder."""
+
+    def __init__(self, folder, etcd, has_ours):
+        os.makedirs(folder)
+        self.operator, self.steps = Operator(folder, etcd, has_ours), []
+        # The name of the change of each acknowledged key; the keys that a member has lacked; Outcome.agreed.
+        self.changes, self.gone, self.agreed, self.is_split = {}, set(), set(), False
+
+    def __enter__(self):
+        return self
+
+    def __exit__(self, *_):
+        self.operator.close()
+        for machine in self.operator.machines.values():
+            for path in (machine.data_dir, machine.data_dir + ".old"):
+                shutil.rmtree(path, ignore_errors=True)
+
+    @property
+    def may_lose(self):
+        return any(step.name in DESTRUCTIVE for step in self.steps)
+
+    def take(self, step, seconds, wanted=None):
+        """Returns the outcome once the cluster has settled, and is no worse than the `wanted` one."""
+        self.steps.append(step)
+        # The initial corruption check of etcd waits for each peer that is starting, and a new member of 3.5 may
+        # miss its first election.
+        seconds *= 3 if "checks" in self.steps[0].options or step.name == "add" else 1
+        self.operator.seconds = OUR_SECONDS + seconds if wanted and wanted.succeeded else seconds
+        return self.settle(self.operator.take(step), seconds, wanted)
+
+    def settle(self, succeeded, seconds, wanted=None):
+        operator, began, gone = self.operator, time.monotonic(), set(self.gone)
+        while True:
+            # A member that has only just started may still exit.
+            operator.sleep(0.3)
+            outcome, waited = self.look(succeeded, gone), time.monotonic() - began
+            expected = [each for each in operator.machines.values()
+                        if each.alive() or each.should_run and operator.is_supervised and each.restarts < 3]
+            voters = [each for each in operator.listed() if each.role == "voter"]
+            has_quorum = 2 * sum(each in expected for each in voters) > len(voters)
+            is_whole = (outcome.roles or self.is_split) and not outcome.missed and all(
+                each.label in outcome.views or each.complaint().get("situation") == "behind" for each in expected)
+            is_final = not expected or is_whole or waited > (seconds if has_quorum else MINORITY_SECONDS)
+            is_worse = wanted and succeeded and outcome.shortcomings(wanted, self.may_lose)
+            if is_final and not (is_worse and waited < seconds + (0 if self.refusal() else OUR_SECONDS)):
+                break
+        self.is_split = bool(outcome.views) and not outcome.roles
+        if self.gone != gone or outcome.missed:
+            operator.clients.must_list.set()
+        serving = ", ".join(f"{name} lacking {sorted(lost)}" if lost else name for name, lost in outcome.lost.items())
+        print(f"#   after {waited:.1f} s, these serve: {serving}", file=operator.transcript)
+        for name, view in outcome.views.items() if self.is_split else ():
+            print(f"#   {name} has {len(view.keys)} keys, {view.digests}, {view.members}", file=operator.transcript)
+        return outcome
+
+    def look(self, succeeded, gone):
+        """`gone` has the keys that some member lacked before this step."""
+        operator, clients = self.operator, self.operator.clients
+        step = f" of step {len(self.steps)}"
+        keys, views = clients.look(grants=f"the lease{step}" not in self.changes.values())
+        for key in keys:
+            self.changes.setdefault(key, f"the {key.split('/')[1]}{step}")
+        operator.serving = [operator.machines[name] for name in views]
+        lost = {name: {self.changes[key] for key in keys if key not in view.keys} for name, view in views.items()}
+        for name, view in views.items():
+            self.gone.update(set(keys) - set(view.keys))
+            lost[name] |= {LOGIN} if view.password != operator.password else set()
+        lists = [view.members for view in views.values() if view.members]
+        roles = None
+        if lists and all(view.agrees_with(other) for view, other in itertools.combinations(views.values(), 2)):
+            for machine in operator.machines.values():
+                machine.id, is_learner = next(
+                    (lists[0][url] for url in machine.peers if url in lists[0]), (None, None))
+                machine.role = machine.id and ("learner" if is_learner else "voter")
+            roles = {machine.label: machine.role for machine in operator.listed()}
+        missed = set()
+        if roles and self.gone == gone:
+            deadline = time.monotonic() + 1
+            while (unseen := {key for key in keys if "v2" not in key} - gone - clients.watched) and time.monotonic() < deadline:
+                time.sleep(0.05)
+            missed = {"the watcher has missed events"} if unseen else set()
+        if clients.expired and not self.may_lose:
+            missed.add("a lease that was renewed has expired")
+        if roles and not self.is_split:
+            self.agreed |= {change for change in self.changes.values() if change.endswith(step)}
+        return Outcome(succeeded, views, lost, {*self.agreed, LOGIN}, roles, missed)
+
+    def refusal(self):
+        """The situation that a member names for not serving, if the steps so far permit it."""
+        named = {each.complaint().get("situation") for each in self.operator.machines.values()
+                 if each.should_run and each not in self.operator.serving}
+        return next((situation for situation, causes in REFUSALS.items()
+                     if situation in named and any(step.name in causes for step in self.steps)), None)
+
+    def is_healed_by_advice(self):
+        """Follows the advice of the members until all of them serve, but those of etcd that have exited."""
+        for _ in range(8):
+            self.operator.seconds = OUR_SECONDS
+            if not self.operator.follow_advice():
+                break
+            self.settle(True, ETCD_SECONDS)
+        ours = [each for each in self.operator.listed() if not harness.is_go(each.binary)]
+        outcome = self.settle(True, ETCD_SECONDS)
+        return all(each.label in outcome.views for each in ours)
+
+
+def draw(seed, operator):
+    """Yields the steps of a seed. They follow the state of the run with etcd, as a person would."""
+    chance = random.Random(seed)
+
+    def maybe(*options, share=0.3):
+        return " ".join(option for option in options if chance.random() < share)
+
+    def some(machines, at_least=1):
+        labels = [machine.label for machine in machines]
+        count = chance.choice([at_least, len(labels), chance.randint(min(at_least, len(labels)), len(labels))])
+        return " ".join(sorted(chance.sample(labels, min(count, len(labels)))))
+
+    def starts(labels, state=""):
+        """All at once, or one first."""
+        first, *rest = chance.sample(labels.split(), len(labels.split()))
+        return [f"start {each} {state}" for each in ([first, " ".join(rest)] if rest and maybe("x") else [labels])]
+
+    def swap(labels):
+        return f"swap {labels} to={'etcd' if operator.machines[labels.split()[0]].program == 'ours' else 'ours'}"
+
+    def move():
+        listed = operator.listed() or list(operator.machines.values())
+        one, group, everyone = chance.choice(listed).label, some(listed), some(listed, len(listed))
+        new, program = f"m{len(operator.machines)}", chance.choice([each.program for each in listed] * 3 + PROGRAMS)
+        state = maybe("state=existing", share=0.5)
+        outage = [f"stop {everyone} {maybe('kill')}"] if maybe("x", share=0.5) else []
+        add = f"program={program} {maybe('learner')} {maybe('later', share=0.15)}"
+        restore = f"{maybe('token=new', 'bump')} {maybe(f'database={one}', share=0.2)}"
+        backup = [f"backup {one}"] * (not os.path.exists(operator.backup_file))
+        stopped = [each for each in listed if not each.alive()]
+        learners = [each for each in listed if each.role == "learner"]
+        choices = [
+            (4, [f"{swap(group)} {maybe('kill')}"]),
+            (2, [swap(each) for each in group.split()[:3]]),
+            (2, [f"stop {group} {maybe('kill', share=0.5)}"]),
+            (len(stopped) * (3 if operator.serving else 15), [f"start {some(stopped or listed)} {maybe('state=existing', share=0.2)}"]),
+            (1, [f"stop {group} kill", *starts(group)]),
+            (1, [f"tear {group} {maybe('garbage', share=0.5)}", *starts(group)]),
+            (2, [*outage, f"empty {group}", *starts(everyone, state)]),
+            (1, [f"empty {group} keep", *starts(group, state), f"rollback {group}", *starts(group)]),
+            (2, [f"copy {everyone}", chance.choice(["compact", f"transfer {one}", f"add {new} {add}", "auth"]),
+                 *outage, f"rollback {group}", *starts(everyone)]),
+            (2, [*backup, f"restore {everyone} {restore}", *starts(everyone)]),
+            (1, [*backup, *outage, f"restore {group} {restore}", *[f"empty {one}"] * (one not in group),
+                 *starts(everyone)]),
+            (1, [*backup, *outage, f"restore {one} alone {restore}", f"start {one}"]),
+            (2, [*outage, f"force {one} {maybe('stays')}"]),
+        ]
+        if operator.serving:
+            unlisted = [each.label for each in operator.machines.values() if not each.role]
+            choices += [
+                (2, [f"add {new} {add}"]),
+                (4 * bool(unlisted), [f"add {chance.choice(unlisted or [new])} {add} {maybe('with_data', share=0.1)}"]),
+                (2 * bool(unlisted), [f"start {' '.join(unlisted)}"]),
+                (1, [f"remove {one}"]),
+                (1, [f"remove {one}", f"add {one} {add}"]),
+                (3 * bool(learners), [f"promote {chance.choice(learners or listed).label}"]),
+                (2, [f"move {one} {chance.choice(['update=before', 'update=after', ''])} {maybe('rename')}"]),
+                (2, [chance.choice([f"transfer {one}", f"pause {one}", f"backup {one}"])]),
+                (1, ["compact", f"defrag {group}"]),
+                (3 * ("snapshots" in options), [f"stop {one}", "burst", f"start {one}"]),
+                (2, [chance.choice(["passwd", "passwd", "auth off"]) if operator.password else "auth"]),
+                (3 * ("quota" in options), ["fill" if "fill" not in done or "free" in done else "free"]),
+            ]
+        weights, moves = zip(*choices)
+        return chance.choices(moves, weights)[0]
+
+    labels = [f"m{number}" for number in range(chance.choice([1, 3, 3, 3, 3, 5]))]
+    ours = chance.choice([[], [], labels, labels, chance.sample(labels, (len(labels) + 1) // 2)])
+    options = " ".join([maybe("tls", "quota", "supervisor"), maybe("jwt", "v2", "snapshots", share=0.5),
+                        maybe("checks", share=0.1)])
+    founders, done, count = labels[:1] if maybe("grown") else labels, [], chance.randint(5, 8)
+    promotes = chance.random() < 0.5
+    yield from parse(f"form {' '.join(founders)} {'ours=' * bool(ours)}{','.join(sorted(ours))} {options}")
+    for label in labels[len(founders):]:
+        line = f"add {label} program={'ours' if label in ours else 'etcd'}"
+        yield from parse(f"{line} learner; promote {label}" if promotes else line)
+    for line in filter(maybe, ["auth", f"add m{len(labels)} learner program={chance.choice(PROGRAMS)}"]):
+        yield from parse(line)
+    while len(done) < count or done[-1] != "swap":
+        is_due = len(done) >= count or not ours and len(done) >= count // 2 and "swap" not in done
+        for line in [swap(some(operator.running() or list(operator.machines.values())))] if is_due else move():
+            voters = [each for each in operator.serving if each.role == "voter"]
+            leader = chance.choice(voters) if voters and maybe("x") else operator.leader()
+            yield from parse(f"{line} {f'leader={leader.label}' if leader else ''} {maybe('tool=ours', share=0.5)}")
+            done.append(line.split()[0])
+
+
+def run_etcd(folder, etcd, steps, seconds=ETCD_SECONDS):
+    """Returns the steps with their outcomes. `steps` may be a seed."""
+    with Run(folder, etcd, has_ours=False) as run:
+        drawn = draw(steps, run.operator) if isinstance(steps, int) else steps
+        return [(step, run.take(step, seconds)) for step in drawn]
+
+
+def run_ours(folder, etcd, record, seconds=ETCD_SECONDS):
+    """Returns the verdict, its reason, and the steps up to it. A run ends when the two have gone separate ways."""
+    verdict = "same", ""
+    with Run(folder, etcd, has_ours=True) as run:
+        for step, theirs in record:
+            ours = run.take(step, seconds, theirs)
+            if worse := "; ".join(ours.shortcomings(theirs, run.may_lose)):
+                if not (situation := run.refusal()):
+                    return "worse", worse, run.steps
+                if not run.is_healed_by_advice():
+                    return "worse", f"{worse}; the advice for {situation} does not help", run.steps
+                return "refused", situation, run.steps
+            if better := "; ".join(theirs.shortcomings(ours, run.may_lose)):
+                verdict = "better", f"with etcd, {better}"
+                if ours.succeeded != theirs.succeeded:
+                    break
+        return *verdict, run.steps
+
+
+def examine(folder, etcd, steps, shrinks=True):
+    """Compares the runs of a sequence or a seed. A worse outcome counts only if it recurs in two more runs of both."""
+    numbers = itertools.count(1)
+
+    def compare(steps):
+        place = f"{folder}/{next(numbers)}"
+        return *run_ours(f"{place}/ours", etcd, run_etcd(f"{place}/etcd", etcd, steps)), place
+    verdict, reason, steps, place = compare(steps)
+    if verdict == "worse":
+        if not all(compare(steps)[0] == "worse" for _ in range(2)):
+            return "unconfirmed", reason, steps, place
+        # Each earlier step is left out once, from the last to the first.
+        for index in range(len(steps) - 2, 0, -1) if shrinks else ():
+            if index < len(steps) - 1 and (shorter := compare(steps[:index] + steps[index + 1:]))[0] == "worse":
+                verdict, reason, steps, place = shorter
+    return verdict, reason, steps, place
+
+
+def search(etcds, seeds, deadline, shrinks, logs):
+    """The work of one process; prints each verdict, and returns them all. Only findings keep their logs."""
+    verdicts = []
+    for seed in itertools.takewhile(lambda _: time.time() < deadline, seeds):
+        etcd = etcds[seed % len(etcds)] if isinstance(seed, int) else etcds[0]
+        name = seed if isinstance(seed, int) else "given"
+        folder = tempfile.mkdtemp(prefix=f"{name}-", dir=logs)
+        try:
+            verdict, reason, steps, place = examine(folder, etcd, seed, shrinks)
+        except Exception:
+            verdict, reason, steps, place = "broken", traceback.format_exc(), [], folder
+        verdicts.append((etcd.name, verdict))
+        print(f'seed {name}: {verdict} {reason}\n  --etcd {etcd} --steps "{"; ".join(map(str, steps))}"',
+              *[f"\n  commands and logs: {place}"] * (verdict != "same"), flush=True)
+        if verdict == "same":
+            shutil.rmtree(folder)
+    return verdicts
+
+
+def main():
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("--etcd", nargs="+", default=[each.name for each in releases.GO if each.available])
+    parser.add_argument("--first", type=int, default=harness.SEED, help="the first seed")
+    parser.add_argument("--seeds", type=int, default=10**6)
+    parser.add_argument("--seconds", type=int, default=600, help="no sequence begins later")
+    parser.add_argument("--workers", type=int, default=4 * os.cpu_count())
+    parser.add_argument("--steps", help="a sequence to run instead of a search")
+    parser.add_argument("--no-shrinking", action="store_true")
+    parser.add_argument("--logs", default=tempfile.gettempdir(), help="the folder for the logs of findings")
+    options = parser.parse_args()
+    etcds = [release for release in releases.GO if release.name in options.etcd]
+    seeds = range(options.first, options.first + options.seeds)
+    shares = [seeds[number::options.workers] for number in range(options.workers)]
+    if options.steps:
+        shares = [[parse(options.steps)]]
+    # With more processors, idle members of etcd would take most of the machine.
+    os.environ["GOMAXPROCS"] = "1"
+    # gRPC does not survive a fork.
+    with concurrent.futures.ProcessPoolExecutor(len(shares), multiprocessing.get_context("spawn")) as pool:
+        futures = [pool.submit(search, etcds, share, time.time() + options.seconds, not options.no_shrinking,
+                               options.logs) for share in shares]
+        counts = collections.Counter(verdict for future in futures for verdict in future.result())
+    for etcd in etcds:
+        print(f"etcd {etcd}:", ", ".join(f"{counts[etcd.name, verdict]} {verdict}"
+                                         for verdict in ("better", "same", "refused", "unconfirmed", "worse", "broken")))
+    sys.exit(any(verdict in ("worse", "broken") for _, verdict in counts))
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,430 @@
+"""The operator of the differential test (differential.py): the steps, on real processes."""
+
+import concurrent.futures
+import contextlib
+import dataclasses
+import json
+import os
+import re
+import shutil
+import signal
+import time
+
+import damage
+import harness
+import releases
+import tls_certs
+from differential_clients import Clients, Session
+from tls_member import authority_flags
+from v3_client import credentials
+
+QUOTA_BYTES = 6 << 20
+STOP_SECONDS = 30
+FORCE = "--force-new-cluster"
+# The error of a command that is repeated, although an earlier attempt has taken effect.
+IS_DONE = re.compile("already exists|member not found|can only promote|required revision has been compacted")
+
+
+@dataclasses.dataclass(frozen=True)
+class Step:
+    """A line such as `swap m0 m1 to=ours kill`: a method of Operator, its members, and its options."""
+    name: str
+    members: tuple = ()
+    options: tuple = ()
+
+    def __str__(self):
+        return " ".join([self.name, *self.members, *self.options])
+
+    @property
+    def arguments(self):
+        return {name: value or True for name, _, value in (option.partition("=") for option in self.options)}
+
+
+def parse(text):
+    """The steps of a text in which semicolons separate them."""
+    steps = []
+    for name, *words in map(str.split, text.split(";")):
+        members = tuple(word for word in words if re.fullmatch(r"m\d+", word))
+        steps.append(Step(name, members, tuple(word for word in words if word not in members)))
+    return steps
+
+
+class Machine(harness.Member):
+    """`label` stays when the member is renamed. `role` is what the operator believes, and None for no member."""
+
+    def __init__(self, label, folder, scheme):
+        client, peer = (f"{scheme}://127.0.0.1:{harness.free_port()}" for _ in range(2))
+        super().__init__(label, directory=f"{folder}/{label}", client=client, peer=peer)
+        self.label, self.role, self.id, self.should_run, self.restarts = label, None, None, False, 0
+        self.peers, self.program = {peer}, None
+
+    def complaint(self):
+        """The fields of the last line with a situation that this process has logged."""
+        lines = [line for line in self.log().rpartition("\n--- ")[2].splitlines() if '"situation":' in line]
+        return json.loads(lines[-1]) if lines else {}
+
+
+class Operator:
+    """Runs steps with the release `etcd`. Unless `has_ours`, that release also stands in for our program.
+    A step returns False if its command has failed; it repeats a command for `self.seconds`."""
+
+    def __init__(self, folder, etcd, has_ours):
+        self.folder, self.etcd, self.ours = folder, etcd, releases.OURS[0] if has_ours else etcd
+        self.machines, self.serving, self.clients = {}, [], None
+        self.flags, self.tls, self.scheme, self.is_supervised = ["--bcrypt-cost=4"], [], "http", False
+        self.password, self.seconds, self.backup_file = None, 0, f"{folder}/backup.db"
+        self.transcript = open(f"{folder}/commands", "a", buffering=1)
+
+    def close(self):
+        for machine in self.machines.values():
+            machine.kill()
+        if self.clients:
+            self.clients.close()
+        self.transcript.close()
+
+    def running(self):
+        return [machine for machine in list(self.machines.values()) if machine.alive()]
+
+    def listed(self):
+        return [machine for machine in self.machines.values() if machine.role]
+
+    def sleep(self, seconds):
+        """Does the work of the supervisor, which gives up after three restarts in one step, as systemd would."""
+        time.sleep(seconds)
+        for machine in self.machines.values():
+            if self.is_supervised and machine.should_run and not machine.alive() and machine.restarts < 3:
+                machine.restarts += 1
+                self._launch(machine)
+
+    def take(self, step):
+        """Gives the leadership to the member that the option `leader` names, and takes the step."""
+        print(f"# {step}", file=self.transcript)
+        arguments = step.arguments
+        self.tool = self.ours if arguments.pop("tool", None) == "ours" else self.etcd
+        if (leader := self.machines.get(arguments.pop("leader", None))) in self.serving and leader.role == "voter":
+            self._until(lambda: self.leader() is leader or self._move_leader(leader))
+        for machine in self.machines.values():
+            machine.restarts = 0
+        if step.name in ("form", "add"):
+            for label in set(step.members) - set(self.machines):
+                self.machines[label] = Machine(label, self.folder, "https" if "tls" in arguments else self.scheme)
+            self.machines = dict(sorted(self.machines.items()))
+        # A step that shrinking has left without its members does nothing.
+        members = [self.machines[label] for label in step.members if label in self.machines]
+        return len(members) < len(step.members) or getattr(self, step.name)(*members, **arguments) is not False
+
+    def leader(self):
+        for machine in self.serving:
+            status = machine.alive() and Session(self.clients, machine).call("Status")
+            if status and status.ok and status.leader == status.header.member_id:
+                return machine
+
+    def _voter(self):
+        return next((each for each in self.serving if each.alive() and each.role == "voter"), None)
+
+    def _move_leader(self, target):
+        if leader := self.leader():
+            Session(self.clients, leader).call("MoveLeader", targetID=target.id or 0)
+
+    def _install(self, program, machine):
+        machine.program = program
+        (self.ours if program == "ours" else self.etcd).run_by(machine)
+
+    def _until(self, attempt, pause=0.1, at_least=0):
+        deadline = time.monotonic() + max(self.seconds, at_least)
+        while not (result := attempt()) and time.monotonic() < deadline:
+            self.sleep(pause)
+        return bool(result)
+
+    def _run(self, *words, data=None):
+        result = harness.run(["timeout", "-sKILL", "20", *words], data=data,
+                             environment={**self.tool.environment, "ETCDCTL_API": "3"})
+        errors = result.stderr.strip().splitlines()[-1:] if result.returncode else []
+        print(" ".join(words), *errors, sep="\n#   ", file=self.transcript)
+        return result
+
+    def _ctl(self, *words, at=None, data=None):
+        """Runs etcdctl against this member, or against the first voter that serves."""
+        errors = []
+
+        def attempt():
+            endpoint = at or self._voter()
+            if not endpoint or not endpoint.alive():
+                return "nobody serves"
+            password = Session(self.clients, endpoint).current_password()
+            program = [harness.OURS, "ctl"] if self.tool.is_ours else [self.tool.etcd + "ctl"]
+            result = self._run(*program, *words, f"--endpoints={endpoint.client}", *self.tls,
+                               *[f"--user=root:{password}"] * bool(password), data=data)
+            if result.returncode == 0 or errors and IS_DONE.search(result.stderr):
+                self.output = result.stdout
+                return "done"
+            errors.append(result.stderr)
+        results = []
+        self._until(lambda: results.append(attempt()) or results[-1], pause=1)
+        return results[-1] == "done"
+
+    def _launch(self, machine, *extra):
+        machine.should_run = True
+        print(" ".join(machine.start(extra).process.args), "&", file=self.transcript)
+
+    def _list_all(self, machine, state):
+        machine.initial_cluster = ",".join(f"{each.name}={each.peer}" for each in self.listed())
+        machine.state = state
+
+    # The cluster
+
+    def form(self, *members, ours="", tls=False, jwt=False, v2=False, snapshots=False, quota=False, checks=False,
+             supervisor=False):
+        """`ours` lists the members that begin with our program."""
+        self.is_supervised = supervisor
+        self.flags += ["--snapshot-count=20"] * snapshots + [f"--quota-backend-bytes={QUOTA_BYTES}"] * quota
+        self.flags += ["--experimental-initial-corrupt-check" if self.etcd.name < "3.6"
+                       else "--feature-gates=InitialCorruptCheck=true"] * checks
+        self.flags += [f"--auth-token=jwt,sign-method=HS256,priv-key={__file__}"] * jwt
+        self.flags += ["--enable-v2"] * (v2 := v2 and not tls and self.etcd.name < "3.6")
+        if tls:
+            authority = tls_certs.Authority(self.folder, "authority")
+            pair = authority.leaf("member", san="IP:127.0.0.1", usage="serverAuth,clientAuth")
+            self.flags += authority_flags(authority, pair) + authority_flags(authority, pair, peer=True)
+            self.tls, self.scheme = [f"--cacert={authority.cert}", f"--cert={pair.cert}", f"--key={pair.key}"], "https"
+        self.clients = Clients(self.running, credentials(authority, pair) if tls else None, v2)
+        # Whoever may want to go to etcd must not form a cluster of a later version.
+        if self.ours.is_ours and members[0].label in ours.split(",") and self.etcd is not releases.GO[-1]:
+            self.ours = dataclasses.replace(self.ours, emulated=self.etcd.name)
+        for machine in members:
+            machine.role, machine.flags = "voter", list(self.flags)
+            self._install("ours" if machine.label in ours.split(",") else "etcd", machine)
+        self.start(*members, state="new")
+
+    def start(self, *members, state=None):
+        """With `state`, the settings get that state, and the present list of members."""
+        for machine in members:
+            if not machine.alive() and machine.flags:
+                if state and machine.role:
+                    self._list_all(machine, state)
+                self._launch(machine)
+
+    def stop(self, *members, kill=False):
+        for machine in members:
+            machine.should_run = False
+            if machine.alive():
+                print(f"kill {'-9 ' * kill}{machine.pid}  # {machine.label}", file=self.transcript)
+                machine.signal(signal.SIGKILL if kill else signal.SIGTERM)
+        has_ended = self._until(lambda: not any(machine.alive() for machine in members), at_least=STOP_SECONDS)
+        for machine in members:
+            machine.kill()
+        return has_ended
+
+    def swap(self, *members, to=None, kill=False):
+        """Members that should run are restarted at the same time; without `to`, with the same program."""
+        running = [machine for machine in members if machine.should_run]
+        has_ended = self.stop(*running, kill=kill)
+        for machine in members if to else ():
+            self._install(to, machine)
+        self.start(*running)
+        return has_ended
+
+    def pause(self, machine):
+        if machine.alive():
+            machine.pause()
+            self.sleep(3)
+            machine.resume()
+
+    def transfer(self, target):
+        return self._until(lambda: (leader := self.leader()) in (target, None) or self._ctl(
+            "move-leader", f"{target.id or 0:x}", at=leader)) and self.leader() is target
+
+    # Members
+
+    def add(self, machine, program="etcd", learner=False, later=False, with_data=False):
+        """Starts the member, unless that is left for `later`. `with_data` keeps a former directory."""
+        if not self._ctl("member", "add", machine.name, f"--peer-urls={machine.peer}", *["--learner"] * learner):
+            return False
+        self.stop(machine, kill=True)
+        if not with_data:
+            self.empty(machine)
+        machine.role, machine.flags = "learner" if learner else "voter", list(self.flags)
+        self._install(program, machine)
+        self._list_all(machine, "existing")
+        self.start(*[machine] * (not later))
+
+    def remove(self, machine):
+        self.serving.sort(key=lambda each: each is machine)
+        if not self._ctl("member", "remove", f"{machine.id or 0:x}"):
+            return False
+        machine.role = None
+        self.stop(machine, kill=True)
+
+    def promote(self, machine):
+        return self._ctl("member", "promote", f"{machine.id or 0:x}")
+
+    def move(self, machine, update=None, rename=False):
+        """Restarts the member with another peer URL. `update` is `before` or `after` the restart, or None."""
+        old, new = machine.peer, f"{self.scheme}://127.0.0.1:{harness.free_port()}"
+        command = ("member", "update", f"{machine.id or 0:x}", f"--peer-urls={new}")
+        if update == "before" and not self._ctl(*command):
+            return False
+        self.stop(machine)
+        machine.peers.add(new)
+        entry, machine.peer = f"{machine.name}={old}", new
+        machine.name += "x" * rename
+        machine.initial_cluster = machine.initial_cluster.replace(entry, f"{machine.name}={new}")
+        self.start(machine)
+        self.serving.sort(key=lambda each: each is machine)
+        return update != "after" or self._ctl(*command)
+
+    # Directories and backups
+
+    def copy(self, *members):
+        """As a snapshot of the volumes does."""
+        members = [machine for machine in members if os.path.exists(machine.data_dir)]
+        for machine in (running := [machine for machine in members if machine.alive()]):
+            machine.pause()
+        for machine in members:
+            shutil.rmtree(machine.data_dir + ".old", ignore_errors=True)
+            self._run("cp", "-a", "--sparse=always", machine.data_dir, machine.data_dir + ".old")
+        for machine in running:
+            machine.resume()
+
+    def empty(self, *members, keep=False):
+        """With `keep`, the directory remains for `rollback`, as a volume that was not mounted."""
+        self.stop(*members, kill=True)
+        self.copy(*members * keep)
+        self._run("rm", "-rf", *(machine.data_dir for machine in members))
+
+    def rollback(self, *members):
+        for machine in (members := [machine for machine in members if os.path.exists(machine.data_dir + ".old")]):
+            self.stop(machine, kill=True)
+        for machine in members:
+            self.empty(machine)
+            self._run("cp", "-a", "--sparse=always", machine.data_dir + ".old", machine.data_dir)
+
+    def tear(self, *members, garbage=False):
+        """A power failure that leaves the beginning of a record, or `garbage`, at the end of the WAL."""
+        self.stop(*members, kill=True)
+        for machine in members:
+            with contextlib.suppress(IndexError):
+                damage.overwrite_log_end(machine, b"\xff" * 4096 if garbage else b"\0\x08" + bytes(6) + b"\x08\2")
+
+    def backup(self, machine):
+        return self._ctl("snapshot", "save", self.backup_file, at=machine)
+
+    def restore(self, *members, alone=False, token=None, database=None, bump=False):
+        """Restores the backup, or the `database` of a member: there from its former directory, and elsewhere from
+        a copy. With `alone`, the new cluster has only these members."""
+        files = {}
+        if source := self.machines.get(database):
+            self.stop(source)
+            self.copy(source)
+            if self._run("cp", path := f"{source.data_dir}.old/member/snap/db", self.backup_file).returncode == 0:
+                files[source] = path
+        if not os.path.exists(self.backup_file):
+            return None
+        self.empty(*members)
+        for machine in self.machines.values():
+            machine.role = "voter" if machine in members or machine.role and not alone else None
+        flags = ["--skip-hash-check"] + [f"--initial-cluster-token={token}"] * bool(token)
+        flags += ["--bump-revision=1000000", "--mark-compacted"] * (bump and self.etcd.name >= "3.6")
+        cluster = ",".join(f"{each.name}={each.peer}" for each in self.listed())
+        return not any([self._run(
+            self.tool.restorer, "snapshot", "restore", files.get(machine, self.backup_file), *flags,
+            f"--data-dir={machine.data_dir}", f"--name={machine.name}", f"--initial-cluster={cluster}",
+            f"--initial-advertise-peer-urls={machine.peer}").returncode for machine in members])
+
+    def force(self, machine, stays=False):
+        """Starts the member with --force-new-cluster, which `stays` in its settings or does not."""
+        self.stop(machine)
+        for each in self.machines.values():
+            each.role = "voter" if each is machine else None
+        machine.flags += [FORCE] * (stays and FORCE not in machine.flags)
+        self._launch(machine, *[FORCE] * (FORCE not in machine.flags))
+
+    # Keys and users
+
+    def _write(self, count, size):
+        """Overwrites one key so many times; returns whether the database is full, or nobody serves."""
+        if not (voter := self._voter()):
+            return True
+        session = Session(self.clients, voter)
+        session.current_password()
+        with concurrent.futures.ThreadPoolExecutor(32) as pool:
+            return any("space exceeded" in answer.message for answer in list(pool.map(
+                lambda _: session.call("Put", key="filler", value="x" * size), range(count))))
+
+    def burst(self):
+        """More writes than a leader keeps for a follower that is down."""
+        self._write(5200, 1)
+
+    def fill(self):
+        return self._until(lambda: self._write(4, 200_000))
+
+    def compact(self):
+        return self._ctl("get", "none", "--write-out=json") and self._ctl(
+            "compaction", "--physical", str(json.loads(self.output)["header"]["revision"]))
+
+    def defrag(self, *members):
+        return all([self._ctl("defrag", at=machine) for machine in members if machine in self.serving])
+
+    def free(self):
+        """etcd's procedure after the alarm NOSPACE."""
+        return self.compact() and self.defrag(*self.serving) and self._ctl("alarm", "disarm")
+
+    def auth(self, off=False):
+        password = self.clients.passwords[-1]
+        if not off and len(self.clients.passwords) == 1:
+            self.clients.passwords.append(password)
+            self._ctl("user", "add", f"root:{password}")
+            self._ctl("user", "grant-role", "root", "root")
+        if not self._ctl("auth", "disable" if off else "enable"):
+            return False
+        self.password = None if off else password
+
+    def passwd(self):
+        self.clients.passwords.append(password := f"password{len(self.clients.passwords)}")
+        if not self._ctl("user", "passwd", "root", "--interactive=false", data=password + "\n"):
+            return False
+        self.password = self.password and password
+
+    # Advice
+
+    def follow_advice(self):
+        """Takes the step of start.md for the first situation that a member names, or returns False."""
+        waiting = [(each, each.complaint()) for each in self.machines.values()
+                   if each.should_run and each not in self.serving]
+        situations = ["no-login", "emptied", "moved", "other-data", "behind", "lost-quorum", "no-majority"]
+        machine, complaint = next(((each, complaint) for situation in situations for each, complaint in waiting
+                                   if complaint.get("situation") == situation), (None, {}))
+        situation, reason = complaint.get("situation"), complaint.get("reason", "")
+        print(f"# advice: {situation}", file=self.transcript)
+        self.tool = self.ours
+        if stopped := [each for each in self.listed() if not each.should_run]:
+            self.start(*stopped)
+        elif situation == "no-login":
+            with open(path := f"{self.folder}/password", "w") as file:
+                file.write(Session(self.clients, self.serving[0]).current_password() if self.serving else "")
+            machine.environment = {**machine.environment, "ETCD_JOIN_USER": "root", "ETCD_JOIN_PASSWORD_FILE": path}
+            self.swap(machine)
+        elif situation == "emptied":
+            self.start(machine, state="existing")
+        elif situation == "moved":
+            self._ctl(*reason.partition("run etcdctl ")[2].split())
+        elif situation == "behind":
+            self.swap(*filter(None, [self.leader()]))
+        elif situation == "other-data" and "start it with " in reason:
+            self.empty(machine)
+            self._launch(machine, *reason.rpartition("start it with ")[2].split())
+        elif situation == "other-data" and self.serving:
+            self._recover(machine, "--from=peers")
+        elif situation:
+            source = machine if situation == "other-data" else max(self.listed(), key=lambda each: (
+                bool(damage.paths(each, "log")), each.complaint().get("situation") != "lost-quorum"))
+            for each in set(self.listed()) - {source}:
+                self.stop(each)
+                each.role = None
+            self._recover(source)
+        return bool(situation)
+
+    def _recover(self, machine, *flags):
+        self.stop(machine)
+        self._run(harness.OURS, "recover", f"--data-dir={machine.data_dir}", *flags)
+        self.start(machine)
