@@ -1,6 +1,7 @@
 //  Replaces the v2 keys: by those of a snapshot, of the database, or of the leader. Which of them
 //  are current is described in V2Keys.md.
 
+package import EtcdBackend
 package import EtcdMembership
 import EtcdV2Store
 package import Raft
@@ -55,10 +56,14 @@ extension V2State {
         }
     }
 
-    /// Whether the present keys, which are those of the newest snapshot, and the entries after it
-    /// give the whole store. Holds only in a cluster that has never had the version 3.6.
-    package var followsFromLog: Bool {
-        content.withLock { content in
+    /// Returns whether the present keys, which are those of the newest snapshot, and the entries
+    /// after it give the whole store. The record in this database is not needed then. After a
+    /// restore by etcd it is that of another log, and nothing may show that.
+    package func followsFromLog(beside backend: Backend) -> Bool {
+        if V2KeysRecords.areOnlyCopy(in: backend) || DatabaseRecords.hasDowngrade(in: backend) {
+            return false
+        }
+        return content.withLock { content in
             // The first snapshot of a restored cluster, of term 1, has all keys, or there are none.
             content.status.isCurrent && content.status.index > 0
                 && (!ClusterRecords.isMembershipOnly(content.store) || content.status.term == 1)
@@ -158,14 +163,10 @@ extension V2State {
     /// Completes the replay of the entries that the restored store already contains.
     ///
     /// - Parameter term: the term of the last of them. Another one than that of the saved status
-    ///   shows that the store belongs to another log, and so do other members.
+    ///   shows that the store belongs to another log.
     package func finishReplay(in term: Term, membership: Cluster) {
         content.withLock { content in
-            let saved = try? ClusterRecords.cluster(in: content.store)
-            if content.status.term == term, saved?.members.map(\.id) == membership.members.map(\.id)
-            {
-                return
-            }
+            if content.status.term == term { return }
             content.status.outdate()
             // Indexes of another log cannot be compared. With the lowest one, any member that has
             // changed its keys in this log counts as having a newer copy.

@@ -52,7 +52,12 @@ struct SimpleTokens: Sendable {
             user: user, expires: now.advanced(byMilliseconds: milliseconds))
     }
 
-    mutating func user(of token: String, now: Instant, milliseconds: UInt64) -> Bytes? {
+    /// Also accepts the form of etcd from 3.5.3 on, with the index of the entry before the login.
+    mutating func user(of given: String, now: Instant, milliseconds: UInt64) -> Bytes? {
+        var token = given
+        if holders[given] == nil, let position = Self.position(of: given) {
+            token = "\(given.prefix { $0 != "." }).\(position &+ 1)"
+        }
         guard let holder = holders[token] else { return nil }
         if holder.expires <= now {
             holders[token] = nil

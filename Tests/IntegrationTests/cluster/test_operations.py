@@ -3,6 +3,7 @@
 import pytest
 
 import differential
+import differential_clients
 import harness
 import releases
 from differential_steps import parse
@@ -20,6 +21,9 @@ SEQUENCES = {
     "forced cluster grows": ("""
         form m0 m1 m2 ours=m0,m1 jwt snapshots; auth; stop m0 m1 m2 kill leader=m1; force m1; add m0 learner;
         promote m0 tool=ours; passwd tool=ours; swap m1 to=etcd leader=m0""", None),
+    # A learner issues no tokens, and so gets those of the other program.
+    "tokens of the other program": ("""
+        form m0 ours=m0; add m1 learner; auth; swap m0 to=etcd; swap m1 to=ours""", None),
     "former leader is behind": ("""
         form m0 m1 m2 ours=m0 jwt; copy m0; auth leader=m1; rollback m0 leader=m0; start m0;
         empty m0 leader=m0; start m0 state=existing""", None),
@@ -45,6 +49,12 @@ SEQUENCES = {
 }
 
 
+@pytest.fixture(autouse=True)
+def long_leases(monkeypatch):
+    """Beside other tests, the holder may not get to run in time."""
+    monkeypatch.setattr(differential_clients, "LEASE_SECONDS", 600)
+
+
 @pytest.mark.long_except("grown by learners-3.5", "trial on a restored cluster-3.4", "forced cluster grows-3.5")
 @pytest.mark.parametrize("etcd", releases.GO, ids=str)
 @pytest.mark.parametrize("name", SEQUENCES)
@@ -66,5 +76,5 @@ def test_notices_lost_writes(tmp_path, reference, monkeypatch):
     steps = parse("form m0 ours=m0; copy m0; stop m0; start m0")
     record = differential.run_etcd(tmp_path / "etcd", releases.GO[0], steps, harness.READY_SECONDS * harness.SLOWNESS)
     record[2] = *parse("rollback m0"), record[2][1]
-    verdict, reason, _ = differential.run_ours(tmp_path / "ours", releases.GO[0], record)
+    verdict, reason, _ = differential.run_ours(tmp_path / "ours", releases.GO[0], record, 20)
     assert verdict == "worse" and "the writes of step 2" in reason

@@ -15,6 +15,7 @@ import itertools
 import multiprocessing
 import os
 import random
+import re
 import shutil
 import sys
 import tempfile
@@ -42,6 +43,8 @@ REFUSALS = {
     "emptied": {"empty"},
     "moved": {"move"},
 }
+# The shortcomings that no refusal excuses.
+NO_EXCUSE = re.compile("lacks|disagree|crashed")
 
 
 @dataclasses.dataclass
@@ -57,6 +60,7 @@ class Outcome:
     roles: dict | None
     # What the watcher and the holder of leases have missed, although no key has been lost meanwhile.
     missed: set
+    crashes: set
 
     def shortcomings(self, other, may_lose):
         """In which ways this outcome is worse than the other one."""
@@ -68,14 +72,14 @@ class Outcome:
             lost = self.lost[name] - other.lost.get(name, set().union(*other.lost.values()))
             if may_lose:
                 # Each part of a split cluster gets renewals only by chance.
-                lost = {change for change in lost & other.agreed if other.roles or other.views and "lease" not in change}
+                lost = {each for each in lost & other.agreed if other.roles or other.views and "lease" not in each}
             if lost:
                 found.append(f"{name} lacks {', '.join(sorted(lost))}")
         if other.roles is not None and self.views and self.roles is None:
             found.append("the members disagree")
         elif other.roles and self.roles not in (None, other.roles) and self.succeeded == other.succeeded:
             found.append(f"the members are {self.roles} instead of {other.roles}")
-        return found + sorted(self.missed - other.missed if other.roles else ())
+        return found + sorted(self.missed - other.missed if other.roles else ()) + sorted(self.crashes)
 
 
 class Run:
@@ -156,15 +160,17 @@ class Run:
             roles = {machine.label: machine.role for machine in operator.listed()}
         missed = set()
         if roles and self.gone == gone:
-            deadline = time.monotonic() + 1
-            while (unseen := {key for key in keys if "v2" not in key} - gone - clients.watched) and time.monotonic() < deadline:
+            deadline, due = time.monotonic() + 1, {key for key in keys if "v2" not in key} - gone
+            while (unseen := due - clients.watched) and time.monotonic() < deadline:
                 time.sleep(0.05)
             missed = {"the watcher has missed events"} if unseen else set()
         if clients.expired and not self.may_lose:
             missed.add("a lease that was renewed has expired")
-        if roles and not self.is_split:
+        # Until the others notice, they take writes beside a member that is forced.
+        is_forced = self.steps[-1].name == "force" or any("stays" in each.options for each in self.steps)
+        if roles and not self.is_split and not is_forced:
             self.agreed |= {change for change in self.changes.values() if change.endswith(step)}
-        return Outcome(succeeded, views, lost, {*self.agreed, LOGIN}, roles, missed)
+        return Outcome(succeeded, views, lost, {*self.agreed, LOGIN}, roles, missed, set(operator.crashes))
 
     def refusal(self):
         """The situation that a member names for not serving, if the steps so far permit it."""
@@ -182,7 +188,7 @@ class Run:
             self.settle(True, ETCD_SECONDS)
         ours = [each for each in self.operator.listed() if not harness.is_go(each.binary)]
         outcome = self.settle(True, ETCD_SECONDS)
-        return all(each.label in outcome.views for each in ours)
+        return outcome.views and all(each.label in outcome.views for each in ours)
 
 
 def draw(seed, operator):
@@ -220,7 +226,7 @@ def draw(seed, operator):
             (4, [f"{swap(group)} {maybe('kill')}"]),
             (2, [swap(each) for each in group.split()[:3]]),
             (2, [f"stop {group} {maybe('kill', share=0.5)}"]),
-            (len(stopped) * (3 if operator.serving else 15), [f"start {some(stopped or listed)} {maybe('state=existing', share=0.2)}"]),
+            (len(stopped) * (3 if operator.serving else 15), [f"start {some(stopped or listed)} {state}"]),
             (1, [f"stop {group} kill", *starts(group)]),
             (1, [f"tear {group} {maybe('garbage', share=0.5)}", *starts(group)]),
             (2, [*outage, f"empty {group}", *starts(everyone, state)]),
@@ -231,7 +237,9 @@ def draw(seed, operator):
             (1, [*backup, *outage, f"restore {group} {restore}", *[f"empty {one}"] * (one not in group),
                  *starts(everyone)]),
             (1, [*backup, *outage, f"restore {one} alone {restore}", f"start {one}"]),
-            (2, [*outage, f"force {one} {maybe('stays')}"]),
+            # etcd cannot force a learner, and so does not remove the others.
+            (2, [*([f"stop {everyone}"] if operator.machines[one] in learners else outage),
+                 f"force {one} {maybe('stays')}"]),
         ]
         if operator.serving:
             unlisted = [each.label for each in operator.machines.values() if not each.role]
@@ -287,7 +295,7 @@ def run_ours(folder, etcd, record, seconds=ETCD_SECONDS):
         for step, theirs in record:
             ours = run.take(step, seconds, theirs)
             if worse := "; ".join(ours.shortcomings(theirs, run.may_lose)):
-                if not (situation := run.refusal()):
+                if not (situation := run.refusal()) or NO_EXCUSE.search(worse):
                     return "worse", worse, run.steps
                 if not run.is_healed_by_advice():
                     return "worse", f"{worse}; the advice for {situation} does not help", run.steps
@@ -308,7 +316,9 @@ def examine(folder, etcd, steps, shrinks=True):
         return *run_ours(f"{place}/ours", etcd, run_etcd(f"{place}/etcd", etcd, steps)), place
     verdict, reason, steps, place = compare(steps)
     if verdict == "worse":
-        if not all(compare(steps)[0] == "worse" for _ in range(2)):
+        # No race excuses these.
+        is_certain = re.search("lacks|crashed", reason) and not DESTRUCTIVE & {step.name for step in steps}
+        if not is_certain and not all(compare(steps)[0] == "worse" for _ in range(2)):
             return "unconfirmed", reason, steps, place
         # Each earlier step is left out once, from the last to the first.
         for index in range(len(steps) - 2, 0, -1) if shrinks else ():
@@ -360,8 +370,8 @@ def main():
                                options.logs) for share in shares]
         counts = collections.Counter(verdict for future in futures for verdict in future.result())
     for etcd in etcds:
-        print(f"etcd {etcd}:", ", ".join(f"{counts[etcd.name, verdict]} {verdict}"
-                                         for verdict in ("better", "same", "refused", "unconfirmed", "worse", "broken")))
+        print(f"etcd {etcd}:", ", ".join(f"{counts[etcd.name, verdict]} {verdict}" for verdict in (
+            "better", "same", "refused", "unconfirmed", "worse", "broken")))
     sys.exit(any(verdict in ("worse", "broken") for _, verdict in counts))
 
 

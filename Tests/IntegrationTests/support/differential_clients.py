@@ -190,6 +190,7 @@ class Clients:
                 digests["revision of the users"] = status.authRevision
             return View(keys, {each.peerURLs[0]: (each.ID, each.isLearner) for each in listed.members} if listed else None,
                         None if is_learner or is_full else written.ok, session.password, digests)
+        assert all(thread.is_alive() for thread in self.threads), "a client has failed"
         sessions = [Session(self, member) for member in self.members()]
         with concurrent.futures.ThreadPoolExecutor(8) as pool:
             written = list(pool.map(lambda session: self.put(session, "writes"), sessions))

@@ -70,7 +70,7 @@ class Operator:
 
     def __init__(self, folder, etcd, has_ours):
         self.folder, self.etcd, self.ours = folder, etcd, releases.OURS[0] if has_ours else etcd
-        self.machines, self.serving, self.clients = {}, [], None
+        self.machines, self.serving, self.clients, self.crashes = {}, [], None, set()
         self.flags, self.tls, self.scheme, self.is_supervised = ["--bcrypt-cost=4"], [], "http", False
         self.password, self.seconds, self.backup_file = None, 0, f"{folder}/backup.db"
         self.transcript = open(f"{folder}/commands", "a", buffering=1)
@@ -92,6 +92,8 @@ class Operator:
         """Does the work of the supervisor, which gives up after three restarts in one step, as systemd would."""
         time.sleep(seconds)
         for machine in self.machines.values():
+            if machine.should_run and not harness.is_go(machine.binary) and (machine.process.poll() or 0) < 0:
+                self.crashes.add(f"{machine.label} has crashed")
             if self.is_supervised and machine.should_run and not machine.alive() and machine.restarts < 3:
                 machine.restarts += 1
                 self._launch(machine)
@@ -262,6 +264,9 @@ class Operator:
         """Restarts the member with another peer URL. `update` is `before` or `after` the restart, or None."""
         old, new = machine.peer, f"{self.scheme}://127.0.0.1:{harness.free_port()}"
         command = ("member", "update", f"{machine.id or 0:x}", f"--peer-urls={new}")
+        # etcd would list an updated learner as a voter, although it still has no vote.
+        if update and machine.role == "learner":
+            return None
         if update == "before" and not self._ctl(*command):
             return False
         self.stop(machine)
@@ -334,7 +339,10 @@ class Operator:
     def force(self, machine, stays=False):
         """Starts the member with --force-new-cluster, which `stays` in its settings or does not."""
         self.stop(machine)
-        for each in self.machines.values():
+        for each in list(self.machines.values()):
+            # Whether an older etcd removes a learner depends on its last snapshot, so that machine is given up.
+            if each.role == "learner" and each is not machine:
+                self.empty(self.machines.pop(each.label))
             each.role = "voter" if each is machine else None
         machine.flags += [FORCE] * (stays and FORCE not in machine.flags)
         self._launch(machine, *[FORCE] * (FORCE not in machine.flags))

@@ -89,7 +89,8 @@ struct V2KeysCopyTests {
     func backup(version: String) throws {
         let (disk, _, state) = try restoredDisk(version: version)
         #expect((state.peek(Bytes("/1/a")) != nil) == (version == "3.5.0"))
-        try start(state, on: disk)
+        // The new cluster has this version while a member has not run.
+        try start(state, on: disk) { DatabaseRecords.setClusterVersion("3.0.0", in: $0) }
         #expect(state.isWritable && state.peek(Bytes("/1/a")) == Bytes("1"))
         #expect(state.peek(Bytes("/0/members/8/raftAttributes")) != nil)
         #expect(state.peek(Bytes("/0/members/1/raftAttributes")) == nil)

@@ -225,6 +225,20 @@ struct OperatorScenarioTests {
         try run.expectRecovery()
     }
 
+    @Test("with the state new, emptied members do not vote when the quorum needs them")
+    func emptiedMajority() throws {
+        let run = try formed(.new)
+        run.cluster.members.forEach(run.stop)
+        try run.make(.bootsWithoutVolume, on: [0])
+        run.stop(run[0])
+        try run.make(.bootsWithoutVolume, on: [1])
+        try run.start([run[2]])
+        try run.pass(3_000)
+        try run.start([run[0]])
+        try run.pass(20_000)
+        #expect(run.leader(of: run.cluster.members) == nil, "\(run.states)")
+    }
+
     @Test("a member without data does not give up on peers that are started a moment later")
     func startedTogether() throws {
         let run = try formed()

@@ -158,6 +158,12 @@ struct AuthStoreTests {
             ClockReading(monotonic: instant, wall: WallTime(unixNanoseconds: 0))
         }
         #expect(fixture.auth.info(ofToken: token, now: moment(now))?.username == "p")
+        // From 3.5.3 on, etcd names the entry before the login.
+        for (other, isValid) in [
+            ("abc.6", true), ("abc.5", false), ("abc.8", false), ("abc", false),
+        ] {
+            #expect((fixture.auth.info(ofToken: other, now: moment(now)) != nil) == isValid)
+        }
         let late = now.advanced(byMilliseconds: 300_001)
         #expect(fixture.auth.info(ofToken: token, now: moment(late)) == nil)
         let second = try fixture.auth.authenticate(

@@ -68,6 +68,11 @@ struct MemberStart: AdmissionHost {
         let (directory, files) = (DataDirectory(config), PosixFileSystem())
         let hasLog = try Bootstrap.hasLog(directory, in: files)
         StartLog.starting(config, isInitialized: hasLog, logger: logger)
+        if config.forceNewCluster, !hasLog {
+            logger.warning(
+                "ignoring --force-new-cluster, because there is no log; check the data directory",
+                metadata: ["wal-dir": "\(directory.log)"])
+        }
         ports = try ReservedPorts(config, inherited: systemd.inheritedSockets, logger: logger)
         let loops = EventLoops(count: EventLoops.suitableCount)
         self.loops = loops

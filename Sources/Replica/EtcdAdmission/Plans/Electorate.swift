@@ -66,8 +66,10 @@ struct Electorate: Sendable {
         let ranks = doubtful.map { id, holdings in
             (term: hasTerms ? holdings.lastTerm : 0, index: holdings.end?.index ?? 0, id: id)
         }
+        // An emptied member with the state `new` has only the initial entries, of term 1.
+        let hasNewLog = doubtful.contains { $0.holdings.lastTerm == 1 }
         return !others.isEmpty && members.voters.contains { $0.id == localID }
-            && ranks.allSatisfy { $0.index > 0 } && lacking <= ranks.count
+            && !hasNewLog && ranks.allSatisfy { $0.index > 0 } && lacking <= ranks.count
             && ranks.count { $0 > ranks[0] } < lacking
     }
 }

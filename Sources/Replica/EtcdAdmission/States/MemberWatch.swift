@@ -170,7 +170,12 @@ struct MemberWatch: AdmissionState {
         }
         let others = peers.filter(differs)
         // A member of etcd shows no history, and may follow a leader of the other one.
-        let isLeftOut = isLeaderless && others.contains { $0.isRunning && $0.canWrite }
+        let isLeftOut =
+            isLeaderless
+            && others.contains { peer in
+                let theirs = peer.members.voters.map(\.id)
+                return peer.canWrite && theirs.contains(peer.member) && theirs.contains(opened.id)
+            }
         if !others.isEmpty, conflictsWithLeader || isLeftOut || allies <= voters.count / 2 {
             notice = try round.conflict(of: own, with: others)
             return status.isServing ? notice : nil

@@ -67,11 +67,12 @@ extension Bootstrap {
         } else if log.start.index > 0 {
             v2State.updateStatus { $0.outdate() }
         }
+        let applied = DatabaseRecords.appliedIndex(in: backend)
+        let isWhole = log.damage == nil && log.entries.last?.index ?? log.start.index >= applied
+        if isWhole, v2State.followsFromLog(beside: backend) { return cluster.version }
         // The log may have the keys of a damaged record.
         if let record = try? V2KeysRecords.load(from: backend) {
-            try v2State.restore(
-                record, databaseIndex: DatabaseRecords.appliedIndex(in: backend),
-                membership: cluster)
+            try v2State.restore(record, databaseIndex: applied, membership: cluster)
         }
         return cluster.version
     }

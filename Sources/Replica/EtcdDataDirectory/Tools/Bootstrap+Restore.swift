@@ -77,8 +77,7 @@ extension Bootstrap {
         v2State.change { ClusterRecords.match(cluster, in: $0) }
         var records = V2KeysRecords()
         records.save(v2State, at: metadata.index, metadata.term, in: backend)
-        let isNeeded =
-            v2State.isInUse && !DatabaseRecords.clusterVersion(in: backend).hasV2KeysEntries
+        let isNeeded = v2State.isInUse && !V2KeysRecords.areOnlyCopy(in: backend)
         return isNeeded ? Bytes(v2State.save()) : nil
     }
 }

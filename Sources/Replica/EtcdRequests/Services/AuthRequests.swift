@@ -5,6 +5,7 @@ import EtcdMembership
 package import EtcdProto
 import EtcdServer
 package import EtcdStateMachine
+import Raft
 import RuntimeCore
 
 /// The requests of the Auth service. The reply is `.v3(.auth)`.
@@ -13,9 +14,13 @@ package final class AuthRequests: Sendable {
     private let proposer: Proposer
     private let passwords: PasswordWork
     private let versions: VersionRequests
+    private let peers: any PeerConnectivity
 
-    init(_ replica: Replica, proposer: Proposer, passwords: PasswordWork, versions: VersionRequests)
-    {
+    init(
+        _ replica: Replica, proposer: Proposer, passwords: PasswordWork, versions: VersionRequests,
+        peers: any PeerConnectivity
+    ) {
+        self.peers = peers
         self.replica = replica
         self.proposer = proposer
         self.passwords = passwords
@@ -111,6 +116,19 @@ package final class AuthRequests: Sendable {
         return proposer.propose(.authenticate(request), CallContext(), address)
     }
 
+    /// Gives a simple token the form that the members of etcd accept. From 3.5.3 on, that has the
+    /// index of the entry before the login. Members of this program accept both forms.
+    private func forPeers(_ applied: AuthenticateResponse) -> AuthenticateResponse {
+        let etcds = replica.members.list.filter { peers.history(of: $0.id) == nil }
+        guard let oldest = etcds.compactMap({ peers.release(of: $0.id) }).min(),
+            oldest >= SemanticVersion(major: 3, minor: 5, patch: 3),
+            let index = AuthStore.position(ofToken: applied.token)
+        else { return applied }
+        var response = applied
+        response.token = "\(applied.token.prefix { $0 != "." }).\(index - 1)"
+        return response
+    }
+
     /// The response to an applied login. `nil` if users or roles have changed since the password
     /// was compared; the caller must then repeat the login.
     package func token(of login: Login, applied: AuthenticateResponse)
@@ -119,7 +137,8 @@ package final class AuthRequests: Sendable {
         let revision = login.revision
         guard v3.auth.revision == revision else { return nil }
         guard case .signed = v3.auth.tokens else {
-            return applied.token.isEmpty ? .failure(.auth(.authFailed)) : .success(applied)
+            return applied.token.isEmpty
+                ? .failure(.auth(.authFailed)) : .success(forPeers(applied))
         }
         do throws(AuthError) {
             var response = applied

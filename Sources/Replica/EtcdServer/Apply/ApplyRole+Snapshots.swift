@@ -190,25 +190,20 @@ extension ApplyRole {
 
     // MARK: v2 keys
 
-    /// Whether the v2 store already contains entries that this start has not applied yet. The state
-    /// as a whole then belongs to no entry.
-    var isReplayingV2Keys: Bool { v2ReplayEnd.map { appliedIndex < $0 } ?? false }
+    /// Whether the v2 store, or its copy in the database, already contains entries that this start
+    /// has not applied yet. The state as a whole then belongs to no entry.
+    var isReplayingV2Keys: Bool { appliedIndex < v2ReplayEnd ?? ignoredV2Index }
 
     /// Chooses the v2 keys of the newest snapshot or those of the database.
-    private var hasHadVersion36: Bool {
-        DatabaseRecords.clusterVersion(in: v3.backend).hasV2KeysEntries
-            || DatabaseRecords.hasDowngrade(in: v3.backend)
-    }
-
     mutating func restoreV2Keys() {
         v2Records.reset()
+        ignoredV2Index = 0
         v2State.noteDatabase(contains: 0)
         do {
             let record = try V2KeysRecords.load(from: v3.backend)
-            // After a restore by etcd, the record is that of another log, and may look like one of
-            // this log.
-            if !hasHadVersion36, v2State.followsFromLog {
-                v2State.noteDatabase(contains: record?.store.count ?? 0)
+            if let record, v2State.followsFromLog(beside: v3.backend) {
+                v2State.noteDatabase(contains: record.store.count)
+                ignoredV2Index = min(record.status.index, v3.appliedIndex)
             } else if let record {
                 let ended = try v2State.restore(
                     record, databaseIndex: v3.appliedIndex, membership: members.snapshot)

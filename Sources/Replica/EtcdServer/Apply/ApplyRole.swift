@@ -85,6 +85,8 @@ package struct ApplyRole: Role {
     var v2Records = V2KeysRecords()
     /// The last entry that the restored v2 store contains; `nil` after it has been applied.
     var v2ReplayEnd: LogIndex?
+    /// The last entry of v2 keys in the database that the start has not used.
+    var ignoredV2Index = LogIndex(0)
     private var v2Content: V2KeysContent
     /// Confirmed reads whose index has not been applied yet, sorted by index.
     private var waitingReads: [(index: LogIndex, ids: [UInt64])] = []

@@ -3,6 +3,7 @@
 
 import Bolt
 package import EtcdBackend
+import EtcdMembership
 package import EtcdProto
 import EtcdV2Store
 import Protobuf
@@ -54,6 +55,13 @@ package struct V2KeysRecords {
         }
         V2KeysRecords.put(status, extent, in: backend)
         written = (storeIndex, status, extent)
+    }
+
+    /// Whether the snapshots that belong to this database have no v2 keys, as from 3.6 on. The
+    /// schema counts, too: a restored cluster has the version 3.0 until all members have run.
+    package static func areOnlyCopy(in backend: Backend) -> Bool {
+        DatabaseRecords.clusterVersion(in: backend).hasV2KeysEntries
+            || DatabaseRecords.schemaVersion(in: backend).hasV2KeysEntries
     }
 
     /// Call when the database or the store has been replaced.
