@@ -8,6 +8,7 @@ import os
 import re
 import shutil
 import signal
+import struct
 import time
 
 import damage
@@ -308,7 +309,8 @@ class Operator:
         """A power failure that leaves the beginning of a record, or `garbage`, at the end of the WAL."""
         self.stop(*members, kill=True)
         for machine in members:
-            with contextlib.suppress(IndexError):
+            # It may have no WAL, or one that etcd has shortened to its last record.
+            with contextlib.suppress(IndexError, struct.error):
                 damage.overwrite_log_end(machine, b"\xff" * 4096 if garbage else b"\0\x08" + bytes(6) + b"\x08\2")
 
     def backup(self, machine):
