@@ -75,7 +75,7 @@ cp -r --parents README.md packaging/{README.md,README.zh.md,CHANGELOG.md,manual}
 find "$tree/doc" -name '*.md' -exec sed -Ei \
     's@\[([^]]*)\]\((\.\./)*((Sources|Tests|scripts|\.github)/[^)#]*)[^)]*\)@\1 (`\3` in the sources)@g' {} +
 cp packaging/systemd/etcd-swift.socket \
-    packaging/monitoring/{grafana-dashboard.json,prometheus-alerts.yml} "$tree/examples/"
+    packaging/{monitoring/grafana-dashboard.json,chart/prometheus-alerts.yml} "$tree/examples/"
 cp "$ETCD_SWIFT_BINARY.notices" "$tree/doc/NOTICE"
 scripts/sbom.py "$ETCD_SWIFT_BINARY" "$version" >"$tree/doc/sbom.cdx.json"
 chmod -R u=rwX,go=rX "$tree"

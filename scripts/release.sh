@@ -33,7 +33,7 @@ for kind in image deb rpm tarball etcd-tarball; do
 done
 scripts/sbom.py "$ETCD_SWIFT_BINARY" "$version" \
     >"$files/etcd-swift-$version-linux-$(dpkg --print-architecture).cdx.json"
-tar -czh -C packaging --owner=0 --group=0 --sort=name --transform 's/^chart/etcd-swift/' \
+tar -cz -C packaging --owner=0 --group=0 --sort=name --transform 's/^chart/etcd-swift/' \
     -f "$files/etcd-swift-$version.tgz" chart
 
 cd "$files"

@@ -1,1 +1,178 @@
-../monitoring/prometheus-alerts.yml
+# Prometheus alerting rules for etcd-swift and etcd. The scrape job's name must contain "etcd".
+# Check changes with: promtool test rules packaging/monitoring/prometheus-alerts-test.yml
+groups:
+  - name: etcd
+    rules:
+      - alert: EtcdMemberDown
+        expr: up{job=~".*etcd.*"} == 0
+        for: 3m
+        labels: {severity: warning}
+        annotations:
+          summary: "etcd member {{ $labels.instance }} cannot be scraped"
+          action: "Check the service and its log on that host."
+
+      - alert: EtcdMemberWaiting
+        expr: etcd_swift_waiting{job=~".*etcd.*"} > 0
+        for: 3m
+        labels: {severity: warning}
+        annotations:
+          summary: "etcd member {{ $labels.instance }} runs, but serves no clients: {{ $labels.situation }}"
+          action: "Its log and etcd-swift diagnose name the next step."
+
+      - alert: EtcdMajorityAtRisk
+        expr: count by (job) (up{job=~".*etcd.*"} == 0) >= floor((count by (job) (up{job=~".*etcd.*"}) - 1) / 2) > 0
+        for: 3m
+        labels: {severity: critical}
+        annotations:
+          summary: "etcd cluster {{ $labels.job }} loses its majority with the next failure"
+          action: "Start the missing members, or replace them."
+
+      - alert: EtcdNoLeader
+        expr: etcd_server_has_leader{job=~".*etcd.*"} == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "etcd member {{ $labels.instance }} has no leader and rejects writes"
+          action: "Check how many members run, and the network between them."
+
+      - alert: EtcdFrequentLeaderChanges
+        expr: increase(etcd_server_leader_changes_seen_total{job=~".*etcd.*"}[15m]) >= 4
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "etcd member {{ $labels.instance }} saw {{ $value | humanize }} leader changes in 15 minutes"
+          action: "Look for slow disks, a busy network or a busy CPU."
+
+      - alert: EtcdFailedProposals
+        expr: rate(etcd_server_proposals_failed_total{job=~".*etcd.*"}[15m]) > 0.02
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "writes through etcd member {{ $labels.instance }} fail"
+
+      - alert: EtcdSlowDiskSync
+        expr: >-
+          histogram_quantile(0.99, sum by (job, instance, le)
+          (rate(etcd_disk_wal_fsync_duration_seconds_bucket{job=~".*etcd.*"}[5m]))) > 0.5
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "1 of 100 log syncs of {{ $labels.instance }} takes {{ $value | humanizeDuration }}"
+          action: "Move the log to a faster disk (--wal-dir), or other programs away from it."
+
+      - alert: EtcdDiskStaysSlow
+        expr: etcd_swift_slow_disk_seconds{job=~".*etcd.*"} > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "the disk of {{ $labels.instance }} is slow or hangs: a write takes {{ $value | humanizeDuration }}"
+          action: "Repair or relieve the disk of the log, or replace the member."
+
+      - alert: EtcdSlowCommits
+        expr: >-
+          histogram_quantile(0.99, sum by (job, instance, le)
+          (rate(etcd_disk_backend_commit_duration_seconds_bucket{job=~".*etcd.*"}[5m]))) > 0.25
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "1 of 100 database commits of {{ $labels.instance }} takes {{ $value | humanizeDuration }}"
+
+      - alert: EtcdQuotaAlmostUsed
+        expr: >-
+          last_over_time(etcd_mvcc_db_total_size_in_use_in_bytes{job=~".*etcd.*"}[5m])
+          / last_over_time(etcd_server_quota_backend_bytes{job=~".*etcd.*"}[5m]) > 0.85
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "the database of {{ $labels.instance }} uses {{ $value | humanizePercentage }} of its quota"
+          action: "Compact the history, delete keys, or raise --quota-backend-bytes."
+
+      - alert: EtcdFileDescriptorsAlmostUsed
+        expr: process_open_fds{job=~".*etcd.*"} / process_max_fds > 0.9
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has {{ $value | humanizePercentage }} of its file descriptors open"
+
+      - alert: EtcdSlowWatchers
+        expr: etcd_debugging_mvcc_slow_watcher_total{job=~".*etcd.*"} > 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} watchers of {{ $labels.instance }} read events more slowly than they occur"
+
+      - alert: EtcdAuditLogFailing
+        expr: etcd_swift_audit_log_writable{job=~".*etcd.*"} == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} cannot write its audit log, and serves requests without records"
+
+      - alert: EtcdHashMismatch
+        expr: max without (instance, pod) (etcd_swift_hash_mismatch{job=~".*etcd.*"}) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "the keys of {{ $labels.member }} differ from those of other members"
+          action: "Nothing is repaired. etcd-swift diagnose has the command for each choice."
+
+      - alert: EtcdMemberRepaired
+        expr: time() - (etcd_swift_repair_last_timestamp_seconds{job=~".*etcd.*"} > 0) < 86400
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has replaced damaged files"
+          action: "Check its disk, which may be failing."
+
+      - alert: EtcdRepairStuck
+        expr: etcd_swift_repair_pending{job=~".*etcd.*"} > 0
+        for: 10m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} is damaged, and its repair does not finish"
+          action: "Its log says what it waits for."
+
+      - alert: EtcdTLSFilesInvalid
+        expr: etcd_swift_tls_reload_failing{job=~".*etcd.*"} > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} cannot load one of its {{ $labels.side }} TLS files"
+
+      - alert: EtcdV2KeysReadOnly
+        expr: etcd_swift_v2_keys_writable{job=~".*etcd.*"} == 0
+        for: 1h
+        labels: {severity: info}
+        annotations:
+          summary: "the v2 keys of {{ $labels.instance }} are read-only"
+          action: "They become writable when no member of etcd 3.6 or later is left."
+
+      - alert: EtcdBackupTooOld
+        expr: >-
+          time() - max by (job) (etcd_swift_backup_newest_timestamp_seconds{job=~".*etcd.*"})
+          > 2.5 * max by (job) (etcd_swift_backup_interval_seconds{job=~".*etcd.*"})
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "the newest backup of etcd cluster {{ $labels.job }} is {{ $value | humanizeDuration }} old"
+          action: "Search the members' logs for \"backup failed\", and correct the reason."
+
+      - alert: EtcdBackupLost
+        expr: increase(etcd_swift_backup_lost_total{job=~".*etcd.*"}[1d]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} found earlier backups damaged or missing"
+          action: "etcd-swift snapshot list URL --check names the damaged ones."
+
+      - alert: EtcdRevisionWentBack
+        expr: max by (job) (etcd_swift_backup_revision_went_back{job=~".*etcd.*"}) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "a backup has writes that etcd cluster {{ $labels.job }} lacks"
+          action: "Check the members' volumes; etcd-swift snapshot list URL shows both lines of history."
+
+      - alert: EtcdBackupStoreFull
+        expr: max by (job) (max_over_time(etcd_swift_backup_store_full{job=~".*etcd.*"}[3h])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "backups of etcd cluster {{ $labels.job }} are removed before their time"
+          action: "Add space, or lower --backup-retention."

@@ -1,5 +1,5 @@
 # promtool test rules prometheus-alerts-test.yml
-rule_files: [prometheus-alerts.yml]
+rule_files: [../chart/prometheus-alerts.yml]
 evaluation_interval: 1m
 tests:
   - name: one of three members is down

@@ -395,7 +395,7 @@ def test_monitoring_files(cluster, tmp_path):
             harness.single(flags=["--backup-url", f"file://{tmp_path}",
                                   "--audit-log", "/dev/null"])) as member:
         page.types |= Page(member).types
-    for name in "prometheus-alerts.yml", "grafana-dashboard.json":
+    for name in "../chart/prometheus-alerts.yml", "grafana-dashboard.json":
         named = set(re.findall(r"\b(?:etcd|grpc|process)_\w+?(?=_bucket\b|\b)",
                                (files / name).read_text()))
         assert len(named) > 5

@@ -62,8 +62,8 @@ def succeeded(done):
     return done.stdout
 
 
-def render(*values, options=()):
-    text = succeeded(helm("template", RELEASE, CHART, *options, values=[IMAGE, *values]))
+def render(*values, options=(), chart=CHART):
+    text = succeeded(helm("template", RELEASE, chart, *options, values=[IMAGE, *values]))
     return [item for item in yaml.safe_load_all(text) if item]
 
 
@@ -72,6 +72,14 @@ def render(*values, options=()):
 def test_lint():
     for values in ([], [*EVERYTHING, *MONITORING, "restore.from=/backups/a.db"]):
         succeeded(helm("lint", "--strict", CHART, values=[IMAGE, *values]))
+
+
+def test_copy_of_the_folder_is_complete(tmp_path):
+    """`cp -r` and `git archive` keep a link as it is."""
+    copy = shutil.copytree(CHART, tmp_path / "copy", symlinks=True)
+    succeeded(helm("package", copy, "--destination", tmp_path))
+    [archive] = tmp_path.glob("*.tgz")
+    assert render(*MONITORING, chart=archive) == render(*MONITORING)
 
 
 def test_version_is_that_of_the_program():
