@@ -11,6 +11,13 @@ services:
     user: "2379"
     restart: always
     stop_grace_period: 30s
+    # The check needs a quorum. Swarm hides a task from its peers until it is healthy, so it must not
+    # run there. Only Swarm fills in SWARM_TASK.
+    healthcheck:
+      test: [CMD-SHELL, 'case $$SWARM_TASK in "" | *.Task.ID*) healthcheck ;; esac']
+      interval: 10s
+      timeout: 6s
+      retries: 6
     environment: &settings
       ETCD_NAME: infra0
       ETCD_DATA_DIR: /var/lib/etcd/data
@@ -24,6 +31,7 @@ services:
       # Drop old history before it fills the quota.
       ETCD_AUTO_COMPACTION_MODE: quota
       ETCD_AUTO_COMPACTION_RETENTION: 10m
+      SWARM_TASK: "{{.Task.ID}}"
     ports: ["2379:2379"]
     volumes: ["infra0:/var/lib/etcd"]
   infra1:

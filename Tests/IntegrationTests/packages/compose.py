@@ -1,6 +1,7 @@
 """A compose file, carried out: a container for each service, with an address and a network of its
 own on one wire, services known by their names, published ports forwarded from the loopback of a
-machine that is apart from this one, named volumes that outlive the containers."""
+machine that is apart from this one, named volumes that outlive the containers. As a stack of Docker
+Swarm, a service gets its name only when it passes its health check."""
 
 import shlex
 import subprocess
@@ -50,7 +51,7 @@ class Compose:
         self.services, self.volumes = content["services"], content["volumes"]
         for name, service in self.services.items():
             assert set(service) <= {"image", "restart", "stop_grace_period", "environment", "ports",
-                                    "volumes", "user"}, name
+                                    "volumes", "user", "healthcheck"}, name
         self.published = {port: name for name in self.services for port, _ in self.ports(name)}
         assert len(self.published) == sum(len(self.ports(name)) for name in self.services), \
             "two services want one port of the machine"
@@ -62,8 +63,16 @@ class Compose:
         return [tuple(int(port) for port in text.split(":"))
                 for text in self.services[name].get("ports", ())]
 
-    def up(self):
+    def up(self, as_stack=False):
         addresses = {}
+        hosts = self.directory / "hosts"
+        hosts.write_text("127.0.0.1 localhost\n")
+        hosts.chmod(0o644)
+
+        def publish(name):
+            with hosts.open("a") as file:
+                file.write(f"{addresses[name]} {name}\n")
+
         for name in self.services:
             addresses[name] = f"172.18.0.{self.next_address}"
             self.next_address += 1
@@ -74,14 +83,35 @@ class Compose:
             variables = service["environment"]
             if isinstance(variables, dict):
                 variables = [f"{key}={value}" for key, value in variables.items()]
-            words = ["docker", "run", "--name", name, "--user", service.get("user", "")]
+            if as_stack:
+                variables = [variable.replace("{{.Task.ID}}", f"task-of-{name}") for variable in variables]
+            words = ["docker", "run", "--name", name, "--user", service.get("user", ""),
+                     "-v", f"{hosts}:/etc/hosts"]
             words += [word for variable in variables for word in ("-e", variable)]
             for volume in service["volumes"]:
                 words += ["-v", self.volume(image, *volume.split(":"))]
             self.containers[name] = image_engine.Container(
-                image, self.wire.networks[name], shlex.join([*words, "IMAGE"]), addresses)
+                image, self.wire.networks[name], shlex.join([*words, "IMAGE"]))
             for port, inside in self.ports(name):
                 self.forward(port, addresses[name], inside)
+            if not as_stack:
+                publish(name)
+        if as_stack:
+            for name in self.services:
+                self.wait_healthy(name)
+                publish(name)
+
+    def is_healthy(self, name):
+        """Runs the health check of the service, or else that of its image, if there is one."""
+        service, container = self.services[name], self.containers[name]
+        if "healthcheck" in service:
+            kind, *words = (word.replace("$$", "$") for word in service["healthcheck"]["test"])
+        else:
+            kind, *words = container.image.health or ["NONE"]
+        return kind == "NONE" or container.run(*{"CMD": [], "CMD-SHELL": ["sh", "-c"]}[kind], *words).returncode == 0
+
+    def wait_healthy(self, name):
+        harness.eventually(lambda: self.is_healthy(name), harness.READY_SECONDS, f"the health of {name}", 0.3)
 
     @property
     def machine(self):

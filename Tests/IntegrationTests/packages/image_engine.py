@@ -42,7 +42,7 @@ class Image:
             raise
         self.entrypoint, self.command = config["Entrypoint"], config["Cmd"]
         self.directory, self.variables = config["WorkingDir"], config["Env"]
-        self.health = config["Healthcheck"]["Test"][1:]
+        self.health = config.get("Healthcheck", {}).get("Test")
 
     def close(self):
         subprocess.run(["umount", self.place], check=True)
@@ -187,7 +187,7 @@ class Container:
                             *self.inside(*words)])
 
     def is_healthy(self):
-        return self.run(*self.image.health).returncode == 0
+        return self.run("healthcheck").returncode == 0
 
     def wait_healthy(self):
         def look():

@@ -293,13 +293,18 @@ def test_data_in_several_places(docker, data_of_etcd, tmp_path):
     assert "/default.etcd, /bitnami/etcd/data" in container.log()
 
 
+def test_image_has_no_health_check(image):
+    """Swarm publishes the name of a task only when it is healthy, and etcd's image has no check either."""
+    assert image.health is None
+
+
 def test_compose(image, closing, tmp_path):
-    """The compose file as it stands: its comment says where clients find the members."""
+    """The compose file as it stands, first on Swarm: its comment says where clients find the members."""
     path = harness.ROOT / "packaging/image/compose.yaml"
     machine = closing(compose.Compose(path, {"etcd-swift": image}, tmp_path))
     urls = [f"http://127.0.0.1:{port}" for port in (2379, 22379, 32379)]
     assert sorted(machine.published) == [2379, 22379, 32379]
-    machine.up()
+    machine.up(as_stack=True)
     for container in machine.containers.values():
         container.wait_healthy()
         assert user(container) == 2379
@@ -320,19 +325,23 @@ def test_compose(image, closing, tmp_path):
     # The same settings bring back a member that has lost its volume.
     shutil.rmtree(tmp_path / "infra2")
     machine.up()
-    for container in machine.containers.values():
-        container.wait_healthy()
+    for name in machine.services:
+        machine.wait_healthy(name)
     for url in urls:
         harness.eventually(lambda: '"value":"x"' in machine.machine.run(
             "curl", "-s", f"{url}/v2/keys/message?quorum=true").stdout, 60, f"the key at {url}", 0.3)
     put = machine.machine.run(
         "env", "ETCDCTL_API=3", "etcdctl", f"--endpoints={urls[1]}", "put", "again", "1")
     assert put.stdout == "OK\n", put
+    # Outside Swarm, the check asks the member.
+    alarm = {"action": "ACTIVATE", "alarm": "NOSPACE", "memberID": 1}
+    machine.machine.run("curl", "-s", f"{urls[0]}/v3/maintenance/alarm", "-d", json.dumps(alarm))
+    assert not machine.is_healthy("infra0")
 
 
 @pytest.mark.long
 def test_compose_for_bitnami(image, closing, tmp_path):
-    """A compose file for bitnami/etcd, with our image's name: users from the first start on."""
+    """A compose file for bitnami/etcd, with our image's name, on Swarm: users from the first start on."""
     names = ("etcd1", "etcd2", "etcd3")
     cluster = ",".join(f"{name}=http://{name}:2380" for name in names)
     path = tmp_path / "docker-compose.yml"
@@ -346,7 +355,7 @@ def test_compose_for_bitnami(image, closing, tmp_path):
             f"ETCD_INITIAL_CLUSTER={cluster}", "ETCD_INITIAL_CLUSTER_STATE=new"]}
         for name in names}}))
     machine = closing(compose.Compose(path, {"etcd-swift": image}, tmp_path))
-    machine.up()
+    machine.up(as_stack=True)
     for container in machine.containers.values():
         container.wait_healthy()
         # A later start, with another password, changes nothing.
