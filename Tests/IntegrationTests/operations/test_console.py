@@ -21,11 +21,11 @@ def test_texts():
     used, table = set(), (PAGE / "texts.js").read_text()
     for path in PAGE.glob("*.js"):
         text = path.read_text()
-        used |= set(re.findall(r"\bt\('((?:[^'\\]|\\.)+)'", text))
+        used |= set(re.findall(r"\bt\(\s*'((?:[^'\\]|\\.)+)'", text))
         # Lists of headings.
-        for words in re.findall(r"\[((?:'[\w ]+', )+'[\w ]+')\]\s*\.map\(text =>", text):
+        for words in re.findall(r"\[((?:'[\w ]+', )+'[\w ]+')\]\s*\.map\(\(text\) =>", text):
             used |= set(re.findall(r"'([\w ]+)'", words))
-    assert used == set(re.findall(r"^    '(.+?)': '", table, re.M))
+    assert used == set(re.findall(r"^    '(.+?)':\s+'", table, re.M))
 
 
 @pytest.mark.parametrize("language, texts", [

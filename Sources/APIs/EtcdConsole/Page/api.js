@@ -3,10 +3,10 @@
 import { t } from './texts.js';
 
 /** Keys and values are strings with one character for each byte, which compare as etcd's keys do. */
-export const toBytes = text =>
-    Array.from(new TextEncoder().encode(text), byte => String.fromCharCode(byte)).join('');
+export const toBytes = (text) =>
+    Array.from(new TextEncoder().encode(text), (byte) => String.fromCharCode(byte)).join('');
 
-export const toArray = bytes => Uint8Array.from(bytes, character => character.charCodeAt(0));
+export const toArray = (bytes) => Uint8Array.from(bytes, (character) => character.charCodeAt(0));
 
 /** The text of UTF-8 bytes; undefined for other bytes. */
 export function toText(bytes) {
@@ -18,10 +18,9 @@ export function toText(bytes) {
 }
 
 /** Bytes as a part of a URL, and back. */
-export const escape = bytes => bytes.replace(/[^\w\-.~/]/g, byte =>
-    '%' + byte.charCodeAt(0).toString(16).padStart(2, '0'));
-export const unescape = text => text.replace(/%(..)/g, (_, digits) =>
-    String.fromCharCode(parseInt(digits, 16)));
+export const escape = (bytes) =>
+    bytes.replace(/[^\w\-.~/]/g, (byte) => '%' + byte.charCodeAt(0).toString(16).padStart(2, '0'));
+export const unescape = (text) => text.replace(/%(..)/g, (_, digits) => String.fromCharCode(parseInt(digits, 16)));
 
 /** `status` is that of HTTP, and 0 if there was no response. */
 export class Failure extends Error {
@@ -71,7 +70,9 @@ async function send(path, credentials, options) {
     if (response.ok) return response;
     const text = await response.text();
     let body = {};
-    try { body = JSON.parse(text); } catch { /* plain text */ }
+    try {
+        body = JSON.parse(text);
+    } catch { /* plain text */ }
     if (response.status === 404 && path.startsWith('v3/') && !body.message) {
         throw new Failure(t('The JSON API is off (--enable-grpc-gateway).'));
     }
@@ -119,8 +120,11 @@ export async function logIn(api, name, password) {
 
 /** A call of the v3 API. */
 export async function call(method, body = {}, options = {}) {
-    const response = await send('v3/' + method, session.token,
-        { method: 'POST', body: JSON.stringify(body), ...options });
+    const response = await send('v3/' + method, session.token, {
+        method: 'POST',
+        body: JSON.stringify(body),
+        ...options,
+    });
     return response.json();
 }
 
@@ -134,8 +138,11 @@ export async function* stream(method, body, signal) {
 }
 
 /** A WebSocket for a streaming call. It cannot have header fields, so the token is a subprotocol. */
-export const socket = method => new WebSocket(new URL('../v3/' + method, location.href).href.replace(/^http/, 'ws'),
-    session.token ? ['Bearer', session.token] : []);
+export const socket = (method) =>
+    new WebSocket(
+        new URL('../v3/' + method, location.href).href.replace(/^http/, 'ws'),
+        session.token ? ['Bearer', session.token] : [],
+    );
 
 /** A request to the v2 API, with the fields of a form for writes. */
 export async function keys(method, key, query = {}, form, signal) {
@@ -154,7 +161,7 @@ export async function keys(method, key, query = {}, form, signal) {
 export async function* lines(response) {
     const reader = response.body.pipeThrough(new TextDecoderStream()).getReader();
     try {
-        for (let rest = ''; ;) {
+        for (let rest = '';;) {
             const { value, done } = await reader.read();
             if (done) return;
             const parts = (rest + value).split('\n');

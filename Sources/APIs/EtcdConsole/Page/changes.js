@@ -1,7 +1,7 @@
 // The recent changes below a folder, and the restoration of what they have deleted or overwritten.
 
 import { h, moment, number, readable } from './dom.js';
-import { Compacted, Past, changesOf, namesMax, newestRevision, revisionsMax, times } from './history.js';
+import { changesOf, Compacted, namesMax, newestRevision, Past, revisionsMax, times } from './history.js';
 import { paged, preview } from './preview.js';
 import { t } from './texts.js';
 import { bytesOf, heldBytesMax, records, tooLarge } from './writer.js';
@@ -14,7 +14,7 @@ const shownMax = 1000;
 async function allChanges(prefix, revision, signal) {
     const changes = [];
     let bytes = 0;
-    await changesOf(prefix, revision, change => {
+    await changesOf(prefix, revision, (change) => {
         bytes += bytesOf(change);
         if (bytes > heldBytesMax) throw tooLarge('undo');
         changes.push(change);
@@ -24,7 +24,7 @@ async function allChanges(prefix, revision, signal) {
 
 /** The items that take changes of one revision back. Newer values are spared, unless `isChosen`. */
 async function restoration(prefix, changes, isChosen, signal) {
-    const keys = changes.map(each => each.key);
+    const keys = changes.map((each) => each.key);
     const before = await records(keys, changes[0].revision - 1, 'undo', signal);
     const revision = await newestRevision(prefix);
     const present = await records(keys, revision, 'undo', signal);
@@ -41,20 +41,31 @@ async function restoration(prefix, changes, isChosen, signal) {
 }
 
 /** A failure that says what still helps if the older values are gone. */
-const explained = failure => failure instanceof Compacted || /compacted/.test(failure.message)
-    ? new Error(t('The older values have been compacted. {0} takes them from a backup.', 'etcd-swift ctl undo --from-backup'))
-    : failure;
+const explained = (failure) =>
+    failure instanceof Compacted || /compacted/.test(failure.message)
+        ? new Error(
+            t(
+                'The older values have been compacted. {0} takes them from a backup.',
+                'etcd-swift ctl undo --from-backup',
+            ),
+        )
+        : failure;
 
 function summary({ count, deleted }) {
     if (deleted === count) return t('{0} keys deleted', number(count));
-    return deleted ? t('{0} keys, {1} of them deleted', number(count), number(deleted)) : t('{0} keys written', number(count));
+    return deleted
+        ? t('{0} keys, {1} of them deleted', number(count), number(deleted))
+        : t('{0} keys written', number(count));
 }
 
 export function recentChanges({ prefix, linkTo, isWritable, refresh, task, signal }) {
     const list = h('ol', { class: 'revisions' });
     const state = h('p', { class: 'soft', role: 'status' });
-    const doubt = h('p', { class: 'note warn', hidden: true },
-        t('Changes may be missing: without a WebSocket, the member cannot confirm that it has sent all.'));
+    const doubt = h(
+        'p',
+        { class: 'note warn', hidden: true },
+        t('Changes may be missing: without a WebSocket, the member cannot confirm that it has sent all.'),
+    );
     const { controls, start } = task(t('Show older changes'), load);
     let past;
 
@@ -66,16 +77,31 @@ export function recentChanges({ prefix, linkTo, isWritable, refresh, task, signa
         }
         return isWritable() && h('button', {
             type: 'button',
-            onclick: () => preview(t('Restore the values before revision {0}', number(revision)), t('Restore'),
-                stop => prepare(stop).catch(failure => { throw explained(failure); }),
-                () => { refresh(); past = undefined; start(); }),
+            onclick: () =>
+                preview(
+                    t('Restore the values before revision {0}', number(revision)),
+                    t('Restore'),
+                    (stop) =>
+                        prepare(stop).catch((failure) => {
+                            throw explained(failure);
+                        }),
+                    () => {
+                        refresh();
+                        past = undefined;
+                        start();
+                    },
+                ),
         }, text);
     }
 
-    const row = change => h('li', { class: change.isDeleted ? 'removed' : '' },
-        h('a', { class: 'mono', href: linkTo(change.key) }, readable(change.key)),
-        h('small', {}, change.isDeleted ? t('deleted') : change.isCreated ? t('created') : t('changed')),
-        !change.isCreated && restorer(t('Restore'), change.revision, change));
+    const row = (change) =>
+        h(
+            'li',
+            { class: change.isDeleted ? 'removed' : '' },
+            h('a', { class: 'mono', href: linkTo(change.key) }, readable(change.key)),
+            h('small', {}, change.isDeleted ? t('deleted') : change.isCreated ? t('created') : t('changed')),
+            !change.isCreated && restorer(t('Restore'), change.revision, change),
+        );
 
     function folded(found) {
         const content = h('div', { class: 'soft' }, t('Loading …'));
@@ -88,21 +114,36 @@ export function recentChanges({ prefix, linkTo, isWritable, refresh, task, signa
                 content.replaceChildren(explained(failure).message);
             }
         }
-        return h('details', { ontoggle }, h('summary', { class: found.deleted ? 'lost' : '' }, summary(found)), content);
+        return h(
+            'details',
+            { ontoggle },
+            h('summary', { class: found.deleted ? 'lost' : '' }, summary(found)),
+            content,
+        );
     }
 
-    const entry = found => h('li', {},
-        h('header', {}, h('b', {}, t('Revision: {0}', number(found.revision))), h('time'),
-            found.count > 1 && found.created < found.count && restorer(t('Restore all'), found.revision)),
-        found.count > namesMax ? folded(found) : h('ul', { class: 'rows' }, found.first.map(row)));
+    const entry = (found) =>
+        h(
+            'li',
+            {},
+            h(
+                'header',
+                {},
+                h('b', {}, t('Revision: {0}', number(found.revision))),
+                h('time'),
+                found.count > 1 && found.created < found.count && restorer(t('Restore all'), found.revision),
+            ),
+            found.count > namesMax ? folded(found) : h('ul', { class: 'rows' }, found.first.map(row)),
+        );
 
     function append(found) {
         const entries = found.map(entry);
         list.append(...entries);
         if (!found.length) return;
-        times(found.map(each => each.revision)).then(all => all.forEach((time, index) => {
-            entries[index].querySelector('time').textContent = time ? moment(time) : t('time unknown');
-        }), () => {});
+        times(found.map((each) => each.revision)).then((all) =>
+            all.forEach((time, index) => {
+                entries[index].querySelector('time').textContent = time ? moment(time) : t('time unknown');
+            }), () => {});
     }
 
     function showState() {
@@ -110,9 +151,12 @@ export function recentChanges({ prefix, linkTo, isWritable, refresh, task, signa
         const first = Math.max(past.to + 1, past.compacted ?? 0);
         const span = [number(past.isAtEnd && !past.compacted ? 1 : first), number(past.newest)];
         state.textContent = [
-            first <= past.newest && (list.childElementCount ? t('These are the changes of the revisions {0} to {1}.', ...span)
+            first <= past.newest &&
+            (list.childElementCount
+                ? t('These are the changes of the revisions {0} to {1}.', ...span)
                 : t('No changes were found in the revisions {0} to {1}.', ...span)),
-            past.isAtEnd && past.compacted && t('The history before revision {0} has been compacted.', number(past.compacted)),
+            past.isAtEnd && past.compacted &&
+            t('The history before revision {0} has been compacted.', number(past.compacted)),
         ].filter(Boolean).join(' ');
     }
 

@@ -22,12 +22,13 @@ let readTime, failure, polls = 0;
 let loginAPI;
 
 const isWritable = () => latest.writable;
-const views = () => [
-    ['', t('Overview'), overview],
-    ['v3', t('Keys'), () => browser('v3', v3, isWritable)],
-    latest.v2Keys !== undefined && ['v2', t('v2 keys'), () => browser('v2', v2, isWritable)],
-    ['leases', t('Leases'), leases],
-].filter(Boolean);
+const views = () =>
+    [
+        ['', t('Overview'), overview],
+        ['v3', t('Keys'), () => browser('v3', v3, isWritable)],
+        latest.v2Keys !== undefined && ['v2', t('v2 keys'), () => browser('v2', v2, isWritable)],
+        ['leases', t('Leases'), leases],
+    ].filter(Boolean);
 
 const main = h('main', { id: 'main', tabindex: '-1' });
 const state = h('a', { class: 'state', href: '#' });
@@ -41,13 +42,13 @@ const links = h('nav', { 'aria-label': t('Views') });
 function route() {
     const [name, ...place] = location.hash.slice(1).split(':');
     const all = views();
-    const [id, title, make] = all.find(each => each[0] === name) ?? all[0];
+    const [id, title, make] = all.find((each) => each[0] === name) ?? all[0];
     if (view?.id !== id) {
         view?.close?.();
         view = Object.assign(make(), { id });
         main.replaceChildren(view.element);
         document.title = `${title} – etcd`;
-        markCurrent(links.children, links.children[all.findIndex(each => each[0] === id)]);
+        markCurrent(links.children, links.children[all.findIndex((each) => each[0] === id)]);
         draw();
     }
     view.route?.(...place);
@@ -60,13 +61,30 @@ function show() {
     const other = language === 'zh' ? 'en' : 'zh';
     document.documentElement.lang = language === 'zh' ? 'zh-CN' : 'en';
     const switcher = h('button', {
-        type: 'button', lang: other, onclick: () => { setLanguage(other); latest.login ? logInFirst() : show(); },
+        type: 'button',
+        lang: other,
+        onclick: () => {
+            setLanguage(other);
+            latest.login ? logInFirst() : show();
+        },
     }, other === 'zh' ? '中文' : 'English');
-    const help = h('button', { type: 'button', class: 'help', 'aria-label': t('Shortcuts'), onclick: showShortcuts }, '?');
-    document.body.replaceChildren(h('header', { class: 'frame' },
-        h('a', { class: 'brand', href: '#' }, h('img', { src: 'icon.svg', alt: '' }), 'etcd'),
-        ...(latest.login ? [] : [links, state, help]), switcher,
-        user() && !latest.login ? h('button', { type: 'button', onclick: leave }, t('Log out')) : ''), notice, main);
+    const help = h(
+        'button',
+        { type: 'button', class: 'help', 'aria-label': t('Shortcuts'), onclick: showShortcuts },
+        '?',
+    );
+    document.body.replaceChildren(
+        h(
+            'header',
+            { class: 'frame' },
+            h('a', { class: 'brand', href: '#' }, h('img', { src: 'icon.svg', alt: '' }), 'etcd'),
+            ...(latest.login ? [] : [links, state, help]),
+            switcher,
+            user() && !latest.login ? h('button', { type: 'button', onclick: leave }, t('Log out')) : '',
+        ),
+        notice,
+        main,
+    );
     if (latest.login) return;
     links.replaceChildren(...views().map(([id, title]) => h('a', { href: `#${id}` }, title)));
     route();
@@ -92,7 +110,8 @@ function draw() {
         const problem = failure ? `${t('No connection')}: ${failure.message}` : found.fault ?? found.failure;
         return announce(problem ? `${problem} ${nextStep()}` : '');
     }
-    const doubt = failure ? { level: 'bad', title: t('No connection') }
+    const doubt = failure
+        ? { level: 'bad', title: t('No connection') }
         : Date.now() - readTime > statusMilliseconds && { level: 'unknown', title: t('Waiting for the member …') };
     const recent = Date.now() - found.time < findingsMilliseconds ? found : {};
     const { level, title } = health(latest, recent, doubt);
@@ -101,8 +120,12 @@ function draw() {
     // The overview has this as its title.
     state.hidden = !view.id;
     main.classList.toggle('old', Boolean(doubt));
-    announce(!doubt ? '' : [failure?.message, t('What you see is from {0} or earlier.', moment(readTime)),
-        failure && nextStep()].filter(Boolean).join(' '));
+    announce(
+        !doubt
+            ? ''
+            : [failure?.message, t('What you see is from {0} or earlier.', moment(readTime)), failure && nextStep()]
+                .filter(Boolean).join(' '),
+    );
     view.draw?.(latest, samples, recent, doubt);
 }
 
@@ -118,27 +141,35 @@ function logInFirst(problem = '') {
     show();
     draw();
     main.classList.remove('old');
-    main.replaceChildren(h('form', {
-        class: 'card login',
-        async onsubmit(event) {
-            event.preventDefault();
-            submit.disabled = true;
-            message.textContent = '';
-            try {
-                await logIn(latest.login, name.value, password.value);
-                await poll();
-                if (latest.login) throw failure ?? new Failure(t('The name or the password is wrong.'));
-            } catch (cause) {
-                logOut();
-                // What the member tells anybody explains more than a timeout.
-                const known = !failure && (cause.status === 0 || cause.status >= 500) && found.fault;
-                message.textContent = t('The login has failed: {0}', known || cause.message);
-                password.select();
-            }
-            submit.disabled = false;
+    main.replaceChildren(h(
+        'form',
+        {
+            class: 'card login',
+            async onsubmit(event) {
+                event.preventDefault();
+                submit.disabled = true;
+                message.textContent = '';
+                try {
+                    await logIn(latest.login, name.value, password.value);
+                    await poll();
+                    if (latest.login) throw failure ?? new Failure(t('The name or the password is wrong.'));
+                } catch (cause) {
+                    logOut();
+                    // What the member tells anybody explains more than a timeout.
+                    const known = !failure && (cause.status === 0 || cause.status >= 500) && found.fault;
+                    message.textContent = t('The login has failed: {0}', known || cause.message);
+                    password.select();
+                }
+                submit.disabled = false;
+            },
         },
-    }, h('h1', {}, t('Log in')), hasDraft() && h('p', { class: 'soft' }, t('Your edit continues when you have logged in again.')),
-    h('label', {}, t('User'), name), h('label', {}, t('Password'), password), message, submit));
+        h('h1', {}, t('Log in')),
+        hasDraft() && h('p', { class: 'soft' }, t('Your edit continues when you have logged in again.')),
+        h('label', {}, t('User'), name),
+        h('label', {}, t('Password'), password),
+        message,
+        submit,
+    ));
     name.focus();
 }
 
@@ -151,7 +182,8 @@ function accept(next, page, time) {
         if (!last?.login) logInFirst(last && user() ? t('The login has expired.') : '');
     } else {
         samples.add(page);
-        if (!last || last.login) show(); else view.update?.(hadGap);
+        if (!last || last.login) show();
+        else view.update?.(hadGap);
     }
     examine();
 }
@@ -191,8 +223,13 @@ async function poll() {
 }
 
 const shortcuts = () => [
-    ['1 – 4', t('Views')], ['/', t('Key or prefix')], ['w', t('Watch')], ['↑ ↓', t('Next key')],
-    ['→ ←', t('Open, or go to the folder above')], ['Esc', t('Close')], ['?', t('Shortcuts')],
+    ['1 – 4', t('Views')],
+    ['/', t('Key or prefix')],
+    ['w', t('Watch')],
+    ['↑ ↓', t('Next key')],
+    ['→ ←', t('Open, or go to the folder above')],
+    ['Esc', t('Close')],
+    ['?', t('Shortcuts')],
 ];
 
 function press(event) {
@@ -208,18 +245,32 @@ function press(event) {
 }
 
 function showShortcuts() {
-    const box = h('dialog', { 'aria-label': t('Shortcuts'), onclose: () => box.remove(), onclick: () => box.close() },
-        h('h2', {}, t('Shortcuts')), h('dl', { class: 'shortcuts' }, shortcuts().map(([key, text]) =>
-            h('div', {}, h('dt', {}, h('kbd', {}, key)), h('dd', {}, text)))),
-        h('button', { type: 'button' }, t('Close')));
+    const box = h(
+        'dialog',
+        { 'aria-label': t('Shortcuts'), onclose: () => box.remove(), onclick: () => box.close() },
+        h('h2', {}, t('Shortcuts')),
+        h(
+            'dl',
+            { class: 'shortcuts' },
+            shortcuts().map(([key, text]) => h('div', {}, h('dt', {}, h('kbd', {}, key)), h('dd', {}, text))),
+        ),
+        h('button', { type: 'button' }, t('Close')),
+    );
     document.body.append(box);
     box.showModal();
 }
 
-addEventListener('hashchange', () => { if (latest && !latest.login) route(); });
+addEventListener('hashchange', () => {
+    if (latest && !latest.login) route();
+});
 addEventListener('keydown', press);
-document.addEventListener('visibilitychange', () => { draw(); poll(); });
+document.addEventListener('visibilitychange', () => {
+    draw();
+    poll();
+});
 document.body.append(notice);
 // What is shown grows old while a request hangs.
-setInterval(() => { if (!document.hidden) draw(); }, 1000);
+setInterval(() => {
+    if (!document.hidden) draw();
+}, 1000);
 poll();

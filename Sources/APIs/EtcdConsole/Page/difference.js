@@ -43,7 +43,7 @@ export function compared(old, now) {
     const a = old.slice(start, old.length - end), b = now.slice(start, now.length - end);
     const middle = signs(a, b) ?? '-'.repeat(a.length) + '+'.repeat(b.length);
     let x = 0, y = 0;
-    return Array.from(' '.repeat(start) + middle + ' '.repeat(end), sign => {
+    return Array.from(' '.repeat(start) + middle + ' '.repeat(end), (sign) => {
         if (sign === ' ') y += 1;
         return [sign, sign === '+' ? now[y++] : old[x++]];
     });
@@ -61,27 +61,30 @@ function clipped(line, other = '') {
 export function difference(old, now) {
     if (old === now) return [h('p', { class: 'soft' }, t('The values are equal.'))];
     // If all lines of both end with CRLF, the CR tells nothing.
-    if ([old, now].every(each => forms(each).includes('text') && !/(^|[^\r])\n/.test(each))) {
-        [old, now] = [old, now].map(each => each.replaceAll('\r\n', '\n'));
+    if ([old, now].every((each) => forms(each).includes('text') && !/(^|[^\r])\n/.test(each))) {
+        [old, now] = [old, now].map((each) => each.replaceAll('\r\n', '\n'));
     }
     // JSON in one line is compared by its members, unless that would hide the difference.
-    const isCompact = ![old, now].some(each => each.trimEnd().includes('\n'));
+    const isCompact = ![old, now].some((each) => each.trimEnd().includes('\n'));
     const others = forms(now);
     let lines;
-    for (const form of forms(old).filter(each => others.includes(each) && (each !== 'json' || isCompact))) {
+    for (const form of forms(old).filter((each) => others.includes(each) && (each !== 'json' || isCompact))) {
         lines = compared(linesOf(old, form), linesOf(now, form));
         if (lines.some(([sign]) => sign !== ' ')) break;
     }
     const isChanged = ([sign]) => sign !== ' ';
-    const near = [...lines.keys()].filter(index => lines.slice(Math.max(0, index - 3), index + 4).some(isChanged));
+    const near = [...lines.keys()].filter((index) => lines.slice(Math.max(0, index - 3), index + 4).some(isChanged));
     const block = h('pre', { tabindex: '0', class: 'difference' });
     near.slice(0, linesMax).forEach((index, position) => {
         const [sign, line] = lines[index];
         const [otherSign, other] = lines[sign === '-' ? index + 1 : index - 1] ?? [];
         const isPair = sign !== ' ' && otherSign !== sign;
         if (position && near[position - 1] < index - 1) block.append('  ⋮\n');
-        block.append(h({ '-': 'del', '+': 'ins' }[sign] ?? 'span', {}, `${sign} ${clipped(line, isPair ? other : '')}\n`));
+        block.append(
+            h({ '-': 'del', '+': 'ins' }[sign] ?? 'span', {}, `${sign} ${clipped(line, isPair ? other : '')}\n`),
+        );
     });
-    return near.length <= linesMax ? [block]
+    return near.length <= linesMax
+        ? [block]
         : [block, h('p', { class: 'soft' }, t('Only the first {0} lines are shown.', number(linesMax)))];
 }

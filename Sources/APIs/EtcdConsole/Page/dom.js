@@ -11,7 +11,7 @@ export function h(name, properties = {}, ...children) {
         else if (value === true) element.setAttribute(key, '');
         else if (value !== undefined && value !== false) element.setAttribute(key, value);
     }
-    element.append(...children.flat().filter(child => child !== undefined && child !== false));
+    element.append(...children.flat().filter((child) => child !== undefined && child !== false));
     return element;
 }
 
@@ -33,18 +33,22 @@ export function svg(name, attributes, ...children) {
 /** A key as text. Characters that could hide or reorder others are escaped. */
 export function readable(bytes) {
     const text = toText(bytes);
-    if (text === undefined) return bytes.replace(/[^ -~]/g, byte => '\\x' + hex(byte));
-    return text.replace(/[\p{C}\p{Zl}\p{Zp}]/gu, each => `\\u{${each.codePointAt(0).toString(16)}}`);
+    if (text === undefined) return bytes.replace(/[^ -~]/g, (byte) => '\\x' + hex(byte));
+    return text.replace(/[\p{C}\p{Zl}\p{Zp}]/gu, (each) => `\\u{${each.codePointAt(0).toString(16)}}`);
 }
 
-export const hex = byte => byte.charCodeAt(0).toString(16).padStart(2, '0');
+export const hex = (byte) => byte.charCodeAt(0).toString(16).padStart(2, '0');
 
 const format = (value, options) => new Intl.NumberFormat(language, options).format(value);
-const unit = (value, name, digits = 0) => format(value, {
-    style: 'unit', unit: name, unitDisplay: 'short', maximumFractionDigits: digits,
-});
+const unit = (value, name, digits = 0) =>
+    format(value, {
+        style: 'unit',
+        unit: name,
+        unitDisplay: 'short',
+        maximumFractionDigits: digits,
+    });
 
-export const number = value => format(value, { maximumFractionDigits: value < 10 ? 1 : 0 });
+export const number = (value) => format(value, { maximumFractionDigits: value < 10 ? 1 : 0 });
 
 export function size(bytes) {
     const units = ['B', 'KB', 'MB', 'GB', 'TB'];
@@ -61,19 +65,25 @@ export function remaining(seconds) {
 }
 
 /** A measured time in seconds. */
-export const latency = seconds => seconds < 1
-    ? `${format(seconds * 1000, { maximumSignificantDigits: 2 })} ms`
-    : `${format(seconds, { maximumSignificantDigits: 2 })} s`;
+export const latency = (seconds) =>
+    seconds < 1
+        ? `${format(seconds * 1000, { maximumSignificantDigits: 2 })} ms`
+        : `${format(seconds, { maximumSignificantDigits: 2 })} s`;
 
-export const clock = time => new Intl.DateTimeFormat(language, { timeStyle: 'medium' }).format(time);
+export const clock = (time) => new Intl.DateTimeFormat(language, { timeStyle: 'medium' }).format(time);
 
-export const moment = time =>
+export const moment = (time) =>
     new Intl.DateTimeFormat(language, { dateStyle: 'medium', timeStyle: 'medium' }).format(time);
 
 /** A line that tells when a list was read, which `mark` sets, with a button that reads it again. */
 export function readAt(onclick) {
     const time = h('span');
-    const element = h('p', { class: 'read soft', hidden: true }, time, h('button', { type: 'button', onclick }, t('Refresh')));
+    const element = h(
+        'p',
+        { class: 'read soft', hidden: true },
+        time,
+        h('button', { type: 'button', onclick }, t('Refresh')),
+    );
     return {
         element,
         mark() {

@@ -17,12 +17,23 @@ function card(name, title) {
 
 function finding({ severity, summary, evidence, step, next }) {
     const [level, word] = {
-        problem: ['bad', t('problem')], warning: ['warn', t('warning')], note: ['', t('note')],
+        problem: ['bad', t('problem')],
+        warning: ['warn', t('warning')],
+        note: ['', t('note')],
     }[severity];
-    return h('li', { class: level }, h('span', { class: `badge ${level}` }, word),
-        h('div', { lang: 'en' }, h('p', {}, summary), h('p', { class: 'soft' }, evidence),
+    return h(
+        'li',
+        { class: level },
+        h('span', { class: `badge ${level}` }, word),
+        h(
+            'div',
+            { lang: 'en' },
+            h('p', {}, summary),
+            h('p', { class: 'soft' }, evidence),
             step ? h('p', {}, step) : '',
-            h('pre', {}, next.join('\n'))));
+            h('pre', {}, next.join('\n')),
+        ),
+    );
 }
 
 export function findings() {
@@ -30,16 +41,26 @@ export function findings() {
     return {
         element,
         /** There is neither a list nor a failure until the member has responded. */
-        update: ({ list, failure }) => update(
-            list?.length ? h('ul', {}, list.map(finding))
-                : h('p', {}, list ? t('Nothing is wrong.') : failure ?? t('Loading …')),
-            h('small', {}, t('From the status of all members and the metrics of this one. The command {0} also compares keys and examines the other members.',
-                'etcd-swift diagnose'))),
+        update: ({ list, failure }) =>
+            update(
+                list?.length
+                    ? h('ul', {}, list.map(finding))
+                    : h('p', {}, list ? t('Nothing is wrong.') : failure ?? t('Loading …')),
+                h(
+                    'small',
+                    {},
+                    t(
+                        'From the status of all members and the metrics of this one. The command {0} also compares keys and examines the other members.',
+                        'etcd-swift diagnose',
+                    ),
+                ),
+            ),
     };
 }
 
-const date = seconds => new Intl.DateTimeFormat(language, { dateStyle: 'medium', timeStyle: 'medium' })
-    .format(seconds * 1000);
+const date = (seconds) =>
+    new Intl.DateTimeFormat(language, { dateStyle: 'medium', timeStyle: 'medium' })
+        .format(seconds * 1000);
 
 export function backups() {
     const { element, update } = card('backups', t('Backups'));
@@ -52,12 +73,17 @@ export function backups() {
                 return update(h('p', { class: 'soft' }, t('This member makes no scheduled backups (--backup-url).')));
             }
             const newest = state.newest_timestamp_seconds;
-            update(h('dl', { class: 'facts' },
-                fact(t('Newest backup'), newest ? date(newest) : t('none yet')),
-                fact(t('Size'), newest ? size(state.newest_size_bytes) : '–'),
-                fact(t('Interval'), remaining(state.interval_seconds)),
-                fact(t('Failures in a row'), number(state.consecutive_failures), state.consecutive_failures > 0),
-                fact(t('Damaged or missing'), number(state.unusable), state.unusable > 0)));
+            update(
+                h(
+                    'dl',
+                    { class: 'facts' },
+                    fact(t('Newest backup'), newest ? date(newest) : t('none yet')),
+                    fact(t('Size'), newest ? size(state.newest_size_bytes) : '–'),
+                    fact(t('Interval'), remaining(state.interval_seconds)),
+                    fact(t('Failures in a row'), number(state.consecutive_failures), state.consecutive_failures > 0),
+                    fact(t('Damaged or missing'), number(state.unusable), state.unusable > 0),
+                ),
+            );
         },
     };
 }

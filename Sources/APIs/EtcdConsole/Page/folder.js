@@ -20,7 +20,7 @@ function task(text, work, signal) {
         const own = running = new AbortController();
         problem.textContent = '';
         Object.assign(button, { textContent: t('Stop'), hidden: false });
-        const hasMore = await work(AbortSignal.any([signal, own.signal])).catch(failure => {
+        const hasMore = await work(AbortSignal.any([signal, own.signal])).catch((failure) => {
             if (!own.signal.aborted) problem.textContent = failure.message;
             return true;
         });
@@ -47,19 +47,31 @@ export function folderTools(link, isWritable, refresh) {
         const { signal } = opened = new AbortController();
         const heading = t('{0}: {1}', title, readable(own) || t('All keys'));
         panel.setAttribute('aria-label', heading);
-        panel.append(h('header', {}, h('h2', {}, heading),
-            h('button', { type: 'button', 'aria-label': t('Close'), onclick: close }, '×')),
-        ...make({
-            prefix: own, isWritable, refresh, signal, task: (text, work) => task(text, work, signal),
-            linkTo: key => link(prefix, key.slice(prefix.length)),
-        }));
+        panel.append(
+            h(
+                'header',
+                {},
+                h('h2', {}, heading),
+                h('button', { type: 'button', 'aria-label': t('Close'), onclick: close }, '×'),
+            ),
+            ...make({
+                prefix: own,
+                isWritable,
+                refresh,
+                signal,
+                task: (text, work) => task(text, work, signal),
+                linkTo: (key) => link(prefix, key.slice(prefix.length)),
+            }),
+        );
         panel.hidden = false;
         (panel.querySelector('input') ?? panel.querySelector('button')).focus();
     }
 
     const button = (title, make, own) => h('button', { type: 'button', onclick: () => open(title, make, own) }, title);
     const chooser = h('input', {
-        type: 'file', accept: '.json,application/json', hidden: true,
+        type: 'file',
+        accept: '.json,application/json',
+        hidden: true,
         onchange() {
             if (chooser.files.length) importFile(chooser.files[0], prefix, refresh);
             chooser.value = '';
@@ -68,12 +80,18 @@ export function folderTools(link, isWritable, refresh) {
 
     showUnread();
     return {
-        panel, close,
-        bar: h('div', { class: 'tools' },
-            button(t('Recent changes'), recentChanges), button(t('Search names'), search), button(t('Export'), exportFolder),
-            isWritable() && [chooser, h('button', { type: 'button', onclick: () => chooser.click() }, t('Import'))]),
+        panel,
+        close,
+        bar: h(
+            'div',
+            { class: 'tools' },
+            button(t('Recent changes'), recentChanges),
+            button(t('Search names'), search),
+            button(t('Export'), exportFolder),
+            isWritable() && [chooser, h('button', { type: 'button', onclick: () => chooser.click() }, t('Import'))],
+        ),
         /** A button for the changes of the keys that start with this one. */
-        changesOf: key => button(t('Recent changes'), recentChanges, key),
+        changesOf: (key) => button(t('Recent changes'), recentChanges, key),
         route(next) {
             close();
             prefix = next;

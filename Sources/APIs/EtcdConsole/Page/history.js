@@ -1,7 +1,7 @@
 // The past changes below a prefix. Only a watch finds deletions, and it reads forwards without an end.
 // So the changes are read in windows of revisions, the newest window first.
 
-import { Failure, call, socket, stream } from './api.js';
+import { call, Failure, socket, stream } from './api.js';
 import { below, v3 } from './stores.js';
 import { t } from './texts.js';
 
@@ -12,8 +12,9 @@ const spanMin = 1000, denseMin = 5000;
 const askMilliseconds = 100, silenceMilliseconds = 3000;
 
 const ask = JSON.stringify({ progress_request: {} });
-const creation = (prefix, from) =>
-    ({ create_request: { ...below(prefix), start_revision: String(from), fragment: true } });
+const creation = (prefix, from) => ({
+    create_request: { ...below(prefix), start_revision: String(from), fragment: true },
+});
 
 export class Compacted extends Error {
     constructor(revision) {
@@ -110,7 +111,7 @@ async function summarize(prefix, from, to, signal) {
         if (change.isDeleted) found[0].deleted += 1;
         if (found[0].count <= namesMax) found[0].first.push(change);
     }
-    const isCertain = await watch(prefix, from, response => {
+    const isCertain = await watch(prefix, from, (response) => {
         if (deliver(response, to, take)) return true;
         if (total > denseMin && to - found[0].revision > spanMin) reached = found[0].revision;
         return reached !== undefined;
@@ -125,7 +126,9 @@ export class Past {
         Object.assign(this, { prefix, newest, to: newest, oldest: 2, span: spanMin, isCertain: true });
     }
 
-    get isAtEnd() { return this.to < this.oldest; }
+    get isAtEnd() {
+        return this.to < this.oldest;
+    }
 
     /** The changes of the next window. It may be called again after a failure. */
     async older(signal) {
@@ -157,13 +160,13 @@ export async function newestRevision(prefix) {
 
 /** Calls `take` with all changes of a revision that has some below the prefix. */
 export async function changesOf(prefix, revision, take, signal) {
-    if (!await watch(prefix, revision, response => deliver(response, revision, take), signal)) {
+    if (!await watch(prefix, revision, (response) => deliver(response, revision, take), signal)) {
         throw new Failure(t('The connection was closed.'));
     }
 }
 
 /** When revisions were written, in milliseconds; 0 where the member does not know. */
 export async function times(revisions) {
-    const entries = revisions.map(revision => ({ revision: String(revision) }));
-    return (await call('history/times', { entries })).entries.map(each => Number(each.time ?? 0));
+    const entries = revisions.map((revision) => ({ revision: String(revision) }));
+    return (await call('history/times', { entries })).entries.map((each) => Number(each.time ?? 0));
 }

@@ -12,19 +12,22 @@ import { forms, rendered } from './value.js';
 /** Entries of one page of a list, and changes that stay visible. */
 const pageMax = 100, changesMax = 200;
 
-const folderOf = key => key.slice(0, key.lastIndexOf('/') + 1);
+const folderOf = (key) => key.slice(0, key.lastIndexOf('/') + 1);
 
 export function browser(name, store, isWritable) {
     let prefix, key, pages, shown, watch;
-    const link = (prefix, rest) =>
-        `#${name}:${escape(prefix)}${rest === undefined ? '' : ':' + escape(rest)}`;
-    const linkTo = key => link(folderOf(key), key.slice(folderOf(key).length));
+    const link = (prefix, rest) => `#${name}:${escape(prefix)}${rest === undefined ? '' : ':' + escape(rest)}`;
+    const linkTo = (key) => link(folderOf(key), key.slice(folderOf(key).length));
 
     // MARK: list
 
     const address = h('input', {
-        type: 'text', 'aria-label': t('Key or prefix'), placeholder: t('Key or prefix'),
-        autocomplete: 'off', autocapitalize: 'off', spellcheck: 'false',
+        type: 'text',
+        'aria-label': t('Key or prefix'),
+        placeholder: t('Key or prefix'),
+        autocomplete: 'off',
+        autocapitalize: 'off',
+        spellcheck: 'false',
     });
     const crumbs = h('nav', { class: 'crumbs', 'aria-label': t('Path') });
     const entries = h('ul', { class: 'entries' });
@@ -37,10 +40,19 @@ export function browser(name, store, isWritable) {
 
     function entry(each, isFolder) {
         const text = readable(each.slice(folderOf(prefix).length)) || '""';
-        return h('li', {}, h('a', {
-            href: isFolder ? link(each) : link(prefix, each.slice(prefix.length)),
-            class: isFolder ? 'folder' : 'key',
-        }, h('span', {}, text), h('small')));
+        return h(
+            'li',
+            {},
+            h(
+                'a',
+                {
+                    href: isFolder ? link(each) : link(prefix, each.slice(prefix.length)),
+                    class: isFolder ? 'folder' : 'key',
+                },
+                h('span', {}, text),
+                h('small'),
+            ),
+        );
     }
 
     async function load() {
@@ -82,8 +94,17 @@ export function browser(name, store, isWritable) {
         for (const each of await store.readable(user()).catch(() => [])) {
             const isFolder = each.end === after(each.key);
             if (isFolder || !each.end) {
-                entries.append(h('li', {}, h('a', { href: isFolder ? link(each.key) : linkTo(each.key) },
-                    h('span', {}, readable(each.key)))));
+                entries.append(
+                    h(
+                        'li',
+                        {},
+                        h(
+                            'a',
+                            { href: isFolder ? link(each.key) : linkTo(each.key) },
+                            h('span', {}, readable(each.key)),
+                        ),
+                    ),
+                );
             }
         }
     }
@@ -105,10 +126,13 @@ export function browser(name, store, isWritable) {
         let start = '';
         // A slash at the start belongs to the first folder.
         const parts = prefix === store.root ? [] : prefix.match(/^\/?[^/]*\/?|[^/]*\/|[^/]+$/g);
-        crumbs.replaceChildren(h('a', { href: link(store.root) }, t('All keys')), ...parts.map(part => {
-            start += part;
-            return h('a', { href: link(start) }, readable(part));
-        }));
+        crumbs.replaceChildren(
+            h('a', { href: link(store.root) }, t('All keys')),
+            ...parts.map((part) => {
+                start += part;
+                return h('a', { href: link(start) }, readable(part));
+            }),
+        );
         markCurrent(crumbs.children, crumbs.lastChild);
     }
 
@@ -140,8 +164,13 @@ export function browser(name, store, isWritable) {
 
     /** Nothing moves under the reader: a new value is shown on request. */
     const news = h('span');
-    const newer = h('p', { class: 'note', role: 'status', hidden: true }, news, ' ',
-        h('button', { type: 'button', onclick: () => open() }, t('Show the latest')));
+    const newer = h(
+        'p',
+        { class: 'note', role: 'status', hidden: true },
+        news,
+        ' ',
+        h('button', { type: 'button', onclick: () => open() }, t('Show the latest')),
+    );
     const ttl = h('dd');
 
     /** The key as it was last opened, in the form `{key, record}`. */
@@ -200,52 +229,93 @@ export function browser(name, store, isWritable) {
     }
 
     function head(...buttons) {
-        return h('header', {}, h('h2', {}, readable(key)), ...buttons,
-            h('a', { class: 'button close', href: link(prefix), 'aria-label': t('Close') }, '×'));
+        return h(
+            'header',
+            {},
+            h('h2', {}, readable(key)),
+            ...buttons,
+            h('a', { class: 'button close', href: link(prefix), 'aria-label': t('Close') }, '×'),
+        );
     }
 
     /** Shows a record, which may be an older one than `latest`. */
     function show(record, latest, chosen) {
         if (!record) {
-            return detail.replaceChildren(head(), newer, h('p', { class: 'soft' }, t('This key does not exist.')),
-                store.previous ? h('p', { class: 'soft' }, t('If it was deleted, {0} lists its values, and {1} can restore it.',
-                    'etcd-swift ctl history', 'etcd-swift ctl undo')) : '', tools ? h('p', {}, tools.changesOf(key)) : '');
+            return detail.replaceChildren(
+                head(),
+                newer,
+                h('p', { class: 'soft' }, t('This key does not exist.')),
+                store.previous
+                    ? h(
+                        'p',
+                        { class: 'soft' },
+                        t(
+                            'If it was deleted, {0} lists its values, and {1} can restore it.',
+                            'etcd-swift ctl history',
+                            'etcd-swift ctl undo',
+                        ),
+                    )
+                    : '',
+                tools ? h('p', {}, tools.changesOf(key)) : '',
+            );
         }
         const isLatest = record === latest;
         const all = forms(record.value), form = all.includes(chosen) ? chosen : all[0];
         const names = { json: 'JSON', text: t('Text'), hex: t('Hex') };
         const facts = [
-            [t('Revision'), number(record.revision)], [t('First revision'), number(record.created)],
+            [t('Revision'), number(record.revision)],
+            [t('First revision'), number(record.created)],
             record.version && [t('Version'), number(record.version)],
             [t('Size'), size(record.value.length)],
         ].filter(Boolean).map(([term, value]) => h('div', {}, h('dt', {}, term), h('dd', {}, value)));
         if (store.time) facts.push(h('div', {}, h('dt', {}, t('Changed')), h('dd', {}, timeOf(record))));
         if (isLatest && (record.ttl || record.lease > 0)) facts.push(h('div', {}, h('dt', {}, t('Expires in')), ttl));
         detail.replaceChildren(
-            head(...(isWritable() && isLatest ? [
-                isEditable(record) && h('button', { type: 'button', onclick: editLatest }, t('Edit')),
-                h('button', { type: 'button', class: 'danger', onclick: () => remove(record) }, t('Delete')),
-            ] : []),
-            // A value of a lease belongs to the holder of that.
-            isWritable() && !isLatest && record.lease === '0' && latest.lease === '0'
-                && h('button', { type: 'button', onclick: () => restore(record, latest) }, t('Restore'))),
+            head(
+                ...(isWritable() && isLatest
+                    ? [
+                        isEditable(record) && h('button', { type: 'button', onclick: editLatest }, t('Edit')),
+                        h('button', { type: 'button', class: 'danger', onclick: () => remove(record) }, t('Delete')),
+                    ]
+                    : []),
+                // A value of a lease belongs to the holder of that.
+                isWritable() && !isLatest && record.lease === '0' && latest.lease === '0' &&
+                    h('button', { type: 'button', onclick: () => restore(record, latest) }, t('Restore')),
+            ),
             h('dl', { class: 'facts' }, facts),
-            newer, isLatest ? '' : h('p', { class: 'note' }, t('This is an older value.'), ' ',
-                h('button', { type: 'button', onclick: () => show(latest, latest, form) }, t('Show the latest'))),
-            h('div', { class: 'forms', role: 'group', 'aria-label': t('Form') }, all.map(each => h('button', {
-                type: 'button', 'aria-pressed': String(each === form),
-                onclick: () => show(record, latest, each),
-            }, names[each]))),
+            newer,
+            isLatest ? '' : h(
+                'p',
+                { class: 'note' },
+                t('This is an older value.'),
+                ' ',
+                h('button', { type: 'button', onclick: () => show(latest, latest, form) }, t('Show the latest')),
+            ),
+            h(
+                'div',
+                { class: 'forms', role: 'group', 'aria-label': t('Form') },
+                all.map((each) =>
+                    h('button', {
+                        type: 'button',
+                        'aria-pressed': String(each === form),
+                        onclick: () => show(record, latest, each),
+                    }, names[each])
+                ),
+            ),
             ...rendered(record.value, form),
-            isLatest ? '' : h('section', {}, h('h3', {}, t('Changes since this value')),
-                difference(record.value, latest.value)),
-            store.previous ? history(record, latest, form) : '');
+            isLatest
+                ? ''
+                : h('section', {}, h('h3', {}, t('Changes since this value')), difference(record.value, latest.value)),
+            store.previous ? history(record, latest, form) : '',
+        );
     }
 
     /** An element that shows when a record was written, as soon as the member has said so. */
     function timeOf({ revision }) {
         const output = h('time', {}, '–');
-        store.time(revision).then(time => { if (time) output.textContent = moment(time); }, () => {});
+        store.time(revision).then((time) => {
+            if (time) output.textContent = moment(time);
+        }, () => {});
         return output;
     }
 
@@ -259,9 +329,20 @@ export function browser(name, store, isWritable) {
                 for (let count = 0; count < most && oldest; count += 1) {
                     const previous = oldest = await store.previous(oldest);
                     if (!previous) break;
-                    items.append(h('li', {}, h('button', {
-                        type: 'button', onclick: () => show(previous, latest, form),
-                    }, number(previous.revision), timeOf(previous), h('small', {}, preview(previous.value)))));
+                    items.append(h(
+                        'li',
+                        {},
+                        h(
+                            'button',
+                            {
+                                type: 'button',
+                                onclick: () => show(previous, latest, form),
+                            },
+                            number(previous.revision),
+                            timeOf(previous),
+                            h('small', {}, preview(previous.value)),
+                        ),
+                    ));
                 }
                 if (!oldest) note.textContent = items.childElementCount ? '' : t('This is the first value.');
             } catch (failure) {
@@ -276,7 +357,7 @@ export function browser(name, store, isWritable) {
         return h('section', { class: 'history' }, h('h3', {}, t('Older values')), items, note, older);
     }
 
-    const preview = value => readable(value.slice(0, 200));
+    const preview = (value) => readable(value.slice(0, 200));
 
     // MARK: changes
 
@@ -286,13 +367,16 @@ export function browser(name, store, isWritable) {
     }
 
     function saved(target) {
-        if (target === key && detail.isConnected) open(); else location.hash = linkTo(target);
+        if (target === key && detail.isConnected) open();
+        else location.hash = linkTo(target);
         list();
     }
 
     function remove(old) {
         dialog(t('Delete this key?'), t('Delete'), [h('p', { class: 'mono' }, readable(old.key))], async () => {
-            if (!await store.remove(old) && await store.get(old.key)) throw new Error(t('The key has changed in the meantime.'));
+            if (!await store.remove(old) && await store.get(old.key)) {
+                throw new Error(t('The key has changed in the meantime.'));
+            }
             location.hash = link(prefix);
             list();
         });
@@ -300,7 +384,8 @@ export function browser(name, store, isWritable) {
 
     function restore(older, latest) {
         dialog(t('Restore this value?'), t('Restore'), difference(latest.value, older.value), async () => {
-            const isDone = await store.put(latest.key, older.value, latest) || (await store.get(latest.key))?.value === older.value;
+            const isDone = await store.put(latest.key, older.value, latest) ||
+                (await store.get(latest.key))?.value === older.value;
             if (!isDone) throw new Error(t('The key has changed in the meantime.'));
             open();
         });
@@ -346,16 +431,28 @@ export function browser(name, store, isWritable) {
 
     function markGap() {
         if (changes.firstChild?.className === 'gap') changes.firstChild.remove();
-        changes.prepend(h('li', { class: 'gap' }, h('time', {}, clock(Date.now())),
-            t('The watch has begun again. Earlier changes may be missing.')));
+        changes.prepend(
+            h(
+                'li',
+                { class: 'gap' },
+                h('time', {}, clock(Date.now())),
+                t('The watch has begun again. Earlier changes may be missing.'),
+            ),
+        );
         list();
     }
 
     function changed({ key: target, value, time }) {
         const isRemoved = value === undefined;
-        changes.prepend(h('li', { class: isRemoved ? 'removed' : '' },
-            h('time', {}, clock(time)), h('a', { href: linkTo(target) }, readable(target)),
-            h('small', {}, isRemoved ? t('deleted') : preview(value))));
+        changes.prepend(
+            h(
+                'li',
+                { class: isRemoved ? 'removed' : '' },
+                h('time', {}, clock(time)),
+                h('a', { href: linkTo(target) }, readable(target)),
+                h('small', {}, isRemoved ? t('deleted') : preview(value)),
+            ),
+        );
         if (changes.childElementCount > changesMax) changes.lastChild.remove();
         if (target === key) check();
         const name = entryOf(prefix, target);
@@ -372,10 +469,11 @@ export function browser(name, store, isWritable) {
 
     /** Adds a new entry in its place, unless that is on a page that has not been loaded. */
     function insert(name, isFolder) {
-        const next = [...shown.keys()].filter(each => each > name).sort()[0];
+        const next = [...shown.keys()].filter((each) => each > name).sort()[0];
         if (!next && !more.hidden) return undefined;
         const item = entry(name, isFolder);
-        if (next) shown.get(next).before(item); else entries.append(item);
+        if (next) shown.get(next).before(item);
+        else entries.append(item);
         shown.set(name, item);
         message.textContent = '';
         return item;
@@ -383,13 +481,52 @@ export function browser(name, store, isWritable) {
 
     resume(store, saved);
     return {
-        element: h('div', { class: 'browser', onkeydown: event => { if (event.key === 'Escape' && key !== undefined && !event.target.closest('dialog')) location.hash = link(prefix); } },
-            h('section', { class: 'card list', onkeydown: move },
-                h('form', { role: 'search', onsubmit: visit }, address, live,
-                    isWritable() ? h('button', { type: 'button', onclick: () => edit(store, undefined, prefix, saved) }, t('New key')) : ''),
-                crumbs, tools?.bar, entries, message, more, read.element),
-            h('div', { class: 'side' }, detail, tools?.panel, feed,
-                h('p', { class: 'hint soft' }, t('Choose a key to see its value, or watch the changes of all keys here.')))),
+        element: h(
+            'div',
+            {
+                class: 'browser',
+                onkeydown: (event) => {
+                    if (event.key === 'Escape' && key !== undefined && !event.target.closest('dialog')) {
+                        location.hash = link(prefix);
+                    }
+                },
+            },
+            h(
+                'section',
+                { class: 'card list', onkeydown: move },
+                h(
+                    'form',
+                    { role: 'search', onsubmit: visit },
+                    address,
+                    live,
+                    isWritable()
+                        ? h(
+                            'button',
+                            { type: 'button', onclick: () => edit(store, undefined, prefix, saved) },
+                            t('New key'),
+                        )
+                        : '',
+                ),
+                crumbs,
+                tools?.bar,
+                entries,
+                message,
+                more,
+                read.element,
+            ),
+            h(
+                'div',
+                { class: 'side' },
+                detail,
+                tools?.panel,
+                feed,
+                h(
+                    'p',
+                    { class: 'hint soft' },
+                    t('Choose a key to see its value, or watch the changes of all keys here.'),
+                ),
+            ),
+        ),
         search: () => address.select(),
         watch: () => live.click(),
         route(nextPrefix = '', rest) {
@@ -407,7 +544,9 @@ export function browser(name, store, isWritable) {
             tools?.route(prefix);
             showPath();
             restartWatch();
-            list().then(() => { if (hadFocus) entries.querySelector('a')?.focus(); });
+            list().then(() => {
+                if (hadFocus) entries.querySelector('a')?.focus();
+            });
         },
         update(hadGap) {
             check();

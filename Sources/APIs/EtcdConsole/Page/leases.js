@@ -15,7 +15,9 @@ export function leases() {
     const more = h('button', { type: 'button', hidden: true, onclick: () => load().catch(fail) }, t('Show more'));
     const title = h('h1', {}, t('Leases'));
 
-    const fail = failure => { message.textContent = failure.message; };
+    const fail = (failure) => {
+        message.textContent = failure.message;
+    };
 
     function line(id, { TTL = 0, grantedTTL, keys = [] }) {
         const left = h('span'), bar = h('i');
@@ -25,15 +27,19 @@ export function leases() {
             bar.style.width = `${100 * Math.max(0, seconds ?? 0) / Number(grantedTTL)}%`;
             if (seconds < 0) rows.delete(row);
         }
-        const links = keys.slice(0, keysMax).map(atob).map(key => {
+        const links = keys.slice(0, keysMax).map(atob).map((key) => {
             const start = key.lastIndexOf('/') + 1;
             const href = `#v3:${escape(key.slice(0, start))}:${escape(key.slice(start))}`;
             return h('a', { href }, readable(key));
         });
         const rest = keys.length > keysMax ? t('and {0} more', number(keys.length - keysMax)) : '';
-        const row = h('tr', {}, h('th', { scope: 'row', class: 'mono' }, BigInt(id).toString(16)),
+        const row = h(
+            'tr',
+            {},
+            h('th', { scope: 'row', class: 'mono' }, BigInt(id).toString(16)),
             h('td', { 'data-label': t('Expires in') }, left, h('span', { class: 'bar' }, bar)),
-            h('td', { 'data-label': t('Keys') }, ...links, rest));
+            h('td', { 'data-label': t('Keys') }, ...links, rest),
+        );
         rows.set(row, () => v3.remaining(id).then(show, () => show()));
         show(Number(TTL));
         return row;
@@ -43,7 +49,7 @@ export function leases() {
         const own = ids, page = ids.slice(0, pageMax);
         more.hidden = true;
         try {
-            const all = await Promise.all(page.map(ID => call('lease/timetolive', { ID, keys: true })));
+            const all = await Promise.all(page.map((ID) => call('lease/timetolive', { ID, keys: true })));
             if (own !== ids) return;
             ids = ids.slice(pageMax);
             body.append(...all.map((each, index) => line(page[index], each)));
@@ -54,7 +60,7 @@ export function leases() {
 
     async function list() {
         try {
-            ids = ((await call('lease/leases')).leases ?? []).map(each => each.ID);
+            ids = ((await call('lease/leases')).leases ?? []).map((each) => each.ID);
             read.mark();
             rows.clear();
             body.replaceChildren();
@@ -67,8 +73,24 @@ export function leases() {
     }
 
     return {
-        element: h('section', { class: 'card leases' }, title, read.element, h('table', {}, h('thead', {}, h('tr', {},
-            ['Lease', 'Expires in', 'Keys'].map(text => h('th', { scope: 'col' }, t(text))))), body), message, more),
+        element: h(
+            'section',
+            { class: 'card leases' },
+            title,
+            read.element,
+            h(
+                'table',
+                {},
+                h(
+                    'thead',
+                    {},
+                    h('tr', {}, ['Lease', 'Expires in', 'Keys'].map((text) => h('th', { scope: 'col' }, t(text)))),
+                ),
+                body,
+            ),
+            message,
+            more,
+        ),
         route: list,
         /** Reads the times of the rows in and near the window. */
         async update() {

@@ -5,13 +5,16 @@ import { plots } from './plots.js';
 import { h, number, size } from './dom.js';
 import { t } from './texts.js';
 
-const hexadecimal = id => BigInt(id ?? 0).toString(16);
+const hexadecimal = (id) => BigInt(id ?? 0).toString(16);
 
 /** What a member does that runs but does not serve. */
 function waitingOf({ state, situation }) {
     const text = {
-        forming: t('waits to form the cluster'), joining: t('waits to join'), repairing: t('waits for its repair'),
-        starting: t('starts'), stopping: t('stops'),
+        forming: t('waits to form the cluster'),
+        joining: t('waits to join'),
+        repairing: t('waits for its repair'),
+        starting: t('starts'),
+        stopping: t('stops'),
     }[state] ?? state;
     return situation ? `${text}: ${situation}` : text;
 }
@@ -23,11 +26,11 @@ function waitingOf({ state, situation }) {
  */
 export function health({ member: ownID, members, alarms, v2Keys }, found, doubt) {
     if (doubt) return { ...doubt, notes: [] };
-    const voters = members.filter(each => !each.isLearner);
-    const own = members.find(each => each.member.id === ownID);
-    const lost = members.filter(each => !each.status), silent = lost.filter(each => !each.waiting);
-    const spare = voters.filter(each => each.status).length - Math.floor(voters.length / 2) - 1;
-    const name = id => nameOf(members.find(each => each.member.id === id));
+    const voters = members.filter((each) => !each.isLearner);
+    const own = members.find((each) => each.member.id === ownID);
+    const lost = members.filter((each) => !each.status), silent = lost.filter((each) => !each.waiting);
+    const spare = voters.filter((each) => each.status).length - Math.floor(voters.length / 2) - 1;
+    const name = (id) => nameOf(members.find((each) => each.member.id === id));
     const notes = alarms.map(({ member, alarm }) => ({
         NOSPACE: t('{0} has no space left. Writes fail until there is space again.', name(member)),
         CORRUPT: t('The data of {0} differ from those of the other members.', name(member)),
@@ -43,15 +46,18 @@ export function health({ member: ownID, members, alarms, v2Keys }, found, doubt)
     if (found.fault || alarms.length) return { level: 'bad', title: t('The cluster needs attention'), notes };
     if (lost.length) {
         if (found.list) {
-            notes.unshift(spare > 0
-                ? t('Reads and writes work. The cluster tolerates the loss of another member.')
-                : t('Reads and writes work, but not if another member is lost.'));
+            notes.unshift(
+                spare > 0
+                    ? t('Reads and writes work. The cluster tolerates the loss of another member.')
+                    : t('Reads and writes work, but not if another member is lost.'),
+            );
         }
-        const title = silent.length ? t('{0} cannot be reached', silent.map(nameOf).join(', '))
+        const title = silent.length
+            ? t('{0} cannot be reached', silent.map(nameOf).join(', '))
             : `${nameOf(lost[0])} ${waitingOf(lost[0].waiting)}`;
         return { level: 'warn', title, notes };
     }
-    if (found.list?.some(each => each.severity === 'problem')) {
+    if (found.list?.some((each) => each.severity === 'problem')) {
         return { level: 'bad', title: t('The cluster needs attention'), notes };
     }
     if (v2Keys) return { level: 'warn', title: t('The v2 keys are read-only'), notes };
@@ -60,19 +66,22 @@ export function health({ member: ownID, members, alarms, v2Keys }, found, doubt)
     return { level: 'good', title: t('The cluster is healthy'), notes };
 }
 
-const nameOf = each => each?.member.name || each?.member.id || '?';
+const nameOf = (each) => each?.member.name || each?.member.id || '?';
 
 /** One line of the table, which `update` fills, so that marked text stays marked. */
 function row() {
     const cells = Object.fromEntries(['name', 'badges', 'id', 'version', 'lag', 'space', 'bar', 'file']
-        .map(key => [key, h('span', { class: key })]));
+        .map((key) => [key, h('span', { class: key })]));
     const used = h('i'), free = h('i');
     cells.bar.append(used, free);
-    const element = h('tr', {},
+    const element = h(
+        'tr',
+        {},
         h('th', { scope: 'row' }, cells.name, cells.badges, cells.id),
         h('td', { 'data-label': t('Version') }, cells.version),
         h('td', { 'data-label': t('Entries behind') }, cells.lag),
-        h('td', { 'data-label': t('Database') }, cells.space, cells.bar, cells.file));
+        h('td', { 'data-label': t('Database') }, cells.space, cells.bar, cells.file),
+    );
     const set = (key, text) => {
         if (cells[key].textContent !== text) cells[key].textContent = text;
     };
@@ -84,14 +93,15 @@ function row() {
                 isLearner && ['learner', t('learner')],
                 member.id === own && ['own', t('serves this page')],
                 !status && ['bad', waiting ? waitingOf(waiting) : t('not reachable')],
-                ...alarms.filter(each => each.member === member.id).map(each => ['bad', each.alarm]),
+                ...alarms.filter((each) => each.member === member.id).map((each) => ['bad', each.alarm]),
             ].filter(Boolean);
-            element.className = badges.some(each => each[0] === 'bad') ? 'bad' : 'good';
+            element.className = badges.some((each) => each[0] === 'bad') ? 'bad' : 'good';
             set('name', nameOf({ member }));
             set('id', member.id);
-            if (cells.badges.textContent !== badges.map(each => each[1]).join('')) {
+            if (cells.badges.textContent !== badges.map((each) => each[1]).join('')) {
                 cells.badges.replaceChildren(
-                    ...badges.map(([kind, text]) => h('span', { class: `badge ${kind}` }, text)));
+                    ...badges.map(([kind, text]) => h('span', { class: `badge ${kind}` }, text)),
+                );
             }
             set('version', status?.version ?? '–');
             const isKnown = status?.dbSize !== undefined;
@@ -99,8 +109,7 @@ function row() {
             set('lag', isKnown ? number(lag) : '–');
             const inUse = Number(status?.dbSizeInUse ?? 0), file = Number(status?.dbSize ?? 0);
             const quota = Number(status?.dbSizeQuota ?? 0), full = Math.max(quota, file);
-            set('space', !isKnown ? '–' : quota > 0
-                ? t('{0} of {1}', size(inUse), size(quota)) : size(inUse));
+            set('space', !isKnown ? '–' : quota > 0 ? t('{0} of {1}', size(inUse), size(quota)) : size(inUse));
             set('file', isKnown ? t('file: {0}', size(file)) : '');
             cells.bar.hidden = !isKnown;
             cells.bar.classList.toggle('tight', inUse > quota * 0.8 && quota > 0);
@@ -115,37 +124,48 @@ export function overview() {
     const banner = h('header', { role: 'status' }, title, detail, notes);
     const body = h('tbody');
     const rows = new Map();
-    const heads = ['Member', 'Version', 'Entries behind', 'Database'].map(text => h('th', { scope: 'col' }, t(text)));
+    const heads = ['Member', 'Version', 'Entries behind', 'Database'].map((text) => h('th', { scope: 'col' }, t(text)));
     const charts = plots(), findingsCard = findings(), backupsCard = backups();
     return {
-        element: h('div', { class: 'overview' }, banner,
-            h('section', { class: 'card' }, h('h2', {}, t('Members')),
-                h('table', {}, h('thead', {}, h('tr', {}, heads)), body)),
-            h('div', { class: 'pair' }, findingsCard.element, backupsCard.element), charts.element),
+        element: h(
+            'div',
+            { class: 'overview' },
+            banner,
+            h(
+                'section',
+                { class: 'card' },
+                h('h2', {}, t('Members')),
+                h('table', {}, h('thead', {}, h('tr', {}, heads)), body),
+            ),
+            h('div', { class: 'pair' }, findingsCard.element, backupsCard.element),
+            charts.element,
+        ),
         draw(status, samples, found, doubt) {
             const { level, title: text, notes: lines } = health(status, found, doubt);
             banner.className = `banner ${level}`;
             if (title.textContent !== text) title.textContent = text;
-            const statuses = status.members.map(each => each.status).filter(Boolean);
+            const statuses = status.members.map((each) => each.status).filter(Boolean);
             const state = {
-                own: status.member, alarms: status.alarms,
-                leader: hexadecimal(statuses.find(each => Number(each.leader))?.leader),
-                committed: Math.max(0, ...statuses.map(each => Number(each.raftIndex ?? 0))),
+                own: status.member,
+                alarms: status.alarms,
+                leader: hexadecimal(statuses.find((each) => Number(each.leader))?.leader),
+                committed: Math.max(0, ...statuses.map((each) => Number(each.raftIndex ?? 0))),
             };
             const { keys, revision, watchers } = samples.latest;
             detail.textContent = [
-                t('Keys: {0}', number(keys)), t('Revision: {0}', number(revision)),
+                t('Keys: {0}', number(keys)),
+                t('Revision: {0}', number(revision)),
                 t('Watchers: {0}', number(watchers)),
             ].join(' · ');
             if (notes.textContent !== lines.join('')) {
-                notes.replaceChildren(...lines.map(line => h('li', {}, line)));
+                notes.replaceChildren(...lines.map((line) => h('li', {}, line)));
             }
             status.members.sort((a, b) => nameOf(a).localeCompare(nameOf(b)));
-            const ids = status.members.map(each => each.member.id);
+            const ids = status.members.map((each) => each.member.id);
             if (ids.join() !== [...rows.keys()].join()) {
                 rows.clear();
                 for (const id of ids) rows.set(id, row());
-                body.replaceChildren(...Array.from(rows.values(), each => each.element));
+                body.replaceChildren(...Array.from(rows.values(), (each) => each.element));
             }
             for (const each of status.members) rows.get(each.member.id).update(each, state);
             findingsCard.update(doubt && !found.list?.length ? { failure: t('not known') } : found);

@@ -12,8 +12,10 @@ const stepMilliseconds = 3000, gapMilliseconds = 15_000;
 const reads = ['Range', 'ReadonlyTxn'], writes = ['Put', 'Txn', 'DeleteRange'];
 
 const gauges = {
-    etcd_debugging_mvcc_keys_total: 'keys', etcd_debugging_mvcc_current_revision: 'revision',
-    etcd_debugging_mvcc_watcher_total: 'watchers', process_start_time_seconds: 'start',
+    etcd_debugging_mvcc_keys_total: 'keys',
+    etcd_debugging_mvcc_current_revision: 'revision',
+    etcd_debugging_mvcc_watcher_total: 'watchers',
+    process_start_time_seconds: 'start',
 };
 
 /** Sums of a metrics page: requests, the cumulative buckets of two histograms, and backups. */
@@ -22,7 +24,9 @@ function read(text) {
     const lines = /^(\w+)(?:{(.*)})? (\S+)$/gm;
     for (const [, name, labels = '', value] of text.matchAll(lines)) {
         const type = /type="(\w+)"/.exec(labels)?.[1], bound = /le="(.+?)"/.exec(labels)?.[1];
-        const add = (table, key) => { table[key] = (table[key] ?? 0) + Number(value); };
+        const add = (table, key) => {
+            table[key] = (table[key] ?? 0) + Number(value);
+        };
         if (name === 'etcd_server_request_duration_seconds_bucket') add(sums.requests, bound);
         else if (name === 'etcd_disk_wal_fsync_duration_seconds_bucket') add(sums.syncs, bound);
         else if (name === 'etcd_server_request_duration_seconds_count') {
@@ -63,12 +67,16 @@ export class Samples {
         if (!last) return;
         if (now.time - last.time > gapMilliseconds || now.start !== last.start) return this.addGap(last.time, now.time);
         const seconds = (now.time - last.time) / 1000;
-        const rate = key => Math.max(0, now[key] - last[key]) / seconds;
+        const rate = (key) => Math.max(0, now[key] - last[key]) / seconds;
         this.all.push({
-            time: now.time, reads: rate('reads'), writes: rate('writes'), v2: rate('v2'),
+            time: now.time,
+            reads: rate('reads'),
+            writes: rate('writes'),
+            v2: rate('v2'),
             request50: quantile(0.5, last.requests, now.requests),
             request99: quantile(0.99, last.requests, now.requests),
-            sync50: quantile(0.5, last.syncs, now.syncs), sync99: quantile(0.99, last.syncs, now.syncs),
+            sync50: quantile(0.5, last.syncs, now.syncs),
+            sync99: quantile(0.99, last.syncs, now.syncs),
         });
         if (this.all.length > readingsMax) this.all.shift();
     }
@@ -84,21 +92,26 @@ export class Samples {
 /** The next number of the form 1, 2 or 5 times a power of ten. */
 function ceiling(value) {
     const power = 10 ** Math.floor(Math.log10(value || 1));
-    return [1, 2, 5, 10].find(step => step * power >= value) * power;
+    return [1, 2, 5, 10].find((step) => step * power >= value) * power;
 }
 
 function plot(title, format, series) {
     let samples = [], chosen;
     const lines = series.map((_, index) => svg('path', { class: `line s${index}` }));
     const cursor = svg('path', { class: 'cursor' });
-    const picture = svg('svg', { viewBox: '0 0 100 100', preserveAspectRatio: 'none', 'aria-hidden': 'true' },
-        svg('path', { class: 'grid', d: 'M0 0H100M0 50H100M0 100H100' }), ...lines, cursor);
+    const picture = svg(
+        'svg',
+        { viewBox: '0 0 100 100', preserveAspectRatio: 'none', 'aria-hidden': 'true' },
+        svg('path', { class: 'grid', d: 'M0 0H100M0 50H100M0 100H100' }),
+        ...lines,
+        cursor,
+    );
     const values = series.map(() => h('dd'));
     const top = h('span', { class: 'top' }), middle = h('span', { class: 'middle' });
     const start = h('span'), time = h('span');
     let span = readingsMin;
     const area = h('div', { class: 'area' }, picture, top, middle);
-    const x = index => 100 - 100 * (samples.length - 1 - index) / (span - 1);
+    const x = (index) => 100 - 100 * (samples.length - 1 - index) / (span - 1);
 
     function show() {
         const index = chosen ?? samples.length - 1;
@@ -109,23 +122,38 @@ function plot(title, format, series) {
         cursor.setAttribute('d', chosen === undefined ? '' : `M${x(index)} 0V100`);
         time.textContent = samples[index] ? clock(samples[index].time) : '';
     }
-    area.addEventListener('pointermove', event => {
+    area.addEventListener('pointermove', (event) => {
         const { left, width } = area.getBoundingClientRect();
         const back = Math.round((1 - (event.clientX - left) / width) * (span - 1));
         chosen = samples.length ? Math.max(0, samples.length - 1 - back) : undefined;
         show();
     });
-    area.addEventListener('pointerleave', () => { chosen = undefined; show(); });
+    area.addEventListener('pointerleave', () => {
+        chosen = undefined;
+        show();
+    });
     return {
-        element: h('figure', { class: 'card plot' },
-            h('figcaption', {}, h('h2', {}, title), h('dl', {}, series.map(([, name], index) =>
-                h('div', { class: `s${index}` }, h('dt', {}, name), values[index])))),
-            area, h('footer', {}, start, time)),
+        element: h(
+            'figure',
+            { class: 'card plot' },
+            h(
+                'figcaption',
+                {},
+                h('h2', {}, title),
+                h(
+                    'dl',
+                    {},
+                    series.map(([, name], index) => h('div', { class: `s${index}` }, h('dt', {}, name), values[index])),
+                ),
+            ),
+            area,
+            h('footer', {}, start, time),
+        ),
         update(all) {
             samples = all;
             span = Math.max(readingsMin, all.length);
             start.textContent = all.length ? clock(all[0].time - (span - all.length) * stepMilliseconds) : '';
-            const limit = ceiling(Math.max(0, ...samples.flatMap(each => series.map(([key]) => each[key] ?? 0))));
+            const limit = ceiling(Math.max(0, ...samples.flatMap((each) => series.map(([key]) => each[key] ?? 0))));
             top.textContent = samples.length ? format(limit) : t('The first values appear in a moment.');
             middle.textContent = samples.length ? format(limit / 2) : '';
             series.forEach(([key], position) => {
@@ -145,14 +173,14 @@ function plot(title, format, series) {
 }
 
 export function plots() {
-    const perSecond = value => `${number(value)}/s`;
+    const perSecond = (value) => `${number(value)}/s`;
     const all = [
         plot(t('Requests'), perSecond, [['reads', t('reads')], ['writes', t('writes')], ['v2', 'v2']]),
         plot(t('Response time'), latency, [['request50', t('median')], ['request99', t('slowest 1 %')]]),
         plot(t('Disk sync'), latency, [['sync50', t('median')], ['sync99', t('slowest 1 %')]]),
     ];
     return {
-        element: h('section', { class: 'plots', 'aria-label': t('Plots') }, all.map(each => each.element)),
-        update: samples => all.forEach(each => each.update(samples)),
+        element: h('section', { class: 'plots', 'aria-label': t('Plots') }, all.map((each) => each.element)),
+        update: (samples) => all.forEach((each) => each.update(samples)),
     };
 }

@@ -33,15 +33,17 @@ export function paged(items, row) {
 
 /** Makes its content when it is first opened. */
 function folded(title, content, isOpen) {
-    const fill = () => { if (box.open && box.childElementCount === 1) box.append(h('div', {}, content())); };
+    const fill = () => {
+        if (box.open && box.childElementCount === 1) box.append(h('div', {}, content()));
+    };
     const box = h('details', { open: isOpen, ontoggle: fill }, h('summary', {}, title));
     fill();
     return box;
 }
 
 const label = ({ key, note }) => [h('span', { class: 'mono' }, readable(key)), note && h('small', {}, note)];
-const plain = item => h('li', {}, label(item));
-const created = item => plain({ ...item, note: readable(item.value.slice(0, 100)) });
+const plain = (item) => h('li', {}, label(item));
+const created = (item) => plain({ ...item, note: readable(item.value.slice(0, 100)) });
 
 function changed(item, index) {
     const note = item.now.lease === '0' ? undefined : t('It has a lease now, and becomes permanent.');
@@ -49,8 +51,9 @@ function changed(item, index) {
     return h('li', {}, folded(label({ ...item, note }), () => difference(item.now.value, item.value), index < 3));
 }
 
-const group = (title, items, row = plain, isOpen = items.length <= 10) => items.length > 0
-    && folded(t('{0}: {1}', title, number(items.length)), () => paged(items, row), isOpen);
+const group = (title, items, row = plain, isOpen = items.length <= 10) =>
+    items.length > 0 &&
+    folded(t('{0}: {1}', title, number(items.length)), () => paged(items, row), isOpen);
 
 /** Sorts items by what is to happen. `skip` is the reason why an item must not be written. */
 function sorted(items) {
@@ -66,17 +69,24 @@ function sorted(items) {
 /** A compaction may drop the values that were to be written, so that nobody could begin again. */
 function asFile(items) {
     const file = new Blob([`{"keys":[\n${items.map(({ key, value }) => line({ key, value })).join(',\n')}\n]}\n`]);
-    return h('a', { href: URL.createObjectURL(file), download: 'etcd-rest.json' }, t('Save the rest as a file for import'));
+    return h(
+        'a',
+        { href: URL.createObjectURL(file), download: 'etcd-rest.json' },
+        t('Save the rest as a file for import'),
+    );
 }
 
 function report({ written, overtaken, refused, unknown, left, failure }, { skipped }, total) {
     const isWhole = written.length === total && !skipped.length;
     return [
-        h('p', { class: isWhole ? 'note' : 'note warn' },
-            t('Keys written: {0} of {1}.', number(written.length), number(total + skipped.length))),
+        h(
+            'p',
+            { class: isWhole ? 'note' : 'note warn' },
+            t('Keys written: {0} of {1}.', number(written.length), number(total + skipped.length)),
+        ),
         failure && h('p', { class: 'bad' }, failure.message),
-        unknown.length + left.length > 0 && h('p', {}, t('Begin again to see what still differs, and to write that.'),
-            ' ', asFile([...unknown, ...left])),
+        unknown.length + left.length > 0 &&
+        h('p', {}, t('Begin again to see what still differs, and to write that.'), ' ', asFile([...unknown, ...left])),
         group(t('Not known whether written'), unknown),
         group(t('Not written, because changed since the preview'), overtaken),
         group(t('Not written, because refused'), refused),
@@ -97,21 +107,32 @@ export async function preview(title, verb, prepare, afterWrites) {
     const problem = h('p', { class: 'bad', role: 'alert' });
     const leave = h('button', { type: 'button', onclick: () => isWriting ? stop.abort() : box.close() }, t('Cancel'));
     const confirm = h('button', { type: 'button', class: 'primary', hidden: true }, verb);
-    const box = h('dialog', {
-        class: 'preview', 'aria-label': title,
-        onclose() {
-            stop.abort();
-            // The outcome of the writes must be seen.
-            if (isWriting) return box.showModal();
-            unread = undefined;
-            box.remove();
+    const box = h(
+        'dialog',
+        {
+            class: 'preview',
+            'aria-label': title,
+            onclose() {
+                stop.abort();
+                // The outcome of the writes must be seen.
+                if (isWriting) return box.showModal();
+                unread = undefined;
+                box.remove();
+            },
         },
-    }, h('h2', {}, title), content, problem, h('footer', {}, leave, confirm));
+        h('h2', {}, title),
+        content,
+        problem,
+        h('footer', {}, leave, confirm),
+    );
     const show = (...children) => content.replaceChildren(...children.filter(Boolean));
 
     async function run(plan, items) {
-        const progress = count => show(h('progress', { max: items.length, value: count }),
-            h('p', { role: 'status' }, t('Writing: {0} of {1} …', number(count), number(items.length))));
+        const progress = (count) =>
+            show(
+                h('progress', { max: items.length, value: count }),
+                h('p', { role: 'status' }, t('Writing: {0} of {1} …', number(count), number(items.length))),
+            );
         isWriting = confirm.hidden = true;
         unread = { box, user: user() };
         leave.textContent = t('Stop');
@@ -133,13 +154,17 @@ export async function preview(title, verb, prepare, afterWrites) {
     try {
         const { items, revision, warning } = await prepare(stop.signal);
         const plan = sorted(items), wanted = [...plan.create, ...plan.change];
-        const leased = plan.change.filter(each => each.now.lease !== '0').length;
-        show(h('p', { class: 'soft' }, t('Compared with revision {0}. No key is deleted.', number(revision))),
+        const leased = plan.change.filter((each) => each.now.lease !== '0').length;
+        show(
+            h('p', { class: 'soft' }, t('Compared with revision {0}. No key is deleted.', number(revision))),
             warning && h('p', { class: 'note warn' }, warning),
             leased > 0 && h('p', { class: 'note warn' }, t('Keys that lose their lease: {0}.', number(leased))),
             !wanted.length && h('p', {}, t('There is nothing to write.')),
-            group(t('To change'), plan.change, changed), group(t('To create'), plan.create, created),
-            group(t('Skipped'), plan.skipped), group(t('Unchanged'), plan.unchanged, plain, false));
+            group(t('To change'), plan.change, changed),
+            group(t('To create'), plan.create, created),
+            group(t('Skipped'), plan.skipped),
+            group(t('Unchanged'), plan.unchanged, plain, false),
+        );
         if (!wanted.length) return;
         await checkRoom(wanted);
         confirm.addEventListener('click', () => run(plan, wanted), { once: true });

@@ -12,8 +12,13 @@ const shownMax = 2000;
 
 export function search({ prefix, linkTo, task }) {
     const field = h('input', {
-        type: 'search', required: true, 'aria-label': t('Part of a name'), placeholder: t('Part of a name'),
-        autocomplete: 'off', autocapitalize: 'off', spellcheck: 'false',
+        type: 'search',
+        required: true,
+        'aria-label': t('Part of a name'),
+        placeholder: t('Part of a name'),
+        autocomplete: 'off',
+        autocapitalize: 'off',
+        spellcheck: 'false',
     });
     const list = h('ul', { class: 'rows found' });
     const bar = h('progress', { hidden: true });
@@ -32,7 +37,8 @@ export function search({ prefix, linkTo, task }) {
     /** Searches one page, but not beyond match number `last`. Returns whether names are left. */
     async function step(last, stop) {
         const { pages: [{ kvs = [], count = 0 }], revision } = await v3.ranges(
-            [{ ...below(prefix), key: btoa(run.from), limit: pageMax, keys_only: true }]);
+            [{ ...below(prefix), key: btoa(run.from), limit: pageMax, keys_only: true }],
+        );
         stop.throwIfAborted();
         const total = run.searched + Number(count);
         for (const kv of kvs) {
@@ -47,8 +53,13 @@ export function search({ prefix, linkTo, task }) {
         run.first ??= revision;
         const revisions = [...new Set([run.first, revision])].map(number).join(' – ');
         Object.assign(bar, { max: total || 1, value: run.searched, hidden: run.searched === total });
-        state.textContent = t('Matches: {0}. Names searched: {1} of {2}. Revision: {3}.',
-            number(run.matches), number(run.searched), number(total), revisions);
+        state.textContent = t(
+            'Matches: {0}. Names searched: {1} of {2}. Revision: {3}.',
+            number(run.matches),
+            number(run.searched),
+            number(total),
+            revisions,
+        );
         return run.searched < total;
     }
 

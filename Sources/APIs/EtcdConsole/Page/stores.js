@@ -4,7 +4,7 @@
 // folder. A record is `{key, value, revision, created, version, lease, ttl}`, of which v2 keys lack some.
 // With `isLossy`, the API may have replaced bytes of its value.
 
-import { Failure, call, keys, lines, stream, toBytes, toText } from './api.js';
+import { call, Failure, keys, lines, stream, toBytes, toText } from './api.js';
 
 /** The first key after all that start with `prefix`. */
 export function after(prefix) {
@@ -12,7 +12,7 @@ export function after(prefix) {
     return start && start.slice(0, -1) + String.fromCharCode(start.charCodeAt(start.length - 1) + 1);
 }
 
-export const below = prefix => ({ key: btoa(prefix || '\0'), range_end: btoa(after(prefix) || '\0') });
+export const below = (prefix) => ({ key: btoa(prefix || '\0'), range_end: btoa(after(prefix) || '\0') });
 
 /** The entry of the list of `prefix` that stands for `key`: a folder below it, or the key itself. */
 export function entryOf(prefix, key) {
@@ -41,31 +41,37 @@ function gapsBetween(low, high, parts) {
         const bound = high.entry.slice(0, place) + String.fromCharCode(byte);
         if (bound > low.next) bounds.push(bound);
     }
-    return bounds.map((from, index) => ({ from, end: bounds[index + 1] ?? high.entry })).filter(({ from, end }) => from < end);
+    return bounds.map((from, index) => ({ from, end: bounds[index + 1] ?? high.entry })).filter(({ from, end }) =>
+        from < end
+    );
 }
 
 /** What takes the place of a gap, given its first keys and its last one. */
 function explored(prefix, { kvs = [], more }, last) {
-    const items = kvs.map(kv => itemOf(prefix, kv)).filter((each, index, all) => each.entry !== all[index - 1]?.entry);
+    const items = kvs.map((kv) => itemOf(prefix, kv)).filter((each, index, all) =>
+        each.entry !== all[index - 1]?.entry
+    );
     const high = more && last.kvs && itemOf(prefix, last.kvs[0]);
     if (!high || high.entry <= items.at(-1).entry) return items;
     // Where most keys are entries, reading on is as quick.
     return [...items, ...gapsBetween(items.at(-1), high, items.length < 50 ? partsMax : 1), high];
 }
 
-export const record = kv => kv && {
-    key: atob(kv.key),
-    value: atob(kv.value ?? ''),
-    revision: Number(kv.mod_revision),
-    created: Number(kv.create_revision),
-    version: Number(kv.version),
-    lease: kv.lease ?? '0',
-};
+export const record = (kv) =>
+    kv && {
+        key: atob(kv.key),
+        value: atob(kv.value ?? ''),
+        revision: Number(kv.mod_revision),
+        created: Number(kv.create_revision),
+        version: Number(kv.version),
+        lease: kv.lease ?? '0',
+    };
 
 /** The result of a write. Its failure has `isUncertain` unless the member has refused it. */
-const written = request => request.catch(failure => {
-    throw Object.assign(failure, { isUncertain: [0, 408].includes(failure.status) || failure.status >= 500 });
-});
+const written = (request) =>
+    request.catch((failure) => {
+        throw Object.assign(failure, { isUncertain: [0, 408].includes(failure.status) || failure.status >= 500 });
+    });
 
 export const v3 = {
     /** The prefix of all keys. */
@@ -82,13 +88,13 @@ export const v3 = {
                 yield [entry, isFolder];
                 continue;
             }
-            const gaps = queue.slice(0, 2 * gapsMax).filter(each => each.from).slice(0, gapsMax);
+            const gaps = queue.slice(0, 2 * gapsMax).filter((each) => each.from).slice(0, gapsMax);
             const limit = Math.min(200, Math.floor(namesMax / gaps.length));
             const { pages } = await this.ranges(gaps.flatMap(({ from, end }) => {
                 const range = { key: btoa(from), range_end: btoa(end), keys_only: true };
                 return [{ ...range, limit }, { ...range, limit: 1, sort_order: 'DESCEND' }];
             }));
-            queue = queue.flatMap(each => {
+            queue = queue.flatMap((each) => {
                 const index = gaps.indexOf(each);
                 return index < 0 ? each : explored(prefix, pages[2 * index], pages[2 * index + 1]);
             });
@@ -97,15 +103,17 @@ export const v3 = {
 
     /** The number of keys below each prefix. */
     async counts(prefixes) {
-        const { pages } = await this.ranges(prefixes.map(prefix => ({ ...below(prefix), count_only: true })));
-        return pages.map(each => Number(each.count ?? 0));
+        const { pages } = await this.ranges(prefixes.map((prefix) => ({ ...below(prefix), count_only: true })));
+        return pages.map((each) => Number(each.count ?? 0));
     },
 
     /** The `pages` of range requests and the newest `revision`, in one transaction if the member permits so many. */
     async ranges(requests) {
         try {
-            const { header, responses = [] } = await call('kv/txn', { success: requests.map(each => ({ request_range: each })) });
-            return { pages: responses.map(each => each.response_range), revision: Number(header.revision) };
+            const { header, responses = [] } = await call('kv/txn', {
+                success: requests.map((each) => ({ request_range: each })),
+            });
+            return { pages: responses.map((each) => each.response_range), revision: Number(header.revision) };
         } catch (failure) {
             if (requests.length < 2 || !failure.message.includes('too many operations')) throw failure;
             const half = requests.length >> 1, first = await this.ranges(requests.slice(0, half));
@@ -118,7 +126,11 @@ export const v3 = {
      * version 3.7 also omits the lease.
      */
     async get(key, revision = 0, omitsValue = false) {
-        const { kvs = [] } = await call('kv/range', { key: btoa(key), revision: String(revision), keys_only: omitsValue });
+        const { kvs = [] } = await call('kv/range', {
+            key: btoa(key),
+            revision: String(revision),
+            keys_only: omitsValue,
+        });
         return record(kvs[0]);
     },
 
@@ -134,7 +146,7 @@ export const v3 = {
     },
 
     /** Seconds until a lease ends; negative if it has ended. */
-    remaining: async lease => Number((await call('lease/timetolive', { ID: lease })).TTL ?? 0),
+    remaining: async (lease) => Number((await call('lease/timetolive', { ID: lease })).TTL ?? 0),
 
     /**
      * First undefined, when the watch has begun; then the changes, as `{key, value}`, without value
@@ -166,8 +178,8 @@ export const v3 = {
     /** The keys that a user may read: `{key, end}`, without end for a single key. */
     async readable(name) {
         const { roles = [] } = await call('auth/user/get', { name });
-        const all = await Promise.all(roles.map(role => call('auth/role/get', { role })));
-        return all.flatMap(role => role.perm ?? []).filter(each => each.permType !== 'WRITE')
+        const all = await Promise.all(roles.map((role) => call('auth/role/get', { role })));
+        return all.flatMap((role) => role.perm ?? []).filter((each) => each.permType !== 'WRITE')
             .map(({ key = '', range_end: end = '' }) => ({ key: atob(key), end: atob(end) }));
     },
 
@@ -178,14 +190,15 @@ export const v3 = {
     },
 };
 
-const node = node => node && {
-    key: toBytes(node.key ?? '/'),
-    value: node.dir ? undefined : toBytes(node.value ?? ''),
-    revision: node.modifiedIndex,
-    created: node.createdIndex,
-    ttl: node.ttl,
-    isLossy: node.value?.includes('\ufffd'),
-};
+const node = (node) =>
+    node && {
+        key: toBytes(node.key ?? '/'),
+        value: node.dir ? undefined : toBytes(node.value ?? ''),
+        revision: node.modifiedIndex,
+        created: node.createdIndex,
+        ttl: node.ttl,
+        isLossy: node.value?.includes('\ufffd'),
+    };
 
 async function changed(request) {
     try {
@@ -237,5 +250,5 @@ export const v2 = {
         return changed(keys('PUT', key, query, form));
     },
 
-    remove: old => changed(keys('DELETE', old.key, { prevIndex: old.revision })),
+    remove: (old) => changed(keys('DELETE', old.key, { prevIndex: old.revision })),
 };

@@ -15,8 +15,10 @@ const chinese = {
     'Checking the cluster …': '正在检查集群…',
     'Changes since this value': '此值之后的变更',
     'Changes below {0}': '{0} 下的变更',
-    'Changes may be missing: without a WebSocket, the member cannot confirm that it has sent all.': '可能遗漏了部分变更：没有 WebSocket 时，成员无法确认已发送全部变更。',
-    'Choose a key to see its value, or watch the changes of all keys here.': '选择一个键以查看其值，或监听此处所有键的变更。',
+    'Changes may be missing: without a WebSocket, the member cannot confirm that it has sent all.':
+        '可能遗漏了部分变更：没有 WebSocket 时，成员无法确认已发送全部变更。',
+    'Choose a key to see its value, or watch the changes of all keys here.':
+        '选择一个键以查看其值，或监听此处所有键的变更。',
     'Close': '关闭',
     'Compared with revision {0}. No key is deleted.': '已与修订号 {0} 比较。不会删除任何键。',
     'Continue': '继续',
@@ -33,9 +35,11 @@ const chinese = {
     'Failures in a row': '连续失败次数',
     'Findings': '诊断结果',
     'Form': '格式',
-    'From the status of all members and the metrics of this one. The command {0} also compares keys and examines the other members.': '依据所有成员的状态和本成员的指标。命令 {0} 还会比较键并检查其他成员。',
+    'From the status of all members and the metrics of this one. The command {0} also compares keys and examines the other members.':
+        '依据所有成员的状态和本成员的指标。命令 {0} 还会比较键并检查其他成员。',
     'Hex': '十六进制',
-    'If it was deleted, {0} lists its values, and {1} can restore it.': '如果该键已被删除，{0} 可列出其历史值，{1} 可将其恢复。',
+    'If it was deleted, {0} lists its values, and {1} can restore it.':
+        '如果该键已被删除，{0} 可列出其历史值，{1} 可将其恢复。',
     'Import': '导入',
     'Import {0}': '导入 {0}',
     'Interval': '间隔',
@@ -48,7 +52,8 @@ const chinese = {
     'Key': '键',
     'Key or prefix': '键或前缀',
     'Keys': '键',
-    'Keys of the file that are not below {0}: {1}. They keep their names.': '文件中有 {1} 个键不在 {0} 下，它们的名称保持不变。',
+    'Keys of the file that are not below {0}: {1}. They keep their names.':
+        '文件中有 {1} 个键不在 {0} 下，它们的名称保持不变。',
     'Keys read: {0} of {1}.': '已读取的键：{0} / {1}。',
     'Keys that lose their lease: {0}.': '将失去租约的键：{0}。',
     'Keys written: {0} of {1}.': '已写入的键：{0} / {1}。',
@@ -71,7 +76,8 @@ const chinese = {
     'Not written, because refused': '未写入（被拒绝）',
     'Not written, because stopped before': '未写入（已提前停止）',
     'Nothing is wrong.': '未发现问题。',
-    'Nothing was written: this needs {0}, and the database has room for {1}. Do not compact it yet, which destroys the older values. See {2} and the page {3} of the manual.': '未写入任何内容：此操作需要 {0}，而数据库只剩 {1}。请先不要压缩，压缩会清除更早的值。请参阅 {2} 和手册中的 {3}。',
+    'Nothing was written: this needs {0}, and the database has room for {1}. Do not compact it yet, which destroys the older values. See {2} and the page {3} of the manual.':
+        '未写入任何内容：此操作需要 {0}，而数据库只剩 {1}。请先不要压缩，压缩会清除更早的值。请参阅 {2} 和手册中的 {3}。',
     'Older values': '更早的值',
     'Older values have been compacted.': '更早的值已被压缩清理。',
     'Only the first {0} bytes are shown.': '仅显示前 {0} 个字节。',
@@ -83,9 +89,11 @@ const chinese = {
     'Path': '路径',
     'Plots': '图表',
     'Read at {0}': '读取于 {0}',
-    'Reads and writes fail here until a majority of the members is connected.': '在多数成员恢复连接之前，本成员上的读写都会失败。',
+    'Reads and writes fail here until a majority of the members is connected.':
+        '在多数成员恢复连接之前，本成员上的读写都会失败。',
     'Reads and writes work, but not if another member is lost.': '读写正常，但若再失去一个成员，集群将无法工作。',
-    'Reads and writes work. The cluster tolerates the loss of another member.': '读写正常，集群还能承受再失去一个成员。',
+    'Reads and writes work. The cluster tolerates the loss of another member.':
+        '读写正常，集群还能承受再失去一个成员。',
     'Recent changes': '最近变更',
     'Refresh': '刷新',
     'Requests': '请求',
@@ -130,9 +138,11 @@ const chinese = {
     'The health check fails: {0}': '健康检查失败：{0}',
     'The history before revision {0} has been compacted.': '修订号 {0} 之前的历史已被压缩清理。',
     'The key exists already.': '该键已存在。',
-    'The key has been deleted in the meantime. Saving now creates it again, and it does not expire.': '该键在此期间已被删除。现在保存将重新创建该键，且不会过期。',
+    'The key has been deleted in the meantime. Saving now creates it again, and it does not expire.':
+        '该键在此期间已被删除。现在保存将重新创建该键，且不会过期。',
     'The key has been deleted.': '该键已被删除。',
-    'The key has changed in the meantime. Saving now replaces its new value as shown.': '该键在此期间已被修改。现在保存将按上述差异覆盖其新值。',
+    'The key has changed in the meantime. Saving now replaces its new value as shown.':
+        '该键在此期间已被修改。现在保存将按上述差异覆盖其新值。',
     'The key is empty.': '键为空。',
     'The key occurs twice.': '该键重复出现。',
     'The key has changed in the meantime.': '该键在此期间已被修改。',
@@ -140,7 +150,8 @@ const chinese = {
     'The login has failed: {0}': '登录失败：{0}',
     'The member does not respond.': '该成员没有响应。',
     'The name or the password is wrong.': '用户名或密码错误。',
-    'The older values have been compacted. {0} takes them from a backup.': '更早的值已被压缩清理。{0} 可从备份中取回它们。',
+    'The older values have been compacted. {0} takes them from a backup.':
+        '更早的值已被压缩清理。{0} 可从备份中取回它们。',
     'The v2 keys are read-only': 'v2 键为只读',
     'The value was JSON, and no longer is.': '该值原本是 JSON，修改后不再是合法的 JSON。',
     'The values are equal.': '两个值相同。',
@@ -209,8 +220,8 @@ const chinese = {
 
 const known = ['en', 'zh'];
 
-export let language = known.find(each => each === localStorage.getItem('language'))
-    ?? navigator.languages.map(each => each.slice(0, 2)).find(each => known.includes(each)) ?? 'en';
+export let language = known.find((each) => each === localStorage.getItem('language')) ??
+    navigator.languages.map((each) => each.slice(0, 2)).find((each) => known.includes(each)) ?? 'en';
 
 export function setLanguage(next) {
     language = next;
@@ -218,5 +229,6 @@ export function setLanguage(next) {
 }
 
 /** A text in the language of the page. `{0}` stands for the first of `values`. */
-export const t = (text, ...values) => ((language === 'zh' && chinese[text]) || text)
-    .replace(/\{(\d)\}/g, (_, index) => values[index]);
+export const t = (text, ...values) =>
+    ((language === 'zh' && chinese[text]) || text)
+        .replace(/\{(\d)\}/g, (_, index) => values[index]);

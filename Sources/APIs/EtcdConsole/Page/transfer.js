@@ -14,9 +14,10 @@ import { bytesOf, heldBytesMax, line, nextCount, records, tooLarge } from './wri
 /** The file of all keys below a prefix at one revision, and their number. */
 async function exported(prefix, revision, signal, progress) {
     const parts = [`{"revision":${revision},"keys":[`];
-    for (let from = prefix || '\0', limit = 16, count = 0, bytes = 0; ;) {
+    for (let from = prefix || '\0', limit = 16, count = 0, bytes = 0;;) {
         const { pages: [page] } = await v3.ranges(
-            [{ ...below(prefix), key: btoa(from), limit, revision: String(revision) }]);
+            [{ ...below(prefix), key: btoa(from), limit, revision: String(revision) }],
+        );
         signal.throwIfAborted();
         const found = (page.kvs ?? []).map(record);
         bytes += found.reduce((total, each) => total + bytesOf(each), 0);
@@ -33,7 +34,7 @@ async function exported(prefix, revision, signal, progress) {
 export function exportFolder({ prefix, task, signal }) {
     const state = h('p', { role: 'status' }, t('Loading …'));
     const save = h('a', { class: 'button', hidden: true }, t('Save the file'));
-    const { controls, start } = task(t('Begin again'), async stop => {
+    const { controls, start } = task(t('Begin again'), async (stop) => {
         const revision = await newestRevision(prefix);
         const { count, file } = await exported(prefix, revision, stop, (done, total) => {
             state.textContent = t('Keys read: {0} of {1}.', number(done), number(total));
@@ -52,12 +53,14 @@ export function exportFolder({ prefix, task, signal }) {
 
 /** The bytes of the key or the value of an entry. */
 function bytesIn(entry, name) {
-    const names = [name, `${name}_base64`], [text, encoded] = names.map(each => entry?.[each]);
+    const names = [name, `${name}_base64`], [text, encoded] = names.map((each) => entry?.[each]);
     if ((text === undefined) === (encoded === undefined)) throw new Error(t('It needs either {0} or {1}.', ...names));
     // Half of a surrogate pair has no bytes.
     if (typeof text === 'string' && !/\p{Surrogate}/u.test(text)) return toBytes(text);
     if (text !== undefined) throw new Error(t('{0} is not a valid string.', name));
-    if (typeof encoded === 'string' && encoded.length % 4 === 0 && /^[A-Za-z\d+/]*={0,2}$/.test(encoded)) return atob(encoded);
+    if (typeof encoded === 'string' && encoded.length % 4 === 0 && /^[A-Za-z\d+/]*={0,2}$/.test(encoded)) {
+        return atob(encoded);
+    }
     throw new Error(t('{0} is not valid Base64.', names[1]));
 }
 
@@ -88,14 +91,20 @@ async function parsed(file) {
 }
 
 export function importFile(file, prefix, refresh) {
-    preview(t('Import {0}', file.name), t('Import'), async signal => {
+    preview(t('Import {0}', file.name), t('Import'), async (signal) => {
         const entries = await parsed(file);
         const revision = await newestRevision(prefix);
-        const present = await records(entries.map(each => each.key), revision, 'import', signal);
-        const outside = entries.filter(each => !each.key.startsWith(prefix)).length;
+        const present = await records(entries.map((each) => each.key), revision, 'import', signal);
+        const outside = entries.filter((each) => !each.key.startsWith(prefix)).length;
         return {
-            items: entries.map((each, index) => ({ ...each, now: present[index] })), revision,
-            warning: outside > 0 && t('Keys of the file that are not below {0}: {1}. They keep their names.', readable(prefix), number(outside)),
+            items: entries.map((each, index) => ({ ...each, now: present[index] })),
+            revision,
+            warning: outside > 0 &&
+                t(
+                    'Keys of the file that are not below {0}: {1}. They keep their names.',
+                    readable(prefix),
+                    number(outside),
+                ),
         };
     }, refresh);
 }

@@ -5,14 +5,14 @@ import { h, hex, number } from './dom.js';
 import { t } from './texts.js';
 
 /** Longer values are cut, so that the page stays fast. */
-const mostOf = form => form === 'hex' ? 20_000 : 200_000;
+const mostOf = (form) => form === 'hex' ? 20_000 : 200_000;
 
 /** JSON with more parts has no colours, for the same reason. */
 const colouredMax = 20_000;
 
 /** Characters that could reorder or hide others in a text with several lines. */
 const deceptive = /[\u0000-\u0008\u000b-\u001f\u007f-\u009f\u200b-\u200f\u2028-\u202e\u2060-\u206f\ufeff]/g;
-const escaped = text => text.replace(deceptive, each => `\\u{${each.codePointAt(0).toString(16)}}`);
+const escaped = (text) => text.replace(deceptive, (each) => `\\u{${each.codePointAt(0).toString(16)}}`);
 
 /** Whether a value is an object or an array of JSON, which may follow a byte order mark. */
 export function isJSON(bytes) {
@@ -31,8 +31,7 @@ export function forms(bytes) {
 }
 
 /** An escaped letter that is not in ASCII, as many encoders write them, becomes readable. */
-const letter = (escape, _, digits) =>
-    parseInt(digits, 16) > 0x9f ? String.fromCharCode(parseInt(digits, 16)) : escape;
+const letter = (escape, _, digits) => parseInt(digits, 16) > 0x9f ? String.fromCharCode(parseInt(digits, 16)) : escape;
 
 /**
  * Indents JSON, as pairs of a text and its kind of token. Works on the text, because parsing would change

@@ -14,11 +14,13 @@ export const heldBytesMax = 64 << 20;
 export const bytesOf = ({ key, value = '' }) => key.length + value.length + 64;
 const sum = (items, amount) => items.reduce((total, each) => total + amount(each), 0);
 
-export const tooLarge = command => new Error(
-    t('This is more than the page can hold ({0}). Use {1}.', size(heldBytesMax), `etcd-swift ctl ${command}`));
+export const tooLarge = (command) =>
+    new Error(
+        t('This is more than the page can hold ({0}). Use {1}.', size(heldBytesMax), `etcd-swift ctl ${command}`),
+    );
 
 /** How many records to read next, so that a response has a few megabytes if they resemble the last ones. */
-export const nextCount = records =>
+export const nextCount = (records) =>
     Math.min(operationsMax, Math.ceil((4 << 20) / Math.max(1, ...records.filter(Boolean).map(bytesOf))));
 
 /** The records of keys at a revision, with undefined for keys that did not exist. */
@@ -26,9 +28,11 @@ export async function records(keys, revision, command, signal) {
     const all = [];
     for (let count = 16, bytes = 0; all.length < keys.length;) {
         signal.throwIfAborted();
-        const { pages } = await v3.ranges(keys.slice(all.length, all.length + count)
-            .map(key => ({ key: btoa(key), revision: String(revision) })));
-        const part = pages.map(page => record(page.kvs?.[0]));
+        const { pages } = await v3.ranges(
+            keys.slice(all.length, all.length + count)
+                .map((key) => ({ key: btoa(key), revision: String(revision) })),
+        );
+        const part = pages.map((page) => record(page.kvs?.[0]));
         bytes += sum(part.filter(Boolean), bytesOf);
         if (bytes > heldBytesMax) throw tooLarge(command);
         all.push(...part);
@@ -60,15 +64,22 @@ export async function checkRoom(items) {
     if (login) throw new Error(t('The login has expired.'));
     // A member that acts as etcd 3.5 has its quota only in the metrics.
     const usual = Number((await metrics()).match(/^etcd_server_quota_backend_bytes (.+)$/m)?.[1]);
-    const rooms = members.filter(each => each.status?.dbSizeInUse).map(({ status: own }) => {
+    const rooms = members.filter((each) => each.status?.dbSizeInUse).map(({ status: own }) => {
         const quota = Number(own.dbSizeQuota ?? 0) || usual;
         return quota > 0 ? quota - Number(own.dbSizeInUse) : Infinity;
     });
-    const room = alarms.some(each => each.alarm === 'NOSPACE') ? 0 : Math.max(0, Math.min(...rooms));
+    const room = alarms.some((each) => each.alarm === 'NOSPACE') ? 0 : Math.max(0, Math.min(...rooms));
     const needed = 1.1 * sum(items, need);
     if (needed <= room) return;
-    throw new Error(t('Nothing was written: this needs {0}, and the database has room for {1}. Do not compact it yet, which destroys the older values. See {2} and the page {3} of the manual.',
-        size(needed), size(room), 'etcd-swift ctl undo', 'undo.md'));
+    throw new Error(
+        t(
+            'Nothing was written: this needs {0}, and the database has room for {1}. Do not compact it yet, which destroys the older values. See {2} and the page {3} of the manual.',
+            size(needed),
+            size(room),
+            'etcd-swift ctl undo',
+            'undo.md',
+        ),
+    );
 }
 
 function* batches(items) {
@@ -92,8 +103,11 @@ const isRefusal = ({ status: code, message }) =>
 
 async function commit(batch) {
     const { succeeded } = await call('kv/txn', {
-        compare: batch.map(({ key, now }) =>
-            ({ key: btoa(key), target: 'MOD', mod_revision: String(now?.revision ?? 0) })),
+        compare: batch.map(({ key, now }) => ({
+            key: btoa(key),
+            target: 'MOD',
+            mod_revision: String(now?.revision ?? 0),
+        })),
         success: batch.map(({ key, value }) => ({ request_put: { key: btoa(key), value: btoa(value) } })),
     });
     return succeeded ?? false;
@@ -118,7 +132,8 @@ export async function write(items, signal, progress) {
         } catch (failure) {
             if (!isRefusal(failure)) {
                 // Only a missing login proves that nothing has happened.
-                if (failure.status === 401) queue.unshift(batch); else result.unknown = batch;
+                if (failure.status === 401) queue.unshift(batch);
+                else result.unknown = batch;
                 result.failure = failure;
                 break;
             }
