@@ -16,6 +16,9 @@ static const unsigned char console_css[] = {
 static const unsigned char console_js[] = {
 #embed "../../APIs/EtcdConsole/Page/console.js"
 };
+static const unsigned char detail_js[] = {
+#embed "../../APIs/EtcdConsole/Page/detail.js"
+};
 static const unsigned char difference_js[] = {
 #embed "../../APIs/EtcdConsole/Page/difference.js"
 };
@@ -24,6 +27,9 @@ static const unsigned char dom_js[] = {
 };
 static const unsigned char editor_js[] = {
 #embed "../../APIs/EtcdConsole/Page/editor.js"
+};
+static const unsigned char feed_js[] = {
+#embed "../../APIs/EtcdConsole/Page/feed.js"
 };
 static const unsigned char findings_js[] = {
 #embed "../../APIs/EtcdConsole/Page/findings.js"
@@ -46,8 +52,14 @@ static const unsigned char keys_js[] = {
 static const unsigned char leases_js[] = {
 #embed "../../APIs/EtcdConsole/Page/leases.js"
 };
+static const unsigned char list_js[] = {
+#embed "../../APIs/EtcdConsole/Page/list.js"
+};
 static const unsigned char overview_js[] = {
 #embed "../../APIs/EtcdConsole/Page/overview.js"
+};
+static const unsigned char place_js[] = {
+#embed "../../APIs/EtcdConsole/Page/place.js"
 };
 static const unsigned char plots_js[] = {
 #embed "../../APIs/EtcdConsole/Page/plots.js"
@@ -79,9 +91,11 @@ static const struct console_file files[] = {
     {"changes.js", changes_js, sizeof changes_js},
     {"console.css", console_css, sizeof console_css},
     {"console.js", console_js, sizeof console_js},
+    {"detail.js", detail_js, sizeof detail_js},
     {"difference.js", difference_js, sizeof difference_js},
     {"dom.js", dom_js, sizeof dom_js},
     {"editor.js", editor_js, sizeof editor_js},
+    {"feed.js", feed_js, sizeof feed_js},
     {"findings.js", findings_js, sizeof findings_js},
     {"folder.js", folder_js, sizeof folder_js},
     {"history.js", history_js, sizeof history_js},
@@ -89,7 +103,9 @@ static const struct console_file files[] = {
     {"index.html", index_html, sizeof index_html},
     {"keys.js", keys_js, sizeof keys_js},
     {"leases.js", leases_js, sizeof leases_js},
+    {"list.js", list_js, sizeof list_js},
     {"overview.js", overview_js, sizeof overview_js},
+    {"place.js", place_js, sizeof place_js},
     {"plots.js", plots_js, sizeof plots_js},
     {"preview.js", preview_js, sizeof preview_js},
     {"search.js", search_js, sizeof search_js},

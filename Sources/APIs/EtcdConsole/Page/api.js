@@ -34,7 +34,7 @@ export class Failure extends Error {
 const responseMilliseconds = 12_000, bodyMilliseconds = 60_000;
 
 /** Fetches a whole response in time, or with `isStream` its beginning. */
-async function request(url, credentials, { signal, isStream, ...options } = {}) {
+async function request(url, credentials, { signal = undefined, isStream = false, ...options } = {}) {
     // Pages of other origins cannot send this field. It works behind any reverse proxy.
     const headers = { 'X-Etcd-Console': '1', ...(credentials && { Authorization: credentials }) };
     const own = new AbortController(), abort = () => own.abort();

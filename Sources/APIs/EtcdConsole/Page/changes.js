@@ -1,6 +1,6 @@
 // The recent changes below a folder, and the restoration of what they have deleted or overwritten.
 
-import { h, moment, number, readable } from './dom.js';
+import { button, h, moment, number, readable } from './dom.js';
 import { changesOf, Compacted, namesMax, newestRevision, Past, revisionsMax, times } from './history.js';
 import { paged, preview } from './preview.js';
 import { t } from './texts.js';
@@ -58,131 +58,126 @@ function summary({ count, deleted }) {
         : t('{0} keys written', number(count));
 }
 
-export function recentChanges({ prefix, linkTo, isWritable, refresh, task, signal }) {
-    const list = h('ol', { class: 'revisions' });
-    const state = h('p', { class: 'soft', role: 'status' });
-    const doubt = h(
+/** The tool that lists the revisions with changes below a prefix, the newest first. */
+export class RecentChanges {
+    #list = h('ol', { class: 'revisions' });
+    #state = h('p', { class: 'soft', role: 'status' });
+    #doubt = h(
         'p',
         { class: 'note warn', hidden: true },
         t('Changes may be missing: without a WebSocket, the member cannot confirm that it has sent all.'),
     );
-    const { controls, start } = task(t('Show older changes'), load);
-    let past;
+    #tool;
+    #task;
+    #past;
 
-    /** A button that restores one change, or all of its revision. */
-    function restorer(text, revision, change) {
-        async function prepare(stop) {
-            const changes = change ? [change] : await allChanges(prefix, revision, stop);
-            return restoration(prefix, changes, Boolean(change), stop);
-        }
-        return isWritable() && h('button', {
-            type: 'button',
-            onclick: () =>
-                preview(
-                    t('Restore the values before revision {0}', number(revision)),
-                    t('Restore'),
-                    (stop) =>
-                        prepare(stop).catch((failure) => {
-                            throw explained(failure);
-                        }),
-                    () => {
-                        refresh();
-                        past = undefined;
-                        start();
-                    },
-                ),
-        }, text);
+    /** `tool` is what `folderTools` gives to each of its tools. */
+    constructor(tool) {
+        this.#tool = tool;
+        this.#task = tool.task(t('Show older changes'), (stop) => this.#load(stop));
+        this.elements = [this.#doubt, this.#list, this.#state, this.#task.controls];
+        this.#task.start();
     }
 
-    const row = (change) =>
-        h(
+    /** Returns a button that restores one change, or all of its revision. */
+    #restorer(text, revision, change) {
+        const { prefix, isWritable } = this.#tool;
+        async function prepare(stop) {
+            try {
+                const changes = change ? [change] : await allChanges(prefix, revision, stop);
+                return await restoration(prefix, changes, Boolean(change), stop);
+            } catch (failure) {
+                throw explained(failure);
+            }
+        }
+        const title = t('Restore the values before revision {0}', number(revision));
+        return isWritable() && button(text, () => preview(title, t('Restore'), prepare, () => this.#restart()));
+    }
+
+    #restart() {
+        this.#tool.refresh();
+        this.#past = undefined;
+        this.#task.start();
+    }
+
+    #row(change) {
+        return h(
             'li',
             { class: change.isDeleted ? 'removed' : '' },
-            h('a', { class: 'mono', href: linkTo(change.key) }, readable(change.key)),
+            h('a', { class: 'mono', href: this.#tool.linkTo(change.key) }, readable(change.key)),
             h('small', {}, change.isDeleted ? t('deleted') : change.isCreated ? t('created') : t('changed')),
-            !change.isCreated && restorer(t('Restore'), change.revision, change),
+            !change.isCreated && this.#restorer(t('Restore'), change.revision, change),
         );
+    }
 
-    function folded(found) {
-        const content = h('div', { class: 'soft' }, t('Loading …'));
-        async function ontoggle({ target }) {
+    /** Returns the summary of an entry, which reads its changes when the user opens it. */
+    #folded(found) {
+        const { prefix, signal } = this.#tool, content = h('div', { class: 'soft' }, t('Loading …'));
+        const ontoggle = async ({ target }) => {
             // A closed list holds no keys.
             if (!target.open) return content.replaceChildren(t('Loading …'));
             try {
-                content.replaceChildren(paged(await allChanges(prefix, found.revision, signal), row));
+                content.replaceChildren(
+                    paged(await allChanges(prefix, found.revision, signal), (each) => this.#row(each)),
+                );
             } catch (failure) {
                 content.replaceChildren(explained(failure).message);
             }
-        }
-        return h(
-            'details',
-            { ontoggle },
-            h('summary', { class: found.deleted ? 'lost' : '' }, summary(found)),
-            content,
-        );
+        };
+        const title = h('summary', { class: found.deleted ? 'lost' : '' }, summary(found));
+        return h('details', { ontoggle }, title, content);
     }
 
-    const entry = (found) =>
-        h(
-            'li',
-            {},
-            h(
-                'header',
-                {},
-                h('b', {}, t('Revision: {0}', number(found.revision))),
-                h('time'),
-                found.count > 1 && found.created < found.count && restorer(t('Restore all'), found.revision),
-            ),
-            found.count > namesMax ? folded(found) : h('ul', { class: 'rows' }, found.first.map(row)),
-        );
+    #entry(found) {
+        const all = found.count > 1 && found.created < found.count && this.#restorer(t('Restore all'), found.revision);
+        const header = h('header', {}, h('b', {}, t('Revision: {0}', number(found.revision))), h('time'), all);
+        if (found.count > namesMax) return h('li', {}, header, this.#folded(found));
+        return h('li', {}, header, h('ul', { class: 'rows' }, found.first.map((each) => this.#row(each))));
+    }
 
-    function append(found) {
-        const entries = found.map(entry);
-        list.append(...entries);
+    async #append(found) {
         if (!found.length) return;
-        times(found.map((each) => each.revision)).then((all) =>
-            all.forEach((time, index) => {
-                entries[index].querySelector('time').textContent = time ? moment(time) : t('time unknown');
-            }), () => {});
+        const entries = found.map((each) => this.#entry(each));
+        this.#list.append(...entries);
+        const all = await times(found.map((each) => each.revision)).catch(() => []);
+        all.forEach((time, index) => {
+            entries[index].querySelector('time').textContent = time ? moment(time) : t('time unknown');
+        });
     }
 
-    function showState() {
-        doubt.hidden = past.isCertain;
-        const first = Math.max(past.to + 1, past.compacted ?? 0);
+    #showState() {
+        const past = this.#past, first = Math.max(past.to + 1, past.compacted ?? 0);
         const span = [number(past.isAtEnd && !past.compacted ? 1 : first), number(past.newest)];
-        state.textContent = [
-            first <= past.newest &&
-            (list.childElementCount
-                ? t('These are the changes of the revisions {0} to {1}.', ...span)
-                : t('No changes were found in the revisions {0} to {1}.', ...span)),
-            past.isAtEnd && past.compacted &&
-            t('The history before revision {0} has been compacted.', number(past.compacted)),
-        ].filter(Boolean).join(' ');
+        const extent = this.#list.childElementCount
+            ? t('These are the changes of the revisions {0} to {1}.', ...span)
+            : t('No changes were found in the revisions {0} to {1}.', ...span);
+        const end = past.isAtEnd && past.compacted &&
+            t('The history before revision {0} has been compacted.', number(past.compacted));
+        this.#doubt.hidden = past.isCertain;
+        this.#state.textContent = [first <= past.newest && extent, end].filter(Boolean).join(' ');
     }
 
-    async function load(stop) {
-        if (!past) {
-            list.replaceChildren();
-            state.textContent = t('Loading …');
-            const newest = await newestRevision(prefix);
+    /** Adds a page of entries, and returns whether older revisions are left. */
+    async #load(stop) {
+        if (!this.#past) {
+            this.#list.replaceChildren();
+            this.#state.textContent = t('Loading …');
+            const newest = await newestRevision(this.#tool.prefix);
             stop.throwIfAborted();
-            past = new Past(prefix, newest);
+            this.#past = new Past(this.#tool.prefix, newest);
         }
-        if (list.childElementCount >= shownMax) {
-            list.replaceChildren();
+        const past = this.#past, last = past.to - stepMin;
+        if (this.#list.childElementCount >= shownMax) {
+            this.#list.replaceChildren();
             past.newest = past.to;
         }
-        const last = past.to - stepMin;
         for (let count = 0; !past.isAtEnd && past.to > last && count < revisionsMax / 2;) {
             const found = await past.older(stop);
             count += found.length;
-            append(found);
-            showState();
+            this.#append(found);
+            this.#showState();
         }
-        showState();
+        this.#showState();
         return !past.isAtEnd;
     }
-
-    start();
-    return [doubt, list, state, controls];
 }

@@ -3,7 +3,7 @@
 import { Failure, fault, findings, logIn, logOut, metrics, status, user } from './api.js';
 import { h, markCurrent, moment } from './dom.js';
 import { hasDraft } from './editor.js';
-import { browser } from './keys.js';
+import { KeyBrowser } from './keys.js';
 import { leases } from './leases.js';
 import { health, overview } from './overview.js';
 import { Samples } from './plots.js';
@@ -25,8 +25,8 @@ const isWritable = () => latest.writable;
 const views = () =>
     [
         ['', t('Overview'), overview],
-        ['v3', t('Keys'), () => browser('v3', v3, isWritable)],
-        latest.v2Keys !== undefined && ['v2', t('v2 keys'), () => browser('v2', v2, isWritable)],
+        ['v3', t('Keys'), () => new KeyBrowser('v3', v3, isWritable)],
+        latest.v2Keys !== undefined && ['v2', t('v2 keys'), () => new KeyBrowser('v2', v2, isWritable)],
         ['leases', t('Leases'), leases],
     ].filter(Boolean);
 

@@ -19,7 +19,7 @@ function shared(a, b) {
 /** The fewest signs that turn `a` into `b`, by Myers' algorithm; undefined if too many are needed. */
 function signs(a, b) {
     // For each diagonal x - y, the path that gets furthest, linked to its earlier steps.
-    const paths = new Map([[1, { x: 0 }]]);
+    const paths = new Map().set(1, { x: 0 });
     for (let steps = 0; steps <= stepsMax; steps += 1) {
         for (let diagonal = -steps; diagonal <= steps; diagonal += 2) {
             const above = paths.get(diagonal + 1), left = paths.get(diagonal - 1);

@@ -15,6 +15,15 @@ export function h(name, properties = {}, ...children) {
     return element;
 }
 
+/** Creates a button that does not submit its form. */
+export const button = (label, onclick, properties) => h('button', { type: 'button', onclick, ...properties }, label);
+
+/** Creates a field for the name of a key, which the browser must not correct. */
+export function nameField(label, properties) {
+    const verbatim = { autocomplete: 'off', autocapitalize: 'off', spellcheck: 'false' };
+    return h('input', { 'aria-label': label, placeholder: label, ...verbatim, ...properties });
+}
+
 /** Marks one of several links as the one that is open. */
 export function markCurrent(links, current) {
     for (const link of links) {
@@ -78,12 +87,7 @@ export const moment = (time) =>
 /** A line that tells when a list was read, which `mark` sets, with a button that reads it again. */
 export function readAt(onclick) {
     const time = h('span');
-    const element = h(
-        'p',
-        { class: 'read soft', hidden: true },
-        time,
-        h('button', { type: 'button', onclick }, t('Refresh')),
-    );
+    const element = h('p', { class: 'read soft', hidden: true }, time, button(t('Refresh'), onclick));
     return {
         element,
         mark() {

@@ -2,7 +2,7 @@
 
 import { toBytes, toText, user } from './api.js';
 import { compared, difference } from './difference.js';
-import { h, readable } from './dom.js';
+import { button, h, readable } from './dom.js';
 import { t } from './texts.js';
 import { isJSON } from './value.js';
 
@@ -16,30 +16,20 @@ const outcome = (failure) =>
 export function dialog(title, verb, fields, action) {
     const problem = h('p', { class: 'bad', role: 'alert' });
     const submit = h('button', { class: 'primary' }, verb);
-    const box = h(
-        'dialog',
-        { 'aria-label': title, onclose: () => box.remove() },
-        h(
-            'form',
-            {
-                async onsubmit(event) {
-                    event.preventDefault();
-                    problem.textContent = '';
-                    submit.disabled = true;
-                    try {
-                        if (await action() !== false) box.close();
-                    } catch (failure) {
-                        problem.textContent = outcome(failure);
-                    }
-                    submit.disabled = false;
-                },
-            },
-            h('h2', {}, title),
-            ...fields,
-            problem,
-            h('footer', {}, h('button', { type: 'button', onclick: () => box.close() }, t('Cancel')), submit),
-        ),
-    );
+    async function onsubmit(event) {
+        event.preventDefault();
+        problem.textContent = '';
+        submit.disabled = true;
+        try {
+            if (await action() !== false) box.close();
+        } catch (failure) {
+            problem.textContent = outcome(failure);
+        }
+        submit.disabled = false;
+    }
+    const footer = h('footer', {}, button(t('Cancel'), () => box.close()), submit);
+    const form = h('form', { onsubmit }, h('h2', {}, title), fields, problem, footer);
+    const box = h('dialog', { 'aria-label': title, onclose: () => box.remove() }, form);
     document.body.append(box);
     box.showModal();
     const input = box.querySelector('input');
@@ -99,101 +89,116 @@ export function edit(store, old, prefix, done) {
 
 /** Opens the editor for the draft of this key space and user, if there is one. */
 export function resume(store, done) {
-    const own = draft;
-    if (own?.store !== store || own.box?.isConnected || (own.user && own.user !== user())) return;
-    const field = (tag, name, properties) =>
-        Object.assign(
-            h(tag, {
-                ...properties,
-                oninput(event) {
-                    Object.assign(own, { [name]: event.target.value, isChanged: true });
-                    addEventListener('beforeunload', askBeforeLeaving);
-                },
-            }),
-            { value: own[name] },
-        );
-    const text = field('textarea', 'text', { rows: '12', spellcheck: 'false', autofocus: !own.isNew });
-    const inputs = h(
-        'div',
-        { class: 'fields' },
-        h('label', {}, t('Key'), field('input', 'name', { required: true, readonly: !own.isNew })),
-        h('label', {}, t('Value'), text),
-        own.isNew &&
-            h(
-                'label',
-                {},
-                t('Expires after seconds (optional)'),
-                field('input', 'ttl', { type: 'number', min: '1', inputmode: 'numeric' }),
-            ),
-    );
-    const changes = h('div', { class: 'fields', hidden: true });
-    const back = h('button', { type: 'button', hidden: true, onclick: () => turn(false) }, t('Back'));
-    const key = () => own.key ?? toBytes(own.name);
-    const value = () => toBytes(withLineEnds(text.value, own.original));
+    if (draft?.store !== store || draft.box?.isConnected || (draft.user && draft.user !== user())) return;
+    new Editor(draft, done).open();
+}
 
-    /** Shows the fields, or what saving would change. A new key has nothing to compare with. */
-    function turn(isReview) {
-        inputs.hidden = isReview;
-        changes.hidden = back.hidden = !isReview;
-        submit.textContent = isReview || own.isNew ? t('Save') : t('Review');
-        if (!isReview) return text.focus();
-        const before = own.old?.value ?? '', now = value();
-        changes.replaceChildren(
-            h('p', { class: 'mono' }, own.name),
-            ...difference(before, now),
-            isJSON(before) && !isJSON(now)
-                ? h('p', { class: 'note warn', role: 'alert' }, t('The value was JSON, and no longer is.'))
-                : '',
+/** The dialog for a draft. It shows the fields, and before it replaces a value the difference. */
+class Editor {
+    #draft;
+    #done;
+    #text;
+    #inputs;
+    #submit;
+    #review = h('div', { class: 'fields', hidden: true });
+    #back = button(t('Back'), () => this.#turn(false), { hidden: true });
+
+    constructor(own, done) {
+        this.#draft = own;
+        this.#done = done;
+        this.#text = this.#field('textarea', 'text', { rows: '12', spellcheck: 'false', autofocus: !own.isNew });
+        const name = this.#field('input', 'name', { required: true, readonly: !own.isNew });
+        const ttl = this.#field('input', 'ttl', { type: 'number', min: '1', inputmode: 'numeric' });
+        this.#inputs = h(
+            'div',
+            { class: 'fields' },
+            h('label', {}, t('Key'), name),
+            h('label', {}, t('Value'), this.#text),
+            own.isNew && h('label', {}, t('Expires after seconds (optional)'), ttl),
         );
     }
 
-    async function save() {
-        if (changes.hidden && !own.isNew) {
-            turn(true);
+    open() {
+        const own = this.#draft, title = own.isNew ? t('New key') : t('Edit');
+        const box = own.box = dialog(title, '', [this.#inputs, this.#review], () => this.#save());
+        const [cancel, submit] = box.querySelectorAll('footer button');
+        box.className = 'editor';
+        this.#submit = submit;
+        submit.before(this.#back);
+        this.#turn(false);
+        if (own.isNew) box.querySelector('input').focus();
+        else this.#text.setSelectionRange(0, 0);
+        this.#text.scrollTop = 0;
+        // Only the button discards changes. A browser does not let a page refuse Escape twice.
+        cancel.addEventListener('click', () => {
+            draft = undefined;
+        });
+        box.addEventListener('cancel', (event) => {
+            if (own.isChanged) event.preventDefault();
+            else draft = undefined;
+        });
+        box.addEventListener('close', () => {
+            if (draft === own) resume(own.store, this.#done);
+        });
+    }
+
+    /** Returns a field that keeps the property `name` of the draft up to date. */
+    #field(tag, name, properties) {
+        const oninput = ({ target }) => {
+            Object.assign(this.#draft, { [name]: target.value, isChanged: true });
+            addEventListener('beforeunload', askBeforeLeaving);
+        };
+        return Object.assign(h(tag, { ...properties, oninput }), { value: this.#draft[name] });
+    }
+
+    get #value() {
+        return toBytes(withLineEnds(this.#text.value, this.#draft.original));
+    }
+
+    /** Shows the fields, or what saving would change. A new key has nothing to compare with. */
+    #turn(isReview) {
+        const { isNew, old, name } = this.#draft;
+        this.#inputs.hidden = isReview;
+        this.#review.hidden = this.#back.hidden = !isReview;
+        this.#submit.textContent = isReview || isNew ? t('Save') : t('Review');
+        if (!isReview) return this.#text.focus();
+        const before = old?.value ?? '', now = this.#value;
+        this.#review.replaceChildren(h('p', { class: 'mono' }, name), ...difference(before, now));
+        if (isJSON(before) && !isJSON(now)) {
+            this.#review.append(
+                h('p', { class: 'note warn', role: 'alert' }, t('The value was JSON, and no longer is.')),
+            );
+        }
+    }
+
+    async #save() {
+        const own = this.#draft;
+        if (this.#review.hidden && !own.isNew) {
+            this.#turn(true);
             return false;
         }
-        const target = key(), bytes = value();
-        const isSaved = await store.put(target, bytes, own.old, Number(own.ttl)).catch((failure) => {
+        const key = own.key ?? toBytes(own.name), value = this.#value;
+        const isSaved = await own.store.put(key, value, own.old, Number(own.ttl)).catch((failure) => {
             own.isUncertain ||= failure.isUncertain;
             throw failure;
         });
         if (!isSaved) {
-            const latest = await store.get(target);
-            if (!own.isUncertain || latest?.value !== bytes) refuse(latest);
+            const latest = await own.store.get(key);
+            if (!own.isUncertain || latest?.value !== value) this.#refuse(latest);
         }
         if (draft === own) draft = undefined;
-        done(target);
+        this.#done(key);
     }
 
-    /** Another client was faster. The user may replace its value after seeing the difference. */
-    function refuse(latest) {
-        if (own.isNew) throw new Error(t('The key exists already.'));
-        own.old = latest;
-        turn(true);
+    /** Fails because another client was faster. The user may replace its value after seeing the difference. */
+    #refuse(latest) {
+        if (this.#draft.isNew) throw new Error(t('The key exists already.'));
+        this.#draft.old = latest;
+        this.#turn(true);
         throw new Error(
             latest
                 ? t('The key has changed in the meantime. Saving now replaces its new value as shown.')
                 : t('The key has been deleted in the meantime. Saving now creates it again, and it does not expire.'),
         );
     }
-
-    const box = own.box = dialog(own.isNew ? t('New key') : t('Edit'), '', [inputs, changes], save);
-    const [cancel, submit] = box.querySelectorAll('footer button');
-    box.className = 'editor';
-    submit.before(back);
-    turn(false);
-    if (own.isNew) box.querySelector('input').focus();
-    else text.setSelectionRange(0, 0);
-    text.scrollTop = 0;
-    // Only the button discards changes. A browser does not let a page refuse Escape twice.
-    cancel.addEventListener('click', () => {
-        draft = undefined;
-    });
-    box.addEventListener('cancel', (event) => {
-        if (own.isChanged) event.preventDefault();
-        else draft = undefined;
-    });
-    box.addEventListener('close', () => {
-        if (draft === own) resume(store, done);
-    });
 }

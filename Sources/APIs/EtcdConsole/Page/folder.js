@@ -1,7 +1,7 @@
 // The tools for a folder of v3 keys: their buttons, and the panel that shows one of them.
 
-import { recentChanges } from './changes.js';
-import { h, readable } from './dom.js';
+import { RecentChanges } from './changes.js';
+import { button, h, readable } from './dom.js';
 import { showUnread } from './preview.js';
 import { search } from './search.js';
 import { t } from './texts.js';
@@ -14,26 +14,36 @@ import { exportFolder, importFile } from './transfer.js';
 function task(text, work, signal) {
     let running;
     const problem = h('p', { class: 'bad', role: 'alert' });
-    const button = h('button', { type: 'button', hidden: true, onclick: () => running ? running.abort() : start() });
+    const control = button('', () => running ? running.abort() : start(), { hidden: true });
     async function start() {
         running?.abort();
         const own = running = new AbortController();
         problem.textContent = '';
-        Object.assign(button, { textContent: t('Stop'), hidden: false });
+        Object.assign(control, { textContent: t('Stop'), hidden: false });
         const hasMore = await work(AbortSignal.any([signal, own.signal])).catch((failure) => {
             if (!own.signal.aborted) problem.textContent = failure.message;
             return true;
         });
         if (running !== own) return;
         running = undefined;
-        Object.assign(button, { textContent: text, hidden: !hasMore });
+        Object.assign(control, { textContent: text, hidden: !hasMore });
     }
-    return { start, controls: h('footer', {}, problem, button) };
+    return { start, controls: h('footer', {}, problem, control) };
 }
 
-/** `link(prefix, rest)` is the address of a key, and `refresh` reads the list of the folder again. */
-export function folderTools(link, isWritable, refresh) {
-    let prefix, opened;
+/** Returns the button that asks for a file and passes it to `take`, and its hidden field. */
+function fileChooser(label, take) {
+    const field = h('input', { type: 'file', accept: '.json,application/json', hidden: true });
+    field.addEventListener('change', () => {
+        if (field.files.length) take(field.files[0]);
+        field.value = '';
+    });
+    return [field, button(label, () => field.click())];
+}
+
+/** Returns the tools for the prefix of `place`. `refresh` reads the list of the folder again. */
+export function folderTools(place, isWritable, refresh) {
+    let opened;
     const panel = h('section', { class: 'card tool', hidden: true });
 
     function close() {
@@ -42,59 +52,31 @@ export function folderTools(link, isWritable, refresh) {
         panel.replaceChildren();
     }
 
-    function open(title, make, own = prefix) {
+    function open(title, make, prefix = place.prefix) {
         close();
         const { signal } = opened = new AbortController();
-        const heading = t('{0}: {1}', title, readable(own) || t('All keys'));
+        const heading = t('{0}: {1}', title, readable(prefix) || t('All keys'));
+        const linkTo = (key) => place.linkTo(key, place.prefix);
         panel.setAttribute('aria-label', heading);
         panel.append(
-            h(
-                'header',
-                {},
-                h('h2', {}, heading),
-                h('button', { type: 'button', 'aria-label': t('Close'), onclick: close }, '×'),
-            ),
-            ...make({
-                prefix: own,
-                isWritable,
-                refresh,
-                signal,
-                task: (text, work) => task(text, work, signal),
-                linkTo: (key) => link(prefix, key.slice(prefix.length)),
-            }),
+            h('header', {}, h('h2', {}, heading), button('×', close, { 'aria-label': t('Close') })),
+            ...make({ prefix, isWritable, refresh, signal, linkTo, task: (text, work) => task(text, work, signal) }),
         );
         panel.hidden = false;
         (panel.querySelector('input') ?? panel.querySelector('button')).focus();
     }
 
-    const button = (title, make, own) => h('button', { type: 'button', onclick: () => open(title, make, own) }, title);
-    const chooser = h('input', {
-        type: 'file',
-        accept: '.json,application/json',
-        hidden: true,
-        onchange() {
-            if (chooser.files.length) importFile(chooser.files[0], prefix, refresh);
-            chooser.value = '';
-        },
-    });
-
+    const opener = (title, make, prefix) => button(title, () => open(title, make, prefix));
+    /** Returns a button for the changes of the keys that start with a prefix, by default the open one. */
+    const changesOf = (prefix) => opener(t('Recent changes'), (tool) => new RecentChanges(tool).elements, prefix);
+    const bar = h(
+        'div',
+        { class: 'tools' },
+        changesOf(),
+        opener(t('Search names'), search),
+        opener(t('Export'), exportFolder),
+        isWritable() && fileChooser(t('Import'), (file) => importFile(file, place.prefix, refresh)),
+    );
     showUnread();
-    return {
-        panel,
-        close,
-        bar: h(
-            'div',
-            { class: 'tools' },
-            button(t('Recent changes'), recentChanges),
-            button(t('Search names'), search),
-            button(t('Export'), exportFolder),
-            isWritable() && [chooser, h('button', { type: 'button', onclick: () => chooser.click() }, t('Import'))],
-        ),
-        /** A button for the changes of the keys that start with this one. */
-        changesOf: (key) => button(t('Recent changes'), recentChanges, key),
-        route(next) {
-            close();
-            prefix = next;
-        },
-    };
+    return { panel, bar, changesOf, close };
 }

@@ -121,9 +121,16 @@ async function summarize(prefix, from, to, signal) {
 
 /** Reads the changes below a prefix backwards from a revision. */
 export class Past {
+    /** The oldest revision that can have changes. The first one is that of an empty store. */
+    oldest = 2;
+    /** The revisions of the next window. */
+    span = spanMin;
+    /** Whether the member has confirmed the end of each window. */
+    isCertain = true;
+
     constructor(prefix, newest) {
-        // The first revision is that of an empty store.
-        Object.assign(this, { prefix, newest, to: newest, oldest: 2, span: spanMin, isCertain: true });
+        this.prefix = prefix;
+        this.newest = this.to = newest;
     }
 
     get isAtEnd() {

@@ -1,49 +1,48 @@
 // All leases of the v3 API with their remaining time and their keys.
 
-import { call, escape } from './api.js';
-import { h, number, readable, readAt, remaining } from './dom.js';
+import { call } from './api.js';
+import { button, h, number, readable, readAt, remaining } from './dom.js';
+import { Place } from './place.js';
 import { v3 } from './stores.js';
 import { t } from './texts.js';
 
 const pageMax = 50, keysMax = 5;
+const place = new Place('v3');
+
+/** Returns the row of a lease. While the lease lasts, `live` has a function for the row that reads its time again. */
+function leaseRow(id, { TTL = 0, grantedTTL, keys = [] }, live) {
+    const left = h('span'), bar = h('i');
+    // Only the member knows whether a lease was renewed, so the page does not count down.
+    function show(seconds) {
+        left.textContent = seconds === undefined ? t('not known') : seconds < 0 ? t('expired') : remaining(seconds);
+        bar.style.width = `${100 * Math.max(0, seconds ?? 0) / Number(grantedTTL)}%`;
+        if (seconds < 0) live.delete(row);
+    }
+    const links = keys.slice(0, keysMax).map(atob).map((key) => h('a', { href: place.linkTo(key) }, readable(key)));
+    const rest = keys.length > keysMax ? t('and {0} more', number(keys.length - keysMax)) : '';
+    const row = h(
+        'tr',
+        {},
+        h('th', { scope: 'row', class: 'mono' }, BigInt(id).toString(16)),
+        h('td', { 'data-label': t('Expires in') }, left, h('span', { class: 'bar' }, bar)),
+        h('td', { 'data-label': t('Keys') }, ...links, rest),
+    );
+    live.set(row, () => v3.remaining(id).then(show, () => show()));
+    show(Number(TTL));
+    return row;
+}
 
 export function leases() {
     let ids = [], isUpdating = false;
     /** For the row of each lease that has not ended, a function that reads its time again. */
     const rows = new Map(), read = readAt(list);
     const body = h('tbody'), message = h('p', { class: 'soft', role: 'status' }, t('Loading …'));
-    const more = h('button', { type: 'button', hidden: true, onclick: () => load().catch(fail) }, t('Show more'));
+    const more = button(t('Show more'), () => load().catch(fail), { hidden: true });
     const title = h('h1', {}, t('Leases'));
 
     const fail = (failure) => {
         message.textContent = failure.message;
     };
-
-    function line(id, { TTL = 0, grantedTTL, keys = [] }) {
-        const left = h('span'), bar = h('i');
-        // Only the member knows whether a lease was renewed, so the page does not count down.
-        function show(seconds) {
-            left.textContent = seconds === undefined ? t('not known') : seconds < 0 ? t('expired') : remaining(seconds);
-            bar.style.width = `${100 * Math.max(0, seconds ?? 0) / Number(grantedTTL)}%`;
-            if (seconds < 0) rows.delete(row);
-        }
-        const links = keys.slice(0, keysMax).map(atob).map((key) => {
-            const start = key.lastIndexOf('/') + 1;
-            const href = `#v3:${escape(key.slice(0, start))}:${escape(key.slice(start))}`;
-            return h('a', { href }, readable(key));
-        });
-        const rest = keys.length > keysMax ? t('and {0} more', number(keys.length - keysMax)) : '';
-        const row = h(
-            'tr',
-            {},
-            h('th', { scope: 'row', class: 'mono' }, BigInt(id).toString(16)),
-            h('td', { 'data-label': t('Expires in') }, left, h('span', { class: 'bar' }, bar)),
-            h('td', { 'data-label': t('Keys') }, ...links, rest),
-        );
-        rows.set(row, () => v3.remaining(id).then(show, () => show()));
-        show(Number(TTL));
-        return row;
-    }
 
     async function load() {
         const own = ids, page = ids.slice(0, pageMax);
@@ -52,7 +51,7 @@ export function leases() {
             const all = await Promise.all(page.map((ID) => call('lease/timetolive', { ID, keys: true })));
             if (own !== ids) return;
             ids = ids.slice(pageMax);
-            body.append(...all.map((each, index) => line(page[index], each)));
+            body.append(...all.map((each, index) => leaseRow(page[index], each, rows)));
         } finally {
             more.hidden = !ids.length;
         }
@@ -72,25 +71,10 @@ export function leases() {
         }
     }
 
+    const heads = ['Lease', 'Expires in', 'Keys'].map((text) => h('th', { scope: 'col' }, t(text)));
+    const table = h('table', {}, h('thead', {}, h('tr', {}, heads)), body);
     return {
-        element: h(
-            'section',
-            { class: 'card leases' },
-            title,
-            read.element,
-            h(
-                'table',
-                {},
-                h(
-                    'thead',
-                    {},
-                    h('tr', {}, ['Lease', 'Expires in', 'Keys'].map((text) => h('th', { scope: 'col' }, t(text)))),
-                ),
-                body,
-            ),
-            message,
-            more,
-        ),
+        element: h('section', { class: 'card leases' }, title, read.element, table, message, more),
         route: list,
         /** Reads the times of the rows in and near the window. */
         async update() {

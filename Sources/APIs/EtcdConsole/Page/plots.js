@@ -95,6 +95,21 @@ function ceiling(value) {
     return [1, 2, 5, 10].find((step) => step * power >= value) * power;
 }
 
+/** Returns the commands of a path through `values`, which has gaps where they are undefined. */
+function pathOf(values, x, limit) {
+    return values.map((value, index) => {
+        if (value === undefined) return '';
+        const command = values[index - 1] === undefined ? 'M' : 'L';
+        return `${command}${x(index).toFixed(2)} ${(100 - 100 * value / limit).toFixed(2)}`;
+    }).join('');
+}
+
+/** Returns the title of a plot, with the name and the element for the value of each series. */
+function caption(title, series, values) {
+    const legend = series.map(([, name], index) => h('div', { class: `s${index}` }, h('dt', {}, name), values[index]));
+    return h('figcaption', {}, h('h2', {}, title), h('dl', {}, legend));
+}
+
 function plot(title, format, series) {
     let samples = [], chosen;
     const lines = series.map((_, index) => svg('path', { class: `line s${index}` }));
@@ -136,16 +151,7 @@ function plot(title, format, series) {
         element: h(
             'figure',
             { class: 'card plot' },
-            h(
-                'figcaption',
-                {},
-                h('h2', {}, title),
-                h(
-                    'dl',
-                    {},
-                    series.map(([, name], index) => h('div', { class: `s${index}` }, h('dt', {}, name), values[index])),
-                ),
-            ),
+            caption(title, series, values),
             area,
             h('footer', {}, start, time),
         ),
@@ -157,15 +163,7 @@ function plot(title, format, series) {
             top.textContent = samples.length ? format(limit) : t('The first values appear in a moment.');
             middle.textContent = samples.length ? format(limit / 2) : '';
             series.forEach(([key], position) => {
-                let path = '', isDown = false;
-                samples.forEach((each, index) => {
-                    const value = each[key];
-                    if (value !== undefined) {
-                        path += `${isDown ? 'L' : 'M'}${x(index).toFixed(2)} ${(100 - 100 * value / limit).toFixed(2)}`;
-                    }
-                    isDown = value !== undefined;
-                });
-                lines[position].setAttribute('d', path);
+                lines[position].setAttribute('d', pathOf(samples.map((each) => each[key]), x, limit));
             });
             show();
         },

@@ -2,7 +2,7 @@
 
 import { user } from './api.js';
 import { difference } from './difference.js';
-import { h, number, readable } from './dom.js';
+import { button, h, number, readable } from './dom.js';
 import { t } from './texts.js';
 import { checkRoom, isUnchanged, line, write } from './writer.js';
 
@@ -22,7 +22,7 @@ export function showUnread() {
 /** A list that makes its rows a page at a time. */
 export function paged(items, row) {
     const list = h('ul', { class: 'rows' });
-    const more = h('button', { type: 'button', onclick: extend }, t('Show more'));
+    const more = button(t('Show more'), extend);
     function extend() {
         list.append(...items.slice(list.childElementCount, list.childElementCount + pageMax).map(row));
         more.hidden = list.childElementCount === items.length;
@@ -66,6 +66,8 @@ function sorted(items) {
     return plan;
 }
 
+const wantedOf = (plan) => [...plan.create, ...plan.change];
+
 /** A compaction may drop the values that were to be written, so that nobody could begin again. */
 function asFile(items) {
     const file = new Blob([`{"keys":[\n${items.map(({ key, value }) => line({ key, value })).join(',\n')}\n]}\n`]);
@@ -96,6 +98,26 @@ function report({ written, overtaken, refused, unknown, left, failure }, { skipp
     ];
 }
 
+/** Returns what a plan would do, for the user to confirm. */
+function proposal(plan, revision, warning) {
+    const leased = plan.change.filter((each) => each.now.lease !== '0').length;
+    return [
+        h('p', { class: 'soft' }, t('Compared with revision {0}. No key is deleted.', number(revision))),
+        warning && h('p', { class: 'note warn' }, warning),
+        leased > 0 && h('p', { class: 'note warn' }, t('Keys that lose their lease: {0}.', number(leased))),
+        !wantedOf(plan).length && h('p', {}, t('There is nothing to write.')),
+        group(t('To change'), plan.change, changed),
+        group(t('To create'), plan.create, created),
+        group(t('Skipped'), plan.skipped),
+        group(t('Unchanged'), plan.unchanged, plain, false),
+    ];
+}
+
+const progress = (count, total) => [
+    h('progress', { max: total, value: count }),
+    h('p', { role: 'status' }, t('Writing: {0} of {1} …', number(count), number(total))),
+];
+
 /**
  * Shows what `prepare(signal)` wants to write, and writes it on request. That returns the `items`, the
  * `revision` at which it has read the present keys, and perhaps a `warning`.
@@ -105,21 +127,11 @@ export async function preview(title, verb, prepare, afterWrites) {
     let isWriting = false;
     const content = h('div', { class: 'content' }, h('p', { class: 'soft' }, t('Loading …')));
     const problem = h('p', { class: 'bad', role: 'alert' });
-    const leave = h('button', { type: 'button', onclick: () => isWriting ? stop.abort() : box.close() }, t('Cancel'));
+    const leave = button(t('Cancel'), () => isWriting ? stop.abort() : box.close());
     const confirm = h('button', { type: 'button', class: 'primary', hidden: true }, verb);
     const box = h(
         'dialog',
-        {
-            class: 'preview',
-            'aria-label': title,
-            onclose() {
-                stop.abort();
-                // The outcome of the writes must be seen.
-                if (isWriting) return box.showModal();
-                unread = undefined;
-                box.remove();
-            },
-        },
+        { class: 'preview', 'aria-label': title, onclose },
         h('h2', {}, title),
         content,
         problem,
@@ -127,18 +139,22 @@ export async function preview(title, verb, prepare, afterWrites) {
     );
     const show = (...children) => content.replaceChildren(...children.filter(Boolean));
 
+    function onclose() {
+        stop.abort();
+        // The outcome of the writes must be seen.
+        if (isWriting) return box.showModal();
+        unread = undefined;
+        box.remove();
+    }
+
     async function run(plan, items) {
-        const progress = (count) =>
-            show(
-                h('progress', { max: items.length, value: count }),
-                h('p', { role: 'status' }, t('Writing: {0} of {1} …', number(count), number(items.length))),
-            );
+        const advance = (count) => show(...progress(count, items.length));
         isWriting = confirm.hidden = true;
         unread = { box, user: user() };
         leave.textContent = t('Stop');
-        progress(0);
+        advance(0);
         try {
-            show(...report(await write(items, stop.signal, progress), plan, items.length));
+            show(...report(await write(items, stop.signal, advance), plan, items.length));
             afterWrites();
         } catch (failure) {
             show();
@@ -153,18 +169,8 @@ export async function preview(title, verb, prepare, afterWrites) {
     box.showModal();
     try {
         const { items, revision, warning } = await prepare(stop.signal);
-        const plan = sorted(items), wanted = [...plan.create, ...plan.change];
-        const leased = plan.change.filter((each) => each.now.lease !== '0').length;
-        show(
-            h('p', { class: 'soft' }, t('Compared with revision {0}. No key is deleted.', number(revision))),
-            warning && h('p', { class: 'note warn' }, warning),
-            leased > 0 && h('p', { class: 'note warn' }, t('Keys that lose their lease: {0}.', number(leased))),
-            !wanted.length && h('p', {}, t('There is nothing to write.')),
-            group(t('To change'), plan.change, changed),
-            group(t('To create'), plan.create, created),
-            group(t('Skipped'), plan.skipped),
-            group(t('Unchanged'), plan.unchanged, plain, false),
-        );
+        const plan = sorted(items), wanted = wantedOf(plan);
+        show(...proposal(plan, revision, warning));
         if (!wanted.length) return;
         await checkRoom(wanted);
         confirm.addEventListener('click', () => run(plan, wanted), { once: true });

@@ -1,7 +1,7 @@
 // The search inside the names of the keys below a folder. No member can do that, so the page reads them.
 
 import { toText } from './api.js';
-import { h, number, readable } from './dom.js';
+import { h, nameField, number, readable } from './dom.js';
 import { below, v3 } from './stores.js';
 import { t } from './texts.js';
 
@@ -11,15 +11,7 @@ const pageMax = 2000, stepMax = 100_000, matchesMax = 100;
 const shownMax = 2000;
 
 export function search({ prefix, linkTo, task }) {
-    const field = h('input', {
-        type: 'search',
-        required: true,
-        'aria-label': t('Part of a name'),
-        placeholder: t('Part of a name'),
-        autocomplete: 'off',
-        autocapitalize: 'off',
-        spellcheck: 'false',
-    });
+    const field = nameField(t('Part of a name'), { type: 'search', required: true });
     const list = h('ul', { class: 'rows found' });
     const bar = h('progress', { hidden: true });
     const state = h('p', { class: 'soft', role: 'status' });

@@ -82,7 +82,9 @@ export const v3 = {
      * looks into many gaps at once, so that neither the size nor the number of folders matters much.
      */
     async *list(prefix) {
-        for (let queue = [{ from: prefix || '\0', end: after(prefix) || '\0' }]; queue.length;) {
+        /** @type {any[]} Gaps and items. */
+        let queue = [{ from: prefix || '\0', end: after(prefix) || '\0' }];
+        while (queue.length) {
             if (queue[0].entry) {
                 const { entry, isFolder } = queue.shift();
                 yield [entry, isFolder];
@@ -136,7 +138,7 @@ export const v3 = {
 
     /** The record before this one; undefined for the first one since the key was created. */
     async previous({ key, revision, version }) {
-        return version > 1 ? this.get(key, revision - 1) : undefined;
+        return version > 1 ? await this.get(key, revision - 1) : undefined;
     },
 
     /** When a revision was written, in milliseconds; undefined if the member does not know. */
@@ -171,7 +173,7 @@ export const v3 = {
         return this.change(key, old, { request_put: put });
     },
 
-    async remove(old) {
+    remove(old) {
         return this.change(old.key, old, { request_delete_range: { key: btoa(old.key) } });
     },
 

@@ -1,7 +1,7 @@
 // A value as JSON, text or hexadecimal.
 
 import { toArray, toText } from './api.js';
-import { h, hex, number } from './dom.js';
+import { h, hex, number, readable } from './dom.js';
 import { t } from './texts.js';
 
 /** Longer values are cut, so that the page stays fast. */
@@ -11,6 +11,7 @@ const mostOf = (form) => form === 'hex' ? 20_000 : 200_000;
 const colouredMax = 20_000;
 
 /** Characters that could reorder or hide others in a text with several lines. */
+// deno-lint-ignore no-control-regex
 const deceptive = /[\u0000-\u0008\u000b-\u001f\u007f-\u009f\u200b-\u200f\u2028-\u202e\u2060-\u206f\ufeff]/g;
 const escaped = (text) => text.replace(deceptive, (each) => `\\u{${each.codePointAt(0).toString(16)}}`);
 
@@ -73,6 +74,9 @@ function dump(bytes) {
     }
     return lines.join('\n');
 }
+
+/** Returns the beginning of a value as one line. */
+export const excerpt = (bytes) => readable(bytes.slice(0, 200));
 
 export function rendered(bytes, form) {
     const most = mostOf(form);

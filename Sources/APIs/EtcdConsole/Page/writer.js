@@ -119,7 +119,7 @@ async function commit(batch) {
  */
 export async function write(items, signal, progress) {
     await checkRoom(items);
-    const result = { written: [], overtaken: [], refused: [], unknown: [] };
+    const result = { written: [], overtaken: [], refused: [], unknown: [], failure: undefined };
     const queue = [...batches(items)];
     while (queue.length && !signal.aborted && !result.failure) {
         const batch = queue.shift();

@@ -1,0 +1,93 @@
+// The changes below the open prefix as they happen.
+
+import { button, clock, h, readable } from './dom.js';
+import { t } from './texts.js';
+import { excerpt } from './value.js';
+
+/** The changes that stay visible. */
+const changesMax = 200;
+
+export class Feed {
+    element = h('section', { class: 'card feed', hidden: true, 'aria-label': t('Changes') });
+    toggle = button(t('Watch'), () => this.#toggle(), { 'aria-pressed': 'false' });
+    #rows = h('ol');
+
+    #store;
+    #place;
+    #owner;
+    /** The controller of the latest watch. */
+    #watch;
+
+    /** `owner.changed(change)` is called for the changes that are shown, and `owner.missed()` if others may be missing. */
+    constructor(store, place, owner) {
+        this.#store = store;
+        this.#place = place;
+        this.#owner = owner;
+    }
+
+    get isInterrupted() {
+        return Boolean(this.#watch?.signal.aborted);
+    }
+
+    close() {
+        this.#watch?.abort();
+    }
+
+    /** Begins a new watch if the feed is on. `isResumed` keeps the changes so far, and marks the gap. */
+    async restart(isResumed) {
+        this.close();
+        if (this.element.hidden) return;
+        const own = this.#watch = new AbortController(), { prefix } = this.#place;
+        if (!isResumed) this.#rows.replaceChildren();
+        const state = h('p', { class: 'soft' }, t('Loading …'));
+        const title = h('h2', {}, t('Changes below {0}', readable(prefix) || t('All keys')));
+        this.element.replaceChildren(title, state, this.#rows);
+        try {
+            const queue = [];
+            for await (const change of this.#store.watch(prefix, own.signal)) {
+                state.textContent = change ? '' : t('Waiting for changes …');
+                if (!change && isResumed) this.#markGap();
+                if (!change) continue;
+                if (queue.push({ ...change, time: Date.now() }) > changesMax) queue.shift();
+                if (queue.length === 1) {
+                    requestAnimationFrame(() => queue.splice(0).forEach((each) => this.#show(each)));
+                }
+            }
+            throw new Error(t('The connection was closed.'));
+        } catch (failure) {
+            if (own.signal.aborted) return;
+            state.className = 'bad';
+            state.textContent = t('The watch is interrupted: {0}', failure.message);
+            own.abort();
+        }
+    }
+
+    #toggle() {
+        this.element.hidden = !this.element.hidden;
+        this.toggle.setAttribute('aria-pressed', String(!this.element.hidden));
+        this.restart();
+    }
+
+    #markGap() {
+        if (this.#rows.firstChild?.className === 'gap') this.#rows.firstChild.remove();
+        this.#prepend('gap', Date.now(), t('The watch has begun again. Earlier changes may be missing.'));
+        this.#owner.missed();
+    }
+
+    #show(change) {
+        const { key, value, time } = change, isRemoved = value === undefined;
+        const link = h('a', { href: this.#place.linkTo(key) }, readable(key));
+        this.#prepend(
+            isRemoved ? 'removed' : '',
+            time,
+            link,
+            h('small', {}, isRemoved ? t('deleted') : excerpt(value)),
+        );
+        if (this.#rows.childElementCount > changesMax) this.#rows.lastChild.remove();
+        this.#owner.changed(change);
+    }
+
+    #prepend(kind, time, ...content) {
+        this.#rows.prepend(h('li', { class: kind }, h('time', {}, clock(time)), content));
+    }
+}
