@@ -1,6 +1,7 @@
 #!/bin/bash
 # Holds the tree against the rules of Sources/README.md: layering, forbidden code, sizes, links,
-# patches, format. Fast; runs before anything is built. Usage: scripts/lint.sh [--no-format]
+# patches, format; and checks the console's JavaScript. Fast; runs before anything is built.
+# Usage: scripts/lint.sh [--no-format]
 set -euo pipefail
 cd "$(dirname "$0")/.."
 python3 scripts/lint.py
@@ -8,7 +9,10 @@ python3 scripts/links.py .
 for patch in Tests/Patches/*.patch; do
     git apply --check "$patch" || { echo "$patch no longer applies; see Tests/README.md" >&2; exit 1; }
 done
-if [ "${1:-}" != "--no-format" ]; then
+if [ "${1:-}" = "--no-format" ]; then
+    scripts/javascript.sh lint
+else
+    scripts/javascript.sh check
     swift format lint --strict --parallel --recursive --configuration .swift-format \
         Package.swift Sources Tests
 fi

@@ -45,9 +45,8 @@ class Run:
         self.builds = self.builds_program or bool(self.chosen & {"swift", "simulation", "quick", "threads"})
 
     def run(self):
-        if self.chosen - {"lint"}:
-            with self.report.stage("installation") as stage:
-                self.install(stage)
+        with self.report.stage("installation") as stage:
+            self.install(stage)
         if self.chosen & {"lint", "quick"}:
             with self.report.stage("lint") as stage:
                 commands.step(stage, "scripts/lint.sh")
@@ -80,7 +79,9 @@ class Run:
     def install(self, stage):
         """Says what the chosen tests lack, and then installs as much of it as we may."""
         wanted = ["--build"] if self.builds else []
+        lints = "lint" in self.chosen
         if machine.IS_DEBIAN:
+            wanted += ["python3-venv"] * (lints and not self.folders)
             wanted += ["ccache"] * self.builds + machine.PORTABLE_PROGRAM * self.builds_program
             wanted += machine.packages_of(self.folders, self.has_long_tests)
         packages = machine.missing(*wanted) if wanted and self.chosen != {"quick"} else []
@@ -89,6 +90,7 @@ class Run:
         makes_debian = tests_packages and machine.IS_DEBIAN and machine.IS_ROOT
         plan = [text for is_needed, text in [
             (packages, f"system packages, which takes root: {' '.join(packages)}"),
+            (lints, "Deno of PyPI in .build/venv-lint, unless it is there"),
             (self.folders, "the Python packages of scripts/venv.sh in .build/venv, unless they are there"),
             (kubernetes, f"{' '.join(kubernetes)} of conda-forge in .build/kubernetes"),
             (makes_debian, f"a small Debian system in {tempfile.gettempdir()}, unless it is there")] if is_needed]
@@ -98,6 +100,9 @@ class Run:
             commands.step(stage, "scripts/install.sh", *wanted)
         elif packages:
             self.report.omissions.append(f"the installation of {' '.join(packages)}, which takes root or sudo")
+        # Without Deno, the lint says what it skips, or fails with CI=true.
+        if lints and machine.has_python_for_tests():
+            commands.step(stage, "scripts/venv.sh", "lint", captures=True)
         if self.folders and not machine.has_python_for_tests():
             self.omit_integration("they need Python 3.11 or later, with its module venv")
         elif self.folders and not commands.step(stage, "scripts/venv.sh", captures=True):

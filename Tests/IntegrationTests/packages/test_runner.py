@@ -160,6 +160,16 @@ def test_quick_installs_nothing_and_needs_no_release_build(tree):
     assert code == 1 and "scripts/install.sh --build" in output
 
 
+def test_lint_of_javascript_is_skipped_only_outside_ci(tree):
+    tree.program("scripts/lint.sh", "exec scripts/javascript.sh check")
+    tree.program("scripts/venv.sh", 'mkdir -p ".build/venv-$1/bin" && ln -s /bin/echo ".build/venv-$1/bin/deno"')
+    code, output = tree.run("scripts/test.sh quick")
+    assert code == 0 and "skipped the console's JavaScript" in output, output
+    assert tree.run("scripts/lint.sh", CI="true")[0] == 1
+    code, output = tree.run("scripts/test.sh lint", CI="true")
+    assert code == 0 and "fmt --check" in output, output
+
+
 def test_run_without_results_or_with_lost_ones_fails(tree):
     code, output = tree.run("scripts/test.sh v2", PYTEST_ADDOPTS="--collect-only")
     assert code == 1 and "pytest has run no test" in output, output
