@@ -36,6 +36,7 @@ def test_overview(visit, member, language, texts):
     page = visit(member, language=language, size=(360, 740), scheme="dark")
     for text in texts:
         page.wait_text(text)
+    page.skip(3)
     page.wait("document.querySelector('.line').getAttribute('d')")
     assert page.evaluate("document.documentElement.scrollWidth") == 360
 

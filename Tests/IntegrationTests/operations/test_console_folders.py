@@ -121,13 +121,70 @@ def test_list_is_complete(visit, member):
     assert [link.removeprefix("#v3:/odd/").removeprefix(":").encode("latin-1") for link in links] == entries
 
 
+def watch(page):
+    page.click("Watch")
+    page.wait_text("Waiting for changes")
+
+
+@pytest.mark.long
+def test_next_page_lacks_deleted_keys(visit, member):
+    """The list has read these keys with its first page, but has not shown them."""
+    fill(member, [*(f"/gone/a{number:03}" for number in range(150)), "/gone/z"])
+    page = visit(member, "#v3:/gone/")
+    page.wait_text("Show more")
+    watch(page)
+    delete(member, "/gone/a")
+    page.wait_text("/gone/a149")
+    page.click("Show more")
+    page.wait("document.querySelector('.entries').textContent == 'z'")
+    assert "Only the last" not in page.text()
+
+
+@pytest.mark.long
+def test_live_list_loses_empty_folders(visit, member):
+    fill(member, ["/emptied/a/1", "/emptied/b/", "/emptied/b/1"])
+    page = visit(member, "#v3:/emptied/")
+    page.wait("document.querySelector('.entries').textContent == 'a/1b/2'")
+    watch(page)
+    delete(member, "/emptied/a/")
+    member.gateway("kv/deleterange", key=b64("/emptied/b/"))
+    page.wait("document.querySelector('.entries').textContent == 'b/1'")
+    delete(member, "/emptied/")
+    page.wait_text("There are no keys here.")
+
+
+@pytest.mark.long
+def test_live_v2_directories(visit, member):
+    member.put("/tree/old/a", "v")
+    page = visit(member, "#v2:/tree/")
+    page.wait_text("old/")
+    watch(page)
+    member.request("PUT", "/v2/keys/tree/new?dir=true")
+    page.wait_text("/tree/new")
+    assert "deleted" not in page.text()
+    member.request("DELETE", "/v2/keys/tree/old?recursive=true")
+    page.wait("document.querySelector('.entries').textContent == 'new/'")
+    page.expects_failed_requests = True
+    member.request("DELETE", "/v2/keys/tree?recursive=true")
+    page.wait_text("Key not found")
+    assert texts(page, ".entries li") == []
+
+
 def test_restoration(visit, member):
     """A folder that is gone is found from above. Its restoration spares leases and newer values."""
     fill(member, (f"/site/shop/{number:03}" for number in range(300)))
     put_leased(member, "/site/shop/lock", "held")
+    page = visit(member, "#v3:/site/shop/")
+    page.wait_text("Show more")
+    watch(page)
     mistake = delete(member, "/site/shop/")
     put(member, "/site/shop/000", "newer")
-    page = visit(member, "#v3:/site/")
+    # The live list follows, although these are more changes than the page shows.
+    page.wait("document.querySelector('.entries').textContent == '000'")
+    page.wait_text("Only the last 200 changes are shown.")
+    page.click("Watch")
+    page.click("/site/")
+    page.wait("document.querySelector('.entries span').textContent == 'shop/'")
     page.click("Recent changes")
     page.wait_text("These are the changes of the revisions 1 to")
     assert texts(page, ".revisions summary") == [

@@ -1,6 +1,6 @@
 // The changes below the open prefix as they happen.
 
-import { button, clock, h, readable } from './dom.js';
+import { button, clock, h, number, readable } from './dom.js';
 import { t } from './texts.js';
 import { excerpt } from './value.js';
 
@@ -11,6 +11,7 @@ export class Feed {
     element = h('section', { class: 'card feed', hidden: true, 'aria-label': t('Changes') });
     toggle = button(t('Watch'), () => this.#toggle(), { 'aria-pressed': 'false' });
     #rows = h('ol');
+    #limit = h('p', { class: 'soft', hidden: true }, t('Only the last {0} changes are shown.', number(changesMax)));
 
     #store;
     #place;
@@ -38,20 +39,19 @@ export class Feed {
         this.close();
         if (this.element.hidden) return;
         const own = this.#watch = new AbortController(), { prefix } = this.#place;
-        if (!isResumed) this.#rows.replaceChildren();
+        if (!isResumed) {
+            this.#rows.replaceChildren();
+            this.#limit.hidden = true;
+        }
         const state = h('p', { class: 'soft' }, t('Loading …'));
         const title = h('h2', {}, t('Changes below {0}', readable(prefix) || t('All keys')));
-        this.element.replaceChildren(title, state, this.#rows);
+        this.element.replaceChildren(title, state, this.#rows, this.#limit);
         try {
-            const queue = [];
+            const batch = { changes: [], isCut: false };
             for await (const change of this.#store.watch(prefix, own.signal)) {
                 state.textContent = change ? '' : t('Waiting for changes …');
-                if (!change && isResumed) this.#markGap();
-                if (!change) continue;
-                if (queue.push({ ...change, time: Date.now() }) > changesMax) queue.shift();
-                if (queue.length === 1) {
-                    requestAnimationFrame(() => queue.splice(0).forEach((each) => this.#show(each)));
-                }
+                if (change) this.#enqueue(change, batch, own.signal);
+                else if (isResumed) this.#markGap();
             }
             throw new Error(t('The connection was closed.'));
         } catch (failure) {
@@ -68,6 +68,22 @@ export class Feed {
         this.restart();
     }
 
+    /** Keeps a change for the next frame. Of more changes than stay visible, the batch keeps the newest. */
+    #enqueue(change, batch, signal) {
+        if (!batch.changes.length) requestAnimationFrame(() => signal.aborted || this.#draw(batch));
+        if (batch.changes.push({ ...change, time: Date.now() }) <= changesMax) return;
+        batch.changes.shift();
+        batch.isCut = true;
+    }
+
+    #draw(batch) {
+        if (batch.isCut) this.#owner.missed();
+        for (const change of batch.changes.splice(0)) this.#show(change);
+        if (batch.isCut || this.#rows.childElementCount > changesMax) this.#limit.hidden = false;
+        while (this.#rows.childElementCount > changesMax) this.#rows.lastChild.remove();
+        batch.isCut = false;
+    }
+
     #markGap() {
         if (this.#rows.firstChild?.className === 'gap') this.#rows.firstChild.remove();
         this.#prepend('gap', Date.now(), t('The watch has begun again. Earlier changes may be missing.'));
@@ -75,15 +91,14 @@ export class Feed {
     }
 
     #show(change) {
-        const { key, value, time } = change, isRemoved = value === undefined;
-        const link = h('a', { href: this.#place.linkTo(key) }, readable(key));
+        const { key, value, isDeleted, isDirectory, time } = change;
+        const link = h('a', { href: isDirectory ? this.#place.link(key) : this.#place.linkTo(key) }, readable(key));
         this.#prepend(
-            isRemoved ? 'removed' : '',
+            isDeleted ? 'removed' : '',
             time,
             link,
-            h('small', {}, isRemoved ? t('deleted') : excerpt(value)),
+            h('small', {}, isDeleted ? t('deleted') : excerpt(value)),
         );
-        if (this.#rows.childElementCount > changesMax) this.#rows.lastChild.remove();
         this.#owner.changed(change);
     }
 

@@ -68,6 +68,7 @@ export class KeyBrowser {
 
     update(hadGap) {
         this.#detail.check();
+        this.#list.recount();
         // A connection can die without a sign while the member is away.
         if (hadGap || this.#feed.isInterrupted) this.#feed.restart(true);
     }

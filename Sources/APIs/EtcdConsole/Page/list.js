@@ -3,15 +3,17 @@
 import { user } from './api.js';
 import { button, h, markCurrent, number, readable, readAt } from './dom.js';
 import { folderOf } from './place.js';
-import { after, entryOf } from './stores.js';
+import { after, entryOf, isInFolder } from './stores.js';
 import { t } from './texts.js';
 
 /** The entries of one page. */
 const pageMax = 100;
+/** The deleted keys of later pages that the list remembers. After more, it is read again. */
+const deletedMax = 10_000;
 
 export class KeyList {
     entries = h('ul', { class: 'entries' });
-    more = button(t('Show more'), () => this.#load());
+    more = button(t('Show more'), () => this.#loading = this.#load());
     #message = h('p', { class: 'soft', role: 'status' });
     #read = readAt(() => this.reload());
     elements = [this.entries, this.#message, this.more, this.#read.element];
@@ -22,6 +24,12 @@ export class KeyList {
     #rest;
     /** The element of each entry that is shown, by its name. */
     #shown;
+    /** Keys that have been deleted, and that `#rest` may still yield. */
+    #deleted = new Set();
+    /** Folders whose keys have changed since they were counted. */
+    #uncounted = new Set();
+    /** The promise of the latest `#load`. */
+    #loading;
 
     constructor(store, place) {
         this.#store = store;
@@ -32,27 +40,49 @@ export class KeyList {
     reload() {
         this.#rest = this.#store.list(this.#place.prefix);
         this.#shown = new Map();
+        this.#deleted.clear();
+        this.#uncounted.clear();
         this.#read.mark();
         this.entries.replaceChildren();
-        return this.#load();
+        return this.#loading = this.#load();
     }
 
     markOpenKey() {
         markCurrent(this.entries.querySelectorAll('a'), this.#shown.get(this.#place.key)?.firstChild);
     }
 
-    /** Shows a change that the watch has reported. */
-    apply({ key, value }) {
-        const name = entryOf(this.#place.prefix, key);
-        if (value !== undefined) {
-            const link = (this.#shown.get(name) ?? this.#insert(name, name !== key))?.firstChild;
+    /** Shows a change that the watch has reported, after the page that is being read, which may be older. */
+    async apply({ key, isDeleted, isDirectory }) {
+        const own = this.#rest, { prefix } = this.#place;
+        await this.#loading;
+        // A list that was begun after the change has it already.
+        if (own !== this.#rest) return;
+        if (isDirectory && key.length <= prefix.length) return this.reload();
+        const name = entryOf(prefix, key), isFolder = isInFolder(prefix, key);
+        if (isFolder) this.#uncounted.add(name);
+        if (!isDeleted) {
+            this.#deleted.delete(name);
+            const link = (this.#shown.get(name) ?? this.#insert(name, isFolder))?.firstChild;
             link?.classList.remove('changed');
             // The next frame starts the animation again.
             requestAnimationFrame(() => link?.classList.add('changed'));
-        } else if (name === key) {
-            this.#shown.get(name)?.remove();
-            this.#shown.delete(name);
+        } else if (isDirectory ? name === key : !isFolder) {
+            if (this.#shown.has(name)) this.#remove(name);
+            else if (!this.more.hidden && this.#deleted.add(name).size > deletedMax) this.reload();
         }
+    }
+
+    /** Counts the keys of the folders that have changed. After a failure, the next call tries them again. */
+    async recount() {
+        const folders = [...this.#uncounted].filter((name) => this.#shown.has(name));
+        this.#uncounted.clear();
+        await this.#count(folders).catch(() => folders.forEach((name) => this.#uncounted.add(name)));
+    }
+
+    #remove(name) {
+        this.#shown.get(name).remove();
+        this.#shown.delete(name);
+        if (this.more.hidden) this.#tellIfEmpty(t('There are no keys here.'));
     }
 
     /** Adds a new entry in its place, unless that is on a page that has not been loaded. */
@@ -77,14 +107,17 @@ export class KeyList {
         this.more.hidden = true;
         this.#tellIfEmpty(t('Loading …'));
         try {
-            for (let count = 0; count < pageMax; count += 1) {
+            for (let count = 0; count < pageMax;) {
                 const { value, done } = await own.next();
                 if (own !== this.#rest) return;
                 if (done) break;
-                const [name, isFolder] = value, item = this.#add(name, isFolder);
+                const [name, isFolder] = value;
+                if (this.#deleted.has(name) || this.#shown.has(name)) continue;
+                const item = this.#add(name, isFolder);
                 if (isFolder) folders.push(name);
                 if (hadFocus && !count) item.firstChild.focus();
-                this.more.hidden = count < pageMax - 1;
+                count += 1;
+                this.more.hidden = count < pageMax;
             }
             this.#tellIfEmpty(t('There are no keys here.'));
             this.markOpenKey();
@@ -100,11 +133,15 @@ export class KeyList {
         this.#message.textContent = this.entries.childElementCount ? '' : text;
     }
 
-    /** Shows how many keys these folders have, if the store can tell. */
+    /** Shows how many keys these folders have, if the store can tell, and removes those that have none. */
     async #count(folders) {
         if (!folders.length || !this.#store.counts) return;
-        (await this.#store.counts(folders)).forEach((count, index) => {
-            this.#shown.get(folders[index]).querySelector('small').textContent = number(count);
+        const own = this.#rest, counts = await this.#store.counts(folders);
+        folders.forEach((name, index) => {
+            if (own !== this.#rest || !this.#shown.has(name)) return;
+            // A folder that has changed during the request may have keys again.
+            if (!counts[index] && !this.#uncounted.has(name)) this.#remove(name);
+            else this.#shown.get(name).querySelector('small').textContent = number(counts[index]);
         });
     }
 

@@ -21,12 +21,14 @@ export function entryOf(prefix, key) {
     return slash < 0 ? key : key.slice(0, slash + 1);
 }
 
+/** Whether the entry for `key` is a folder. A key that ends with a slash belongs to the folder of that name. */
+export const isInFolder = (prefix, key) => entryOf(prefix, key + '\0') !== key + '\0';
+
 /** The ranges that one request of a list explores, the names that it reads, and the parts of a range. */
 const gapsMax = 64, namesMax = 1000, partsMax = 16;
 
-/** A key that ends with a slash belongs to the folder of that name. */
 function itemOf(prefix, kv) {
-    const key = atob(kv.key), isFolder = entryOf(prefix, key + '\0') !== key + '\0';
+    const key = atob(kv.key), isFolder = isInFolder(prefix, key);
     const entry = entryOf(prefix, key);
     return { entry, isFolder, next: isFolder ? after(entry) : key + '\0' };
 }
@@ -150,10 +152,7 @@ export const v3 = {
     /** Seconds until a lease ends; negative if it has ended. */
     remaining: async (lease) => Number((await call('lease/timetolive', { ID: lease })).TTL ?? 0),
 
-    /**
-     * First undefined, when the watch has begun; then the changes, as `{key, value}`, without value
-     * for a deletion.
-     */
+    /** Yields undefined when the watch has begun, and then the changes, as `{key, value}` or `{key, isDeleted}`. */
     async *watch(prefix, signal) {
         const created = { create_request: below(prefix) };
         for await (const each of stream('watch', created, signal)) {
@@ -161,7 +160,7 @@ export const v3 = {
             if (reason) throw new Failure(reason);
             if (isFirst) yield undefined;
             for (const { type, kv } of events) {
-                yield type === 'DELETE' ? { key: atob(kv.key) } : record(kv);
+                yield type === 'DELETE' ? { key: atob(kv.key), isDeleted: true } : record(kv);
             }
         }
     },
@@ -195,7 +194,7 @@ export const v3 = {
 const node = (node) =>
     node && {
         key: toBytes(node.key ?? '/'),
-        value: node.dir ? undefined : toBytes(node.value ?? ''),
+        value: toBytes(node.value ?? ''),
         revision: node.modifiedIndex,
         created: node.createdIndex,
         ttl: node.ttl,
@@ -234,13 +233,14 @@ export const v2 = {
         }
     },
 
+    /** Yields what `v3.watch` does. A directory has `isDirectory`, and its key ends with a slash. */
     async *watch(prefix, signal) {
         const query = { wait: true, recursive: true, stream: true };
         const response = await keys('GET', prefix, query, undefined, signal);
         yield undefined;
-        for await (const event of lines(response)) {
-            const isRemoved = ['delete', 'expire', 'compareAndDelete'].includes(event.action);
-            yield isRemoved ? { key: toBytes(event.node.key) } : node(event.node);
+        for await (const { action, node: { key, dir, value = '' } } of lines(response)) {
+            const isDeleted = ['delete', 'expire', 'compareAndDelete'].includes(action);
+            yield { key: toBytes(key) + (dir ? '/' : ''), value: toBytes(value), isDeleted, isDirectory: dir };
         }
     },
 

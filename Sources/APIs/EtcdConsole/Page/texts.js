@@ -82,6 +82,7 @@ const chinese = {
     'Older values have been compacted.': '更早的值已被压缩清理。',
     'Only the first {0} bytes are shown.': '仅显示前 {0} 个字节。',
     'Only the first {0} lines are shown.': '仅显示前 {0} 行。',
+    'Only the last {0} changes are shown.': '仅显示最近 {0} 项变更。',
     'Open, or go to the folder above': '打开，或返回上级目录',
     'Overview': '概览',
     'Part of a name': '键名的一部分',
