@@ -49,7 +49,7 @@ def test_browser_is_led_to_the_console(browser, member):
 
 def wait_for_no_findings(page):
     """On a busy machine, the disk and the requests may really be slow, which are findings."""
-    page.wait("""document.body.innerText.includes('Nothing is wrong.') || (
+    page.wait("""document.body.innerText.includes('No problem was found.') || (
         document.querySelector('.findings li') && [...document.querySelectorAll('.findings li p:first-child')]
             .every(each => / (is slow|slowly)$/.test(each.textContent)))""")
 
@@ -112,11 +112,11 @@ def test_hostile_keys(visit, member):
     cases = [
         (b"", b"<img src=x onerror=alert(1)>", "<img src=x onerror=alert(1)>",
          "<script>alert(2)</script>", "<script>alert(2)</script>"),
-        (b"evil/", "\u202egpj.exe\n".encode(), r"\u{202e}gpj.exe\u{a}",
+        (b"evil/", "\u202egpj.exe\n".encode(), r"\u{202e}gpj.exe\n",
          '{"a":[1e400,"\\u4f60"],"a":{}}', '{\n  "a": [\n    1e400,\n    "你"\n  ],\n  "a": {}\n}'),
         (b"evil/", b"\xff:%2f#?", r"\xff:%2f#?",
          b"\0\xffA", "000000  00 ff 41" + " " * 40 + " ..A"),
-        (b"evil//", b"__proto__", "__proto__", "\u202ea\tb", "\\u{202e}a\tb"),
+        (b"evil//", b"__proto__", "__proto__", "\u202ea\tb\r\nc\r", "\\u{202e}a\tb\nc\\r"),
     ]
     for folder, key, _, value, _ in cases:
         put(member, folder + key, value)
@@ -134,15 +134,18 @@ def test_changes(visit, member):
     page = visit(member, "#v3:/live/")
     page.click("Watch")
     page.wait_text("Waiting for changes")
+    put(member, "/live/b", "a\nb\r\n" + "长" * 100)
+    page.wait_text("a↵b↵" + "长" * 65 + "…")
+    member.gateway("kv/deleterange", key=b64("/live/b"))
     revision = put(member, "/live/b", "two")
-    page.wait_text("/live/b")
+    page.wait_text("two")
     page.click("b")
-    page.wait_text("This is the first value.")
+    page.wait_text(f"The key was created in revision {revision:,}. If it was deleted before that,")
     page.click("Edit")
     replace_text(page, "two", "three")
     save(page)
     page.wait("document.querySelector('.detail pre').textContent == 'three'")
-    page.wait_text(f"{revision:,}")
+    page.wait(f"document.querySelector('.history li').textContent.startsWith('{revision:,}')")
     latest = put(member, "/live/b", "four")
     page.wait_text("There is a newer value.")
     page.click("Show the latest")
@@ -208,6 +211,15 @@ def test_v2_keys(visit, member):
     save(page)
     page.wait("document.querySelector('.detail pre')?.textContent == '二'")
     assert member.get("/dir/a").json()["node"]["value"] == "二"
+    # The name of a new key needs no slash at its start.
+    page.expects_failed_requests = True
+    for outcome in ("document.querySelector('.detail h2').textContent == '/fresh'",
+                    "document.querySelector('dialog').innerText.includes('The key exists already.')"):
+        page.click("New key")
+        page.evaluate("document.querySelector('dialog input').select()")
+        page.call("Input.insertText", text="fresh")
+        page.click("Save")
+        page.wait(outcome)
 
 
 def test_login(start, visit):

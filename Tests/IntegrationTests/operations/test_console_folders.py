@@ -154,6 +154,12 @@ def test_live_list_loses_empty_folders(visit, member):
 
 
 @pytest.mark.long
+def test_hidden_v2_keys(visit, member):
+    member.put("/hiding/_a", "v")
+    visit(member, "#v2:/hiding/").wait_text("The v2 API hides names that begin with _.")
+
+
+@pytest.mark.long
 def test_live_v2_directories(visit, member):
     member.put("/tree/old/a", "v")
     page = visit(member, "#v2:/tree/")
@@ -245,6 +251,48 @@ def test_without_websocket(visit, member):
     page.wait("document.querySelector('.tool').hidden")
     page.evaluate("document.querySelector('.tools button').click()")
     page.wait("skip(1000) || document.body.innerText.includes('Changes may be missing')")
+    assert "It is not known whether the revisions" in page.text() and "No changes" not in page.text()
+
+
+@pytest.mark.long
+def test_proxy_that_holds_back_streams(visit, member):
+    """Neither the WebSocket nor the request of a watch gets a response."""
+    put(member, "/held/a", "one")
+    page = visit(member, "#v3:/held/")
+    page.wait("document.querySelector('.entries li')")
+    page.evaluate("""{
+        const real = fetch;
+        window.WebSocket = class { constructor() { window.isHeld = true; } close() {} };
+        window.fetch = (url, options) => {
+            if (!url.endsWith('watch')) return real(url, options);
+            return new Promise((_, reject) => options.signal.addEventListener('abort', reject));
+        };
+    }""")
+    page.click("Recent changes")
+    page.wait("window.isHeld && skip(13000) || document.body.innerText.includes('It is not known whether')")
+    assert "No changes" not in page.text()
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("place, path, response, click, shown", [
+    ("#v2:/:a", "/v2/keys/a", "new Response('no route', { status: 404 })", None, "no route"),
+    ("#v3:/a", "/v3/kv/txn", "new Response('no route', { status: 404 })", "Export", "or a proxy does not pass it"),
+    ("#v3:/a", "/v3/watch", r"""new Response(new ReadableStream({ start: stream => stream.enqueue(
+        new TextEncoder().encode('{"result":{"created":true}}\n{"result":{"canceled":true}}\n')) }))""",
+     "Watch", "The watch is interrupted"),
+], ids=["v2", "tool", "watch"])
+def test_failure_is_no_empty_result(visit, member, place, path, response, click, shown):
+    page = visit(member)
+    page.wait_text("Members")
+    page.evaluate(f"""{{
+        const real = fetch;
+        window.fetch = async (url, options) => url.includes('{path}') ? {response} : real(url, options);
+        location.hash = '{place}';
+    }}""")
+    if click:
+        page.click(click)
+    page.wait(f"document.querySelector('.side').innerText.includes('{shown}')")
+    page.wait("!/Loading|does not exist|Waiting for changes/.test(document.querySelector('.side').innerText)")
 
 
 def test_search(visit, member):

@@ -46,7 +46,7 @@ def test_frozen_member(visit, member):
     try:
         page.skip(45)
         page.wait_text("What you see is from")
-        assert HEALTHY not in page.text() and "Nothing is wrong" not in page.text()
+        assert HEALTHY not in page.text() and "No problem was found" not in page.text()
         page.skip(45)
         page.wait_text("No connection")
     finally:
@@ -106,8 +106,10 @@ def test_leases_and_open_keys(visit, member):
         page.skip(700)
         page.wait(r"/\d min/.test(document.body.innerText) && !document.querySelector('.old')")
         assert "expired" not in page.text() and "Read at" in page.text()
+    change_document(pages[1], "timetolive", "throw new TypeError()")
+    poll_until(pages[1], "not known")
     member.gateway("lease/revoke", ID=lease)
-    poll_until(pages[0], "expired")
+    poll_until(pages[0], "expired or revoked")
     poll_until(pages[1], "The key has been deleted.")
 
 

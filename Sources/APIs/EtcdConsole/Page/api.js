@@ -22,16 +22,21 @@ export const escape = (bytes) =>
     bytes.replace(/[^\w\-.~/]/g, (byte) => '%' + byte.charCodeAt(0).toString(16).padStart(2, '0'));
 export const unescape = (text) => text.replace(/%(..)/g, (_, digits) => String.fromCharCode(parseInt(digits, 16)));
 
-/** `status` is that of HTTP, and 0 if there was no response. */
+/** `status` is that of HTTP, and 0 if there was no response. `errorCode` is that of the v2 API. */
 export class Failure extends Error {
-    constructor(message, status) {
+    constructor(message, status, errorCode) {
         super(message);
         this.status = status;
+        this.errorCode = errorCode;
     }
 }
 
+/** Returns the failure of a stream that has ended, for the reason that the member has given, if any. */
+export const closed = (reason) => new Failure(reason || t('The connection was closed.'));
+
 /** A member gives up after seven seconds. A large body may take longer. */
-const responseMilliseconds = 12_000, bodyMilliseconds = 60_000;
+export const responseMilliseconds = 12_000;
+const bodyMilliseconds = 60_000;
 
 /** Fetches a whole response in time, or with `isStream` its beginning. */
 async function request(url, credentials, { signal = undefined, isStream = false, ...options } = {}) {
@@ -74,10 +79,14 @@ async function send(path, credentials, options) {
         body = JSON.parse(text);
     } catch { /* plain text */ }
     if (response.status === 404 && path.startsWith('v3/') && !body.message) {
-        throw new Failure(t('The JSON API is off (--enable-grpc-gateway).'));
+        throw new Failure(t('The JSON API is off (--enable-grpc-gateway), or a proxy does not pass it.'));
     }
     const cause = body.cause ? `: ${body.cause}` : '';
-    throw new Failure((body.message ?? (text.trim() || `HTTP ${response.status}`)) + cause, response.status);
+    throw new Failure(
+        (body.message ?? (text.trim() || `HTTP ${response.status}`)) + cause,
+        response.status,
+        body.errorCode,
+    );
 }
 
 export const metrics = async () => (await send('metrics')).text();
@@ -132,7 +141,7 @@ export async function call(method, body = {}, options = {}) {
 export async function* stream(method, body, signal) {
     const options = { method: 'POST', body: JSON.stringify(body), signal, isStream: true };
     for await (const line of lines(await send('v3/' + method, session.token, options))) {
-        if (line.error) throw new Failure(line.error.message);
+        if (line.error) throw closed(line.error.message);
         yield line.result;
     }
 }

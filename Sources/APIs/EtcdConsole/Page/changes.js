@@ -1,7 +1,7 @@
 // The recent changes below a folder, and the restoration of what they have deleted or overwritten.
 
 import { button, h, moment, number, readable } from './dom.js';
-import { changesOf, Compacted, namesMax, newestRevision, Past, revisionsMax, times } from './history.js';
+import { changesOf, Compacted, namesMax, newestRevision, Past, revisionsMax, times, unconfirmed } from './history.js';
 import { paged, preview } from './preview.js';
 import { t } from './texts.js';
 import { bytesOf, heldBytesMax, records, tooLarge } from './writer.js';
@@ -62,11 +62,7 @@ function summary({ count, deleted }) {
 export class RecentChanges {
     #list = h('ol', { class: 'revisions' });
     #state = h('p', { class: 'soft', role: 'status' });
-    #doubt = h(
-        'p',
-        { class: 'note warn', hidden: true },
-        t('Changes may be missing: without a WebSocket, the member cannot confirm that it has sent all.'),
-    );
+    #doubt = h('p', { class: 'note warn', hidden: true }, unconfirmed());
     #tool;
     #task;
     #past;
@@ -148,7 +144,9 @@ export class RecentChanges {
     #showState() {
         const past = this.#past, first = Math.max(past.to + 1, past.compacted ?? 0);
         const span = [number(past.isAtEnd && !past.compacted ? 1 : first), number(past.newest)];
-        const extent = this.#list.childElementCount
+        const extent = !past.isCertain
+            ? t('It is not known whether the revisions {0} to {1} have changes that are not listed.', ...span)
+            : this.#list.childElementCount
             ? t('These are the changes of the revisions {0} to {1}.', ...span)
             : t('No changes were found in the revisions {0} to {1}.', ...span);
         const end = past.isAtEnd && past.compacted &&
@@ -161,7 +159,7 @@ export class RecentChanges {
     async #load(stop) {
         if (!this.#past) {
             this.#list.replaceChildren();
-            this.#state.textContent = t('Loading …');
+            this.#state.textContent = '';
             const newest = await newestRevision(this.#tool.prefix);
             stop.throwIfAborted();
             this.#past = new Past(this.#tool.prefix, newest);

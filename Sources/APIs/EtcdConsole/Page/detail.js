@@ -1,7 +1,7 @@
 // The open key: its facts, its value, its older values, and the buttons that change it.
 
 import { difference } from './difference.js';
-import { button, h, moment, number, readable, remaining, size } from './dom.js';
+import { button, h, moment, number, readable, size, timeLeft } from './dom.js';
 import { dialog, edit, isEditable } from './editor.js';
 import { t } from './texts.js';
 import { excerpt, forms, rendered } from './value.js';
@@ -34,7 +34,13 @@ function olderValues(store, record, choose) {
                 ];
                 items.append(h('li', {}, button(label, () => choose(previous))));
             }
-            if (!oldest) note.textContent = items.childElementCount ? '' : t('This is the first value.');
+            if (!oldest) {
+                note.textContent = t(
+                    'The key was created in revision {0}. If it was deleted before that, {1} lists its values back to the last compaction.',
+                    number(record.created),
+                    'etcd-swift ctl history',
+                );
+            }
         } catch (failure) {
             const isCompacted = failure.message.includes('compacted');
             if (isCompacted) oldest = undefined;
@@ -144,8 +150,7 @@ export class KeyDetail {
     async #showTimeLeft(record) {
         const own = this.#opened;
         const left = record?.lease > 0 ? await this.#store.remaining(record.lease).catch(() => undefined) : record?.ttl;
-        if (own !== this.#opened) return;
-        this.#timeLeft.textContent = left === undefined ? '–' : left < 0 ? t('expired') : remaining(left);
+        if (own === this.#opened) this.#timeLeft.textContent = record ? timeLeft(left) : '–';
     }
 
     #fill(...children) {
@@ -160,7 +165,7 @@ export class KeyDetail {
 
     #showAbsence() {
         const advice = t(
-            'If it was deleted, {0} lists its values, and {1} can restore it.',
+            'If it was deleted after the last compaction, {0} lists its values, and {1} can restore it.',
             'etcd-swift ctl history',
             'etcd-swift ctl undo',
         );
@@ -195,7 +200,7 @@ export class KeyDetail {
     #facts(record, isOlder) {
         return h('dl', { class: 'facts' }, [
             fact(t('Revision'), number(record.revision)),
-            fact(t('First revision'), number(record.created)),
+            fact(t('Creation revision'), number(record.created)),
             record.version && fact(t('Version'), number(record.version)),
             fact(t('Size'), size(record.value.length)),
             this.#store.time && fact(t('Changed'), timeOf(this.#store, record)),

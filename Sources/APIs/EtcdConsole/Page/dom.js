@@ -39,11 +39,19 @@ export function svg(name, attributes, ...children) {
     return element;
 }
 
-/** A key as text. Characters that could hide or reorder others are escaped. */
+const usualEscapes = { '\n': '\\n', '\r': '\\r', '\t': '\\t' };
+
+/** Returns the escape sequence for a character that cannot be shown as it is. */
+export const escapeOf = (character) => usualEscapes[character] ?? `\\u{${character.codePointAt(0).toString(16)}}`;
+
+/** Returns a text in which the characters that could hide or reorder others are escaped. */
+export const visible = (text) => text.replace(/[\p{C}\p{Zl}\p{Zp}]/gu, escapeOf);
+
+/** Returns a key as visible text. Unless it is UTF-8, its bytes outside ASCII are escaped, too. */
 export function readable(bytes) {
     const text = toText(bytes);
-    if (text === undefined) return bytes.replace(/[^ -~]/g, (byte) => '\\x' + hex(byte));
-    return text.replace(/[\p{C}\p{Zl}\p{Zp}]/gu, (each) => `\\u{${each.codePointAt(0).toString(16)}}`);
+    if (text !== undefined) return visible(text);
+    return bytes.replace(/[^ -~]/g, (byte) => usualEscapes[byte] ?? '\\x' + hex(byte));
 }
 
 export const hex = (byte) => byte.charCodeAt(0).toString(16).padStart(2, '0');
@@ -71,6 +79,12 @@ export function remaining(seconds) {
     if (seconds < 120) return unit(seconds, 'second');
     if (seconds < 7200) return unit(seconds / 60, 'minute');
     return seconds < 172800 ? unit(seconds / 3600, 'hour') : unit(seconds / 86400, 'day');
+}
+
+/** The seconds that a lease or key has left, which are negative after its end, and undefined if not known. */
+export function timeLeft(seconds) {
+    if (seconds === undefined) return t('not known');
+    return seconds < 0 ? t('expired or revoked') : remaining(seconds);
 }
 
 /** A measured time in seconds. */

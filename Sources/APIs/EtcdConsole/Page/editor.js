@@ -3,6 +3,7 @@
 import { toBytes, toText, user } from './api.js';
 import { compared, difference } from './difference.js';
 import { button, h, readable } from './dom.js';
+import { keyOf } from './stores.js';
 import { t } from './texts.js';
 import { isJSON } from './value.js';
 
@@ -177,7 +178,7 @@ class Editor {
             this.#turn(true);
             return false;
         }
-        const key = own.key ?? toBytes(own.name), value = this.#value;
+        const key = own.key ?? keyOf(own.store, own.name), value = this.#value;
         const isSaved = await own.store.put(key, value, own.old, Number(own.ttl)).catch((failure) => {
             own.isUncertain ||= failure.isUncertain;
             throw failure;

@@ -1,5 +1,6 @@
 // The changes below the open prefix as they happen.
 
+import { closed } from './api.js';
 import { button, clock, h, number, readable } from './dom.js';
 import { t } from './texts.js';
 import { excerpt } from './value.js';
@@ -53,7 +54,7 @@ export class Feed {
                 if (change) this.#enqueue(change, batch, own.signal);
                 else if (isResumed) this.#markGap();
             }
-            throw new Error(t('The connection was closed.'));
+            throw closed();
         } catch (failure) {
             if (own.signal.aborted) return;
             state.className = 'bad';

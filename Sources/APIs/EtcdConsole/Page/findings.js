@@ -45,7 +45,7 @@ export function findings() {
             update(
                 list?.length
                     ? h('ul', {}, list.map(finding))
-                    : h('p', {}, list ? t('Nothing is wrong.') : failure ?? t('Loading …')),
+                    : h('p', {}, list ? t('No problem was found.') : failure ?? t('Loading …')),
                 h(
                     'small',
                     {},

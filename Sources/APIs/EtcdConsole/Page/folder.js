@@ -13,12 +13,14 @@ import { exportFolder, importFile } from './transfer.js';
  */
 function task(text, work, signal) {
     let running;
+    const loading = h('p', { class: 'soft', hidden: true }, t('Loading …'));
     const problem = h('p', { class: 'bad', role: 'alert' });
     const control = button('', () => running ? running.abort() : start(), { hidden: true });
     async function start() {
         running?.abort();
         const own = running = new AbortController();
         problem.textContent = '';
+        loading.hidden = false;
         Object.assign(control, { textContent: t('Stop'), hidden: false });
         const hasMore = await work(AbortSignal.any([signal, own.signal])).catch((failure) => {
             if (!own.signal.aborted) problem.textContent = failure.message;
@@ -26,9 +28,10 @@ function task(text, work, signal) {
         });
         if (running !== own) return;
         running = undefined;
+        loading.hidden = true;
         Object.assign(control, { textContent: text, hidden: !hasMore });
     }
-    return { start, controls: h('footer', {}, problem, control) };
+    return { start, controls: h('footer', {}, loading, problem, control) };
 }
 
 /** Returns the button that asks for a file and passes it to `take`, and its hidden field. */

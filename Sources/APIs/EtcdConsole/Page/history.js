@@ -1,7 +1,7 @@
 // The past changes below a prefix. Only a watch finds deletions, and it reads forwards without an end.
 // So the changes are read in windows of revisions, the newest window first.
 
-import { call, Failure, socket, stream } from './api.js';
+import { call, closed, responseMilliseconds, socket, stream } from './api.js';
 import { below, v3 } from './stores.js';
 import { t } from './texts.js';
 
@@ -16,6 +16,9 @@ const creation = (prefix, from) => ({
     create_request: { ...below(prefix), start_revision: String(from), fragment: true },
 });
 
+export const unconfirmed = () =>
+    t('Changes may be missing: without a WebSocket, the member cannot confirm that it has sent all.');
+
 export class Compacted extends Error {
     constructor(revision) {
         super(t('Older values have been compacted.'));
@@ -29,7 +32,7 @@ export class Compacted extends Error {
  */
 function deliver(response, to, take) {
     if (response.compact_revision) throw new Compacted(Number(response.compact_revision));
-    if (response.canceled) throw new Failure(response.cancel_reason);
+    if (response.canceled) throw closed(response.cancel_reason);
     for (const { type, kv } of response.events ?? []) {
         const revision = Number(kv.mod_revision);
         if (revision > to) return true;
@@ -40,20 +43,21 @@ function deliver(response, to, take) {
 
 /**
  * The member ignores a progress request until the watch has caught up, and only a WebSocket can repeat
- * it. Returns false if the socket did not get as far as a watch.
+ * it. Returns false if the socket did not get as far as a watch in time.
  */
 function watchBySocket(request, receive, signal) {
     const own = socket('watch');
-    let timer;
+    let timer, deadline;
     return new Promise((resolve, reject) => {
+        deadline = setTimeout(() => timer || resolve(false), responseMilliseconds);
         signal.addEventListener('abort', () => reject(signal.reason));
         own.onopen = () => own.send(JSON.stringify(request));
-        own.onclose = () => timer ? reject(new Failure(t('The connection was closed.'))) : resolve(false);
+        own.onclose = () => timer ? reject(closed()) : resolve(false);
         own.onmessage = ({ data }) => {
             try {
                 const { result, error } = JSON.parse(data);
                 if (!timer && (!result || result.canceled)) return resolve(false);
-                if (!result) throw new Failure(error?.message);
+                if (!result) throw closed(error?.message);
                 timer ??= setInterval(() => own.send(ask), askMilliseconds);
                 if (receive(result)) resolve(true);
             } catch (failure) {
@@ -62,6 +66,7 @@ function watchBySocket(request, receive, signal) {
         };
     }).finally(() => {
         clearInterval(timer);
+        clearTimeout(deadline);
         own.onmessage = null;
         own.close();
     });
@@ -70,14 +75,15 @@ function watchBySocket(request, receive, signal) {
 /** Without a WebSocket, a silence has to be taken for the end. Returns false in that case. */
 async function watchByRequest(request, receive, signal) {
     const silence = new AbortController();
-    let timer;
+    // A proxy may hold back even the first response.
+    let timer = setTimeout(() => silence.abort(), responseMilliseconds);
     try {
         for await (const response of stream('watch', request, AbortSignal.any([signal, silence.signal]))) {
             if (receive(response)) return true;
             clearTimeout(timer);
             timer = setTimeout(() => silence.abort(), silenceMilliseconds);
         }
-        throw new Failure(t('The connection was closed.'));
+        throw closed();
     } catch (failure) {
         if (silence.signal.aborted) return false;
         throw failure;
@@ -168,7 +174,7 @@ export async function newestRevision(prefix) {
 /** Calls `take` with all changes of a revision that has some below the prefix. */
 export async function changesOf(prefix, revision, take, signal) {
     if (!await watch(prefix, revision, (response) => deliver(response, revision, take), signal)) {
-        throw new Failure(t('The connection was closed.'));
+        throw new Error(unconfirmed());
     }
 }
 

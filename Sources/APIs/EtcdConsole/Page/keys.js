@@ -1,6 +1,6 @@
 // The view of one key space. It connects the list, the open key, the tools of the folder and the live changes.
 
-import { toBytes, toText, unescape } from './api.js';
+import { toText, unescape } from './api.js';
 import { KeyDetail } from './detail.js';
 import { button, h, markCurrent, nameField, readable } from './dom.js';
 import { edit, resume } from './editor.js';
@@ -8,6 +8,7 @@ import { Feed } from './feed.js';
 import { folderTools } from './folder.js';
 import { KeyList } from './list.js';
 import { folderOf, Place } from './place.js';
+import { keyOf } from './stores.js';
 import { t } from './texts.js';
 
 export class KeyBrowser {
@@ -124,8 +125,7 @@ export class KeyBrowser {
     /** Opens the key whose name was typed, or lists the keys that start with it. */
     async #visit(event) {
         event.preventDefault();
-        let text = toBytes(this.#address.value);
-        if (!text.startsWith(this.#store.root)) text = this.#store.root + text;
+        const text = keyOf(this.#store, this.#address.value);
         const isKey = text && !text.endsWith('/') && await this.#store.get(text).catch(() => undefined);
         location.hash = isKey ? this.#place.linkTo(text) : this.#place.link(text);
     }

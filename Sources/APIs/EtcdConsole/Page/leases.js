@@ -1,7 +1,7 @@
 // All leases of the v3 API with their remaining time and their keys.
 
 import { call } from './api.js';
-import { button, h, number, readable, readAt, remaining } from './dom.js';
+import { button, h, number, readable, readAt, timeLeft } from './dom.js';
 import { Place } from './place.js';
 import { v3 } from './stores.js';
 import { t } from './texts.js';
@@ -14,7 +14,7 @@ function leaseRow(id, { TTL = 0, grantedTTL, keys = [] }, live) {
     const left = h('span'), bar = h('i');
     // Only the member knows whether a lease was renewed, so the page does not count down.
     function show(seconds) {
-        left.textContent = seconds === undefined ? t('not known') : seconds < 0 ? t('expired') : remaining(seconds);
+        left.textContent = timeLeft(seconds);
         bar.style.width = `${100 * Math.max(0, seconds ?? 0) / Number(grantedTTL)}%`;
         if (seconds < 0) live.delete(row);
     }

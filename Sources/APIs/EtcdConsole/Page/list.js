@@ -82,7 +82,7 @@ export class KeyList {
     #remove(name) {
         this.#shown.get(name).remove();
         this.#shown.delete(name);
-        if (this.more.hidden) this.#tellIfEmpty(t('There are no keys here.'));
+        if (this.more.hidden) this.#tellIfEmpty(this.#store.emptyText());
     }
 
     /** Adds a new entry in its place, unless that is on a page that has not been loaded. */
@@ -119,7 +119,7 @@ export class KeyList {
                 count += 1;
                 this.more.hidden = count < pageMax;
             }
-            this.#tellIfEmpty(t('There are no keys here.'));
+            this.#tellIfEmpty(this.#store.emptyText());
             this.markOpenKey();
             await this.#count(folders);
         } catch (failure) {

@@ -32,14 +32,17 @@ export function health({ member: ownID, members, alarms, v2Keys }, found, doubt)
     const spare = voters.filter((each) => each.status).length - Math.floor(voters.length / 2) - 1;
     const name = (id) => nameOf(members.find((each) => each.member.id === id));
     const notes = alarms.map(({ member, alarm }) => ({
-        NOSPACE: t('{0} has no space left. Writes fail until there is space again.', name(member)),
+        NOSPACE: t(
+            'The database of {0} is over its quota. Until there is space again, v3 keys can be deleted, but not written.',
+            name(member),
+        ),
         CORRUPT: t('The data of {0} differ from those of the other members.', name(member)),
     }[alarm] ?? `${name(member)}: ${alarm}`));
     if (v2Keys) notes.push(v2Keys.replace(/^etcdserver: /, ''));
     if (spare < 0 || !Number(own?.status?.leader)) {
         // The others may have a leader that this member cannot reach.
         const title = spare < 0 ? t('{0} reaches no majority', nameOf(own)) : t('{0} has no leader', nameOf(own));
-        notes.unshift(t('Reads and writes fail here until a majority of the members is connected.'));
+        notes.unshift(t('Writes and linearizable reads need a leader that is connected to a majority of the members.'));
         return { level: 'bad', title, notes };
     }
     if (found.fault && !alarms.length) notes.unshift(found.fault);

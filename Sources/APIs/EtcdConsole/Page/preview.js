@@ -4,6 +4,7 @@ import { user } from './api.js';
 import { difference } from './difference.js';
 import { button, h, number, readable } from './dom.js';
 import { t } from './texts.js';
+import { excerpt } from './value.js';
 import { checkRoom, isUnchanged, line, write } from './writer.js';
 
 const pageMax = 100;
@@ -43,7 +44,7 @@ function folded(title, content, isOpen) {
 
 const label = ({ key, note }) => [h('span', { class: 'mono' }, readable(key)), note && h('small', {}, note)];
 const plain = (item) => h('li', {}, label(item));
-const created = (item) => plain({ ...item, note: readable(item.value.slice(0, 100)) });
+const created = (item) => plain({ ...item, note: excerpt(item.value) });
 
 function changed(item, index) {
     const note = item.now.lease === '0' ? undefined : t('It has a lease now, and becomes permanent.');

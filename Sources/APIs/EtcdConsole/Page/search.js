@@ -22,7 +22,7 @@ export function search({ prefix, linkTo, task }) {
         event.preventDefault();
         run = { text: field.value.toLowerCase(), from: prefix || '\0', searched: 0, matches: 0 };
         list.replaceChildren();
-        state.textContent = t('Loading …');
+        state.textContent = '';
         start();
     }
 

@@ -4,7 +4,8 @@
 // folder. A record is `{key, value, revision, created, version, lease, ttl}`, of which v2 keys lack some.
 // With `isLossy`, the API may have replaced bytes of its value.
 
-import { call, Failure, keys, lines, stream, toBytes, toText } from './api.js';
+import { call, closed, keys, lines, stream, toBytes, toText } from './api.js';
+import { t } from './texts.js';
 
 /** The first key after all that start with `prefix`. */
 export function after(prefix) {
@@ -75,9 +76,15 @@ const written = (request) =>
         throw Object.assign(failure, { isUncertain: [0, 408].includes(failure.status) || failure.status >= 500 });
     });
 
+/** Returns the key for a name that the user has typed, which may lack the root of the store. */
+export const keyOf = ({ root }, name) => toBytes(name.startsWith(root) ? name : root + name);
+
 export const v3 = {
     /** The prefix of all keys. */
     root: '',
+
+    /** Returns what a list without entries means. */
+    emptyText: () => t('There are no keys here.'),
 
     /**
      * The folders and keys below a prefix, in order. What is not known yet is a gap, and each request
@@ -156,8 +163,8 @@ export const v3 = {
     async *watch(prefix, signal) {
         const created = { create_request: below(prefix) };
         for await (const each of stream('watch', created, signal)) {
-            const { events = [], created: isFirst, cancel_reason: reason } = each;
-            if (reason) throw new Failure(reason);
+            const { events = [], created: isFirst, canceled, cancel_reason: reason } = each;
+            if (canceled) throw closed(reason);
             if (isFirst) yield undefined;
             for (const { type, kv } of events) {
                 yield type === 'DELETE' ? { key: atob(kv.key), isDeleted: true } : record(kv);
@@ -201,19 +208,23 @@ const node = (node) =>
         isLossy: node.value?.includes('\ufffd'),
     };
 
+/** Error codes of the v2 API. An HTTP status would not do, because it may come from a proxy. */
+const notFound = 100, compareFailed = 101, exists = 105;
+
 async function changed(request) {
     try {
         await written(request);
         return true;
     } catch (failure) {
-        // Compare failed, key already exists, key not found.
-        if ([404, 412].includes(failure.status)) return false;
+        if ([notFound, compareFailed, exists].includes(failure.errorCode)) return false;
         throw failure;
     }
 }
 
 export const v2 = {
     root: '/',
+
+    emptyText: () => t('No keys are listed here. The v2 API hides names that begin with _.'),
 
     async *list(prefix) {
         const response = await keys('GET', prefix, { sorted: true });
@@ -228,7 +239,7 @@ export const v2 = {
             const found = (await (await keys('GET', key)).json()).node;
             return found.dir ? undefined : node(found);
         } catch (failure) {
-            if (failure.status === 404) return undefined;
+            if (failure.errorCode === notFound) return undefined;
             throw failure;
         }
     },

@@ -32,7 +32,7 @@ async function exported(prefix, revision, signal, progress) {
 }
 
 export function exportFolder({ prefix, task, signal }) {
-    const state = h('p', { role: 'status' }, t('Loading …'));
+    const state = h('p', { role: 'status' });
     const save = h('a', { class: 'button', hidden: true }, t('Save the file'));
     const { controls, start } = task(t('Begin again'), async (stop) => {
         const revision = await newestRevision(prefix);

@@ -1,11 +1,13 @@
 // A value as JSON, text or hexadecimal.
 
 import { toArray, toText } from './api.js';
-import { h, hex, number, readable } from './dom.js';
+import { escapeOf, h, hex, number, readable, visible } from './dom.js';
 import { t } from './texts.js';
 
 /** Longer values are cut, so that the page stays fast. */
 const mostOf = (form) => form === 'hex' ? 20_000 : 200_000;
+
+const excerptMax = 200;
 
 /** JSON with more parts has no colours, for the same reason. */
 const colouredMax = 20_000;
@@ -13,7 +15,7 @@ const colouredMax = 20_000;
 /** Characters that could reorder or hide others in a text with several lines. */
 // deno-lint-ignore no-control-regex
 const deceptive = /[\u0000-\u0008\u000b-\u001f\u007f-\u009f\u200b-\u200f\u2028-\u202e\u2060-\u206f\ufeff]/g;
-const escaped = (text) => text.replace(deceptive, (each) => `\\u{${each.codePointAt(0).toString(16)}}`);
+const escaped = (text) => text.replace(deceptive, escapeOf);
 
 /** Whether a value is an object or an array of JSON, which may follow a byte order mark. */
 export function isJSON(bytes) {
@@ -75,14 +77,21 @@ function dump(bytes) {
     return lines.join('\n');
 }
 
-/** Returns the beginning of a value as one line. */
-export const excerpt = (bytes) => readable(bytes.slice(0, 200));
+/** Returns the text of the beginning of a value, without a character that the cut has divided. */
+const decoded = (part, isCut) => new TextDecoder('utf-8', { ignoreBOM: true }).decode(toArray(part), { stream: isCut });
+
+/** Returns the beginning of a value as one line, in which ↵ stands for a line end. */
+export function excerpt(bytes) {
+    const part = bytes.slice(0, excerptMax), isCut = bytes.length > excerptMax, text = decoded(part, isCut);
+    const line = text.includes('\ufffd') ? readable(part) : visible(text.replace(/\r?\n/g, '↵').replaceAll('\t', ' '));
+    return isCut ? line + '…' : line;
+}
 
 export function rendered(bytes, form) {
     const most = mostOf(form);
     const isCut = bytes.length > most;
     const part = isCut ? bytes.slice(0, most) : bytes;
-    const text = new TextDecoder('utf-8', { ignoreBOM: true }).decode(toArray(part));
+    const text = decoded(part, isCut).replaceAll('\r\n', '\n');
     let parts = form === 'json' && !isCut ? [...json(text)] : [[form === 'hex' ? dump(part) : escaped(text)]];
     if (parts.length > colouredMax) parts = [[parts.map(([each]) => each).join('')]];
     const block = h('pre', { tabindex: '0', class: form, 'aria-label': t('Value') });
