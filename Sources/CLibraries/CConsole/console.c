@@ -79,6 +79,9 @@ static const unsigned char texts_js[] = {
 static const unsigned char transfer_js[] = {
 #embed "../../APIs/EtcdConsole/Page/transfer.js"
 };
+static const unsigned char undo_js[] = {
+#embed "../../APIs/EtcdConsole/Page/undo.js"
+};
 static const unsigned char value_js[] = {
 #embed "../../APIs/EtcdConsole/Page/value.js"
 };
@@ -112,6 +115,7 @@ static const struct console_file files[] = {
     {"stores.js", stores_js, sizeof stores_js},
     {"texts.js", texts_js, sizeof texts_js},
     {"transfer.js", transfer_js, sizeof transfer_js},
+    {"undo.js", undo_js, sizeof undo_js},
     {"value.js", value_js, sizeof value_js},
     {"writer.js", writer_js, sizeof writer_js},
 };

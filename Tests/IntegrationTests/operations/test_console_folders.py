@@ -1,5 +1,5 @@
 """What the console does with a whole folder of v3 keys: its list, its recent changes and their
-restoration, the search in names, export and import."""
+undo, the search in names, export and import."""
 
 import base64
 import hashlib
@@ -58,10 +58,16 @@ def close(page):
     page.wait("!document.querySelector('dialog')")
 
 
-def restore(page, index=0):
-    """Clicks a button of the recent changes."""
-    page.wait(f"document.querySelectorAll('.revisions button')[{index}]")
-    page.evaluate(f"document.querySelectorAll('.revisions button')[{index}].click()")
+def undo(page, index):
+    """Clicks the button of an entry of the recent changes."""
+    page.wait(f"document.querySelectorAll('.revisions header button')[{index}]")
+    page.evaluate(f"document.querySelectorAll('.revisions header button')[{index}].click()")
+
+
+def undo_range(page, first, last):
+    page.wait("document.querySelector('.range')")
+    page.evaluate(f"document.querySelectorAll('.range input').forEach((each, at) => each.value = {[first, last]}[at])")
+    page.click("Undo this range")
 
 
 def choose(page, content):
@@ -196,9 +202,9 @@ def test_restoration(visit, member):
     assert texts(page, ".revisions summary") == [
         "301 keys deleted", "44 keys written", "128 keys written", "128 keys written"]
     page.wait(r"/, 20\d\d|time unknown/.test(document.querySelector('.revisions time').textContent)")
-    page.click("Restore all")
+    undo(page, 1)
     page.wait_text("To create: 299")
-    for text in (f"before revision {mistake}", "It had a lease.", "It has changed again since."):
+    for text in (f"Undo revision {mistake:,}", "It had a lease.", "It has changed again since."):
         assert text in page.text()
     put(member, "/site/shop/200", "meanwhile")
     confirm(page)
@@ -218,6 +224,66 @@ def test_restoration(visit, member):
     assert stored(member, "/site/shop/000") == {b"/site/shop/000": b"v"}
 
 
+def test_undo_of_a_range(visit, member):
+    """Only the keys of these revisions in the folder get their earlier state, unless they have changed since."""
+    fill(member, (f"/app/{name}" for name in ("twice", "deleted", "newer", "again", "password")), "old")
+    first = put(member, "/app/twice", "wrong")
+    fill(member, [*(f"/app/{name}" for name in ("twice", "newer", "created", "raced", "brief")), "/apple"], "worse")
+    put_leased(member, "/app/lock", "held")
+    for name in ("brief", "again", "deleted"):
+        last = delete(member, f"/app/{name}")
+    fill(member, ["/app/password", "/app/newer", "/app/again"], "new")
+    delete(member, "/app/again")
+    page = visit(member, "#v3:/app/")
+    page.click("Recent changes")
+    undo_range(page, first, last + 3)
+    page.wait_text(f"The newest revision is {last + 2:,}.")
+    close(page)
+    undo_range(page, last, first)
+    page.wait_text("Keys that did not exist before, and will be deleted: 2.")
+    assert groups(page) == ["To delete: 2", "To change: 1", "To create: 1", "Skipped: 3", "Unchanged: 1"]
+    put(member, "/app/raced", "meanwhile")
+    confirm(page)
+    page.wait_text("Keys written or deleted: 3 of 7.")
+    assert stored(member, "/app") == {
+        b"/app/twice": b"old", b"/app/deleted": b"old", b"/app/newer": b"new", b"/app/password": b"new",
+        b"/app/raced": b"meanwhile", b"/app/lock": None, b"/apple": b"worse"}
+    close(page)
+    # The shortest run of revisions that is one entry.
+    keys = [f"/app/routes/{number:02}" for number in range(51)]
+    fill(member, keys)
+    for key in keys:
+        delete(member, key)
+    page.click("Recent changes")
+    page.wait_text("51 keys deleted")
+    undo(page, 0)
+    confirm(page)
+    page.wait_text("Keys written: 51 of 51.")
+    assert stored(member, "/app/routes/") == {key.encode(): b"v" for key in keys}
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("count, others", [(300, 0), (600, 1)])
+def test_undo_of_a_script(visit, member, count, others):
+    """Single deletions in a row are one entry, also across windows of revisions and between writes elsewhere."""
+    prefix = f"/script{count}/"
+    keys = [f"{prefix}{number:04}" for number in range(count)]
+    fill(member, keys)
+    revisions = []
+    for key in keys:
+        revisions.append(delete(member, key))
+        fill(member, ["/elsewhere"] * others)
+    put(member, prefix + "password", "new")
+    page = visit(member, "#v3:" + prefix)
+    page.click("Recent changes")
+    page.wait_text(f"{count:,} keys deleted")
+    assert texts(page, ".revisions b")[1] == f"Revisions: {revisions[0]:,} to {revisions[-1]:,}"
+    undo(page, 1)
+    confirm(page)
+    page.wait_text(f"Keys written: {count:,} of {count:,}.")
+    assert stored(member, prefix) == {**{key.encode(): b"v" for key in keys}, f"{prefix}password".encode(): b"new"}
+
+
 def test_older_changes(visit, member):
     """Pages of changes follow each other without a gap, down to a compaction."""
     revisions = [put(member, "/past/a", str(number)) for number in range(60)]
@@ -230,7 +296,7 @@ def test_older_changes(visit, member):
     page.wait_text(f"The history before revision {revisions[2]:,} has been compacted.")
     assert texts(page, ".revisions b") == [f"Revision: {each:,}" for each in reversed(revisions[2:])]
     assert "may be missing" not in page.text()
-    restore(page, 57)
+    undo(page, 57)
     page.wait_text("etcd-swift ctl undo --from-backup takes them from a backup.")
     # The browser reports every response with an error.
     page.problems.clear()
@@ -408,11 +474,11 @@ def test_limits(start, visit):
     page.click("Recent changes")
     page.wait_text("These are the changes")
     assert "may be missing" not in page.text()
-    restore(page, 1)
+    undo(page, 4)
     page.wait_text("Nothing was written: this needs 1.1 MB")
     assert page.evaluate("document.querySelector('dialog .primary').hidden")
     close(page)
-    restore(page, 0)
+    undo(page, 0)
     confirm(page)
     page.wait_text("Keys written: 15 of 30.")
     assert groups(page) == ["Not written, because refused: 15", "Written: 15"]
@@ -428,7 +494,7 @@ def test_read_only(start, visit):
     page = visit(member, "#v3:")
     page.click("Recent changes")
     page.wait_text("These are the changes")
-    assert texts(page, ".tools button, .revisions button") == ["Recent changes", "Search names", "Export"]
+    assert texts(page, ".tools button, .revisions button, .range") == ["Recent changes", "Search names", "Export"]
 
 
 @pytest.mark.long

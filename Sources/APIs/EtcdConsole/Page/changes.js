@@ -1,44 +1,15 @@
-// The recent changes below a folder, and the restoration of what they have deleted or overwritten.
+// The recent changes below a folder, with the buttons that take them back.
 
 import { button, h, moment, number, readable } from './dom.js';
-import { changesOf, Compacted, namesMax, newestRevision, Past, revisionsMax, times, unconfirmed } from './history.js';
+import { changesOf, Compacted, namesMax, newestRevision, Past, times, unconfirmed } from './history.js';
 import { paged, preview } from './preview.js';
 import { t } from './texts.js';
-import { bytesOf, heldBytesMax, records, tooLarge } from './writer.js';
+import { restoration, undo } from './undo.js';
 
 /** After so many revisions, the page asks before it reads older ones. */
 const stepMin = 50_000;
-/** After so many entries, older ones take their place. */
-const shownMax = 1000;
-
-async function allChanges(prefix, revision, signal) {
-    const changes = [];
-    let bytes = 0;
-    await changesOf(prefix, revision, (change) => {
-        bytes += bytesOf(change);
-        if (bytes > heldBytesMax) throw tooLarge('undo');
-        changes.push(change);
-    }, signal);
-    return changes;
-}
-
-/** The items that take changes of one revision back. Newer values are spared, unless `isChosen`. */
-async function restoration(prefix, changes, isChosen, signal) {
-    const keys = changes.map((each) => each.key);
-    const before = await records(keys, changes[0].revision - 1, 'undo', signal);
-    const revision = await newestRevision(prefix);
-    const present = await records(keys, revision, 'undo', signal);
-    let warning;
-    const items = changes.map((change, index) => {
-        const old = before[index], now = present[index], item = { key: change.key, value: old?.value, now };
-        if (!old) return { ...item, skip: t('It did not exist before.') };
-        if (old.lease !== '0') return { ...item, skip: t('It had a lease.') };
-        if (change.isDeleted ? !now : now?.revision === change.revision) return item;
-        warning = isChosen && t('It has changed again since.');
-        return isChosen ? item : { ...item, skip: t('It has changed again since.') };
-    });
-    return { items, revision, warning };
-}
+/** The entries of one page, and the number after which older ones take their place. */
+const pageMax = 50, shownMax = 1000;
 
 /** A failure that says what still helps if the older values are gone. */
 const explained = (failure) =>
@@ -58,6 +29,18 @@ function summary({ count, deleted }) {
         : t('{0} keys written', number(count));
 }
 
+/** Returns the form for a range of revisions, which calls `choose` with its ends in ascending order. */
+function rangeForm(choose) {
+    const fields = [0, 1].map(() => h('input', { type: 'number', min: '1', required: true, inputmode: 'numeric' }));
+    function onsubmit(event) {
+        event.preventDefault();
+        const ends = fields.map((field) => field.valueAsNumber);
+        choose(Math.min(...ends), Math.max(...ends));
+    }
+    const labels = [h('label', {}, t('From revision'), fields[0]), h('label', {}, t('To revision'), fields[1])];
+    return h('form', { class: 'range', onsubmit }, labels, h('button', {}, t('Undo this range')));
+}
+
 /** The tool that lists the revisions with changes below a prefix, the newest first. */
 export class RecentChanges {
     #list = h('ol', { class: 'revisions' });
@@ -72,22 +55,25 @@ export class RecentChanges {
         this.#tool = tool;
         this.#task = tool.task(t('Show older changes'), (stop) => this.#load(stop));
         this.elements = [this.#doubt, this.#list, this.#state, this.#task.controls];
+        if (tool.isWritable()) this.elements.push(rangeForm((from, to) => this.#undo(from, to)));
         this.#task.start();
     }
 
-    /** Returns a button that restores one change, or all of its revision. */
-    #restorer(text, revision, change) {
-        const { prefix, isWritable } = this.#tool;
-        async function prepare(stop) {
-            try {
-                const changes = change ? [change] : await allChanges(prefix, revision, stop);
-                return await restoration(prefix, changes, Boolean(change), stop);
-            } catch (failure) {
-                throw explained(failure);
-            }
-        }
-        const title = t('Restore the values before revision {0}', number(revision));
-        return isWritable() && button(text, () => preview(title, t('Restore'), prepare, () => this.#restart()));
+    #undo(from, to) {
+        const title = from === to
+            ? t('Undo revision {0}', number(to))
+            : t('Undo the revisions {0} to {1}', number(from), number(to));
+        this.#preview(title, t('Undo'), (stop) => undo(this.#tool.prefix, from, to, stop));
+    }
+
+    #restore(change) {
+        const title = t('Restore the value before revision {0}', number(change.revision));
+        this.#preview(title, t('Restore'), (stop) => restoration(this.#tool.prefix, change, stop));
+    }
+
+    #preview(title, verb, prepare) {
+        const explaining = (stop) => prepare(stop).catch((failure) => Promise.reject(explained(failure)));
+        preview(title, verb, explaining, () => this.#restart());
     }
 
     #restart() {
@@ -96,53 +82,58 @@ export class RecentChanges {
         this.#task.start();
     }
 
-    #row(change) {
+    #row(change, showsRevision) {
         return h(
             'li',
             { class: change.isDeleted ? 'removed' : '' },
             h('a', { class: 'mono', href: this.#tool.linkTo(change.key) }, readable(change.key)),
             h('small', {}, change.isDeleted ? t('deleted') : change.isCreated ? t('created') : t('changed')),
-            !change.isCreated && this.#restorer(t('Restore'), change.revision, change),
+            showsRevision && h('small', {}, t('Revision: {0}', number(change.revision))),
+            !change.isCreated && this.#tool.isWritable() && button(t('Restore'), () => this.#restore(change)),
         );
     }
 
     /** Returns the summary of an entry, which reads its changes when the user opens it. */
-    #folded(found) {
+    #folded(entry) {
         const { prefix, signal } = this.#tool, content = h('div', { class: 'soft' }, t('Loading …'));
         const ontoggle = async ({ target }) => {
             // A closed list holds no keys.
             if (!target.open) return content.replaceChildren(t('Loading …'));
             try {
-                content.replaceChildren(
-                    paged(await allChanges(prefix, found.revision, signal), (each) => this.#row(each)),
-                );
+                const changes = await changesOf(prefix, entry.from, entry.to, signal);
+                changes.sort((a, b) => b.revision - a.revision);
+                content.replaceChildren(paged(changes, (each) => this.#row(each, entry.from < entry.to)));
             } catch (failure) {
                 content.replaceChildren(explained(failure).message);
             }
         };
-        const title = h('summary', { class: found.deleted ? 'lost' : '' }, summary(found));
+        const title = h('summary', { class: entry.deleted ? 'lost' : '' }, summary(entry));
         return h('details', { ontoggle }, title, content);
     }
 
-    #entry(found) {
-        const all = found.count > 1 && found.created < found.count && this.#restorer(t('Restore all'), found.revision);
-        const header = h('header', {}, h('b', {}, t('Revision: {0}', number(found.revision))), h('time'), all);
-        if (found.count > namesMax) return h('li', {}, header, this.#folded(found));
-        return h('li', {}, header, h('ul', { class: 'rows' }, found.first.map((each) => this.#row(each))));
+    #item(entry) {
+        const { from, to } = entry;
+        const title = from === to
+            ? t('Revision: {0}', number(to))
+            : t('Revisions: {0} to {1}', number(from), number(to));
+        const action = this.#tool.isWritable() && button(t('Undo'), () => this.#undo(from, to));
+        const header = h('header', {}, h('b', {}, title), h('time'), action);
+        if (entry.count > namesMax) return h('li', {}, header, this.#folded(entry));
+        return h('li', {}, header, h('ul', { class: 'rows' }, entry.first.map((each) => this.#row(each))));
     }
 
-    async #append(found) {
-        if (!found.length) return;
-        const entries = found.map((each) => this.#entry(each));
-        this.#list.append(...entries);
-        const all = await times(found.map((each) => each.revision)).catch(() => []);
-        all.forEach((time, index) => {
-            entries[index].querySelector('time').textContent = time ? moment(time) : t('time unknown');
+    async #append(entries) {
+        if (!entries.length) return;
+        const items = entries.map((each) => this.#item(each));
+        this.#list.append(...items);
+        const all = await times(entries.map((each) => each.to)).catch(() => []);
+        items.forEach((item, index) => {
+            item.querySelector('time').textContent = all[index] ? moment(all[index]) : t('time unknown');
         });
     }
 
     #showState() {
-        const past = this.#past, first = Math.max(past.to + 1, past.compacted ?? 0);
+        const past = this.#past, first = Math.max(past.next + 1, past.compacted ?? 0);
         const span = [number(past.isAtEnd && !past.compacted ? 1 : first), number(past.newest)];
         const extent = !past.isCertain
             ? t('It is not known whether the revisions {0} to {1} have changes that are not listed.', ...span)
@@ -164,15 +155,15 @@ export class RecentChanges {
             stop.throwIfAborted();
             this.#past = new Past(this.#tool.prefix, newest);
         }
-        const past = this.#past, last = past.to - stepMin;
+        const past = this.#past, floor = past.next - stepMin;
         if (this.#list.childElementCount >= shownMax) {
             this.#list.replaceChildren();
-            past.newest = past.to;
+            past.newest = past.next;
         }
-        for (let count = 0; !past.isAtEnd && past.to > last && count < revisionsMax / 2;) {
-            const found = await past.older(stop);
-            count += found.length;
-            this.#append(found);
+        for (let count = 0; !past.isAtEnd && past.next > floor && count < pageMax;) {
+            const entries = await past.older(pageMax - count, floor, stop);
+            count += entries.length;
+            this.#append(entries);
             this.#showState();
         }
         this.#showState();

@@ -66,7 +66,7 @@ export function folderTools(place, isWritable, refresh) {
             ...make({ prefix, isWritable, refresh, signal, linkTo, task: (text, work) => task(text, work, signal) }),
         );
         panel.hidden = false;
-        (panel.querySelector('input') ?? panel.querySelector('button')).focus();
+        (panel.querySelector('[type=search]') ?? panel.querySelector('button')).focus();
     }
 
     const opener = (title, make, prefix) => button(title, () => open(title, make, prefix));

@@ -4,9 +4,13 @@
 import { call, closed, responseMilliseconds, socket, stream } from './api.js';
 import { below, v3 } from './stores.js';
 import { t } from './texts.js';
+import { bytesOf, heldBytesMax, tooLarge } from './writer.js';
 
 /** The revisions that one window keeps, and the keys that it keeps of each. */
-export const revisionsMax = 50, namesMax = 3;
+const revisionsMax = 1000;
+export const namesMax = 3;
+/** The similar revisions in a row that become one entry, and the number after which the next entry may begin. */
+const runMin = 51, runMax = 10_000;
 /** The revisions of the smallest window, and the changes after which a larger one is made smaller. */
 const spanMin = 1000, denseMin = 5000;
 const askMilliseconds = 100, silenceMilliseconds = 3000;
@@ -125,8 +129,30 @@ async function summarize(prefix, from, to, signal) {
     return { found, isCertain, reached };
 }
 
-/** Reads the changes below a prefix backwards from a revision. */
+const kindOf = ({ count, created, deleted }) =>
+    deleted === count ? 'deleted' : created === count ? 'created' : 'written';
+
+/** Returns how many revisions at the start of a list do the same to different keys, as those of a script do. */
+function runLength(found) {
+    const keys = new Set();
+    for (const each of found) {
+        if (kindOf(each) !== kindOf(found[0]) || keys.has(each.first[0].key)) break;
+        keys.add(each.first[0].key);
+    }
+    return keys.size;
+}
+
+/** Returns the entry for revisions in a row, which are given the newest first. */
+function entryOf(run) {
+    const sum = (name) => run.reduce((total, each) => total + each[name], 0);
+    const [{ revision: to, first }] = run;
+    return { from: run.at(-1).revision, to, count: sum('count'), deleted: sum('deleted'), first };
+}
+
+/** A reader of the changes below a prefix, backwards from a revision. */
 export class Past {
+    /** The revisions with changes that have been read, but are in no entry yet. */
+    #pending = [];
     /** The oldest revision that can have changes. The first one is that of an empty store. */
     oldest = 2;
     /** The revisions of the next window. */
@@ -139,12 +165,34 @@ export class Past {
         this.newest = this.to = newest;
     }
 
-    get isAtEnd() {
-        return this.to < this.oldest;
+    /** The newest revision that the entries so far do not cover. */
+    get next() {
+        return this.#pending[0]?.revision ?? this.to;
     }
 
-    /** The changes of the next window. It may be called again after a failure. */
-    async older(signal) {
+    get isAtEnd() {
+        return !this.#pending.length && this.to < this.oldest;
+    }
+
+    /**
+     * Returns up to `most` further entries, perhaps none, as `{from, to, count, deleted, first}`. An entry is one revision
+     * or a long run of similar ones. Reads one window at most, and none once it has passed revision `floor`.
+     * It may be called again after a failure.
+     */
+    async older(most, floor, signal) {
+        const pending = this.#pending, entries = [];
+        const mayContinue = (length) =>
+            length === pending.length && length < runMax && this.to >= this.oldest && this.to > floor;
+        if (mayContinue(runLength(pending))) pending.push(...await this.#readWindow(signal));
+        while (pending.length && entries.length < most) {
+            const length = runLength(pending);
+            if (mayContinue(length)) break;
+            entries.push(entryOf(pending.splice(0, length < runMin ? 1 : length)));
+        }
+        return entries;
+    }
+
+    async #readWindow(signal) {
         const from = Math.max(this.oldest, this.to - this.span + 1);
         try {
             const { found, isCertain, reached } = await summarize(this.prefix, from, this.to, signal);
@@ -171,11 +219,21 @@ export async function newestRevision(prefix) {
     return (await v3.ranges([{ ...below(prefix), count_only: true }])).revision;
 }
 
-/** Calls `take` with all changes of a revision that has some below the prefix. */
-export async function changesOf(prefix, revision, take, signal) {
-    if (!await watch(prefix, revision, (response) => deliver(response, revision, take), signal)) {
-        throw new Error(unconfirmed());
+/** Calls `take` with the changes of the revisions `from` to `to`. Returns whether it is certain that these were all. */
+export const readChanges = (prefix, from, to, take, signal) =>
+    watch(prefix, from, (response) => deliver(response, to, take), signal);
+
+/** Returns all changes of the revisions `from` to `to`, the oldest first. Fails if some may be missing. */
+export async function changesOf(prefix, from, to, signal) {
+    const changes = [];
+    let bytes = 0;
+    function take(change) {
+        bytes += bytesOf(change);
+        if (bytes > heldBytesMax) throw tooLarge('undo');
+        changes.push(change);
     }
+    if (!await readChanges(prefix, from, to, take, signal)) throw new Error(unconfirmed());
+    return changes;
 }
 
 /** When revisions were written, in milliseconds; 0 where the member does not know. */

@@ -1,11 +1,11 @@
-// The dialog of a restoration or an import: first what would be written, then what was.
+// The dialog of an undo, a restoration or an import: first what would be written, then what was.
 
 import { user } from './api.js';
 import { difference } from './difference.js';
 import { button, h, number, readable } from './dom.js';
 import { t } from './texts.js';
 import { excerpt } from './value.js';
-import { checkRoom, isUnchanged, line, write } from './writer.js';
+import { checkRoom, isDeletion, isUnchanged, line, write } from './writer.js';
 
 const pageMax = 100;
 
@@ -44,7 +44,7 @@ function folded(title, content, isOpen) {
 
 const label = ({ key, note }) => [h('span', { class: 'mono' }, readable(key)), note && h('small', {}, note)];
 const plain = (item) => h('li', {}, label(item));
-const created = (item) => plain({ ...item, note: excerpt(item.value) });
+const withValue = (item) => plain({ ...item, note: excerpt(item.value ?? item.now.value) });
 
 function changed(item, index) {
     const note = item.now.lease === '0' ? undefined : t('It has a lease now, and becomes permanent.');
@@ -58,19 +58,23 @@ const group = (title, items, row = plain, isOpen = items.length <= 10) =>
 
 /** Sorts items by what is to happen. `skip` is the reason why an item must not be written. */
 function sorted(items) {
-    const plan = { create: [], change: [], unchanged: [], skipped: [] };
+    const plan = { create: [], change: [], remove: [], unchanged: [], skipped: [] };
     for (const item of items) {
         if (isUnchanged(item)) plan.unchanged.push(item);
         else if (item.skip) plan.skipped.push({ key: item.key, note: item.skip });
+        else if (isDeletion(item)) plan.remove.push(item);
         else plan[item.now ? 'change' : 'create'].push(item);
     }
     return plan;
 }
 
-const wantedOf = (plan) => [...plan.create, ...plan.change];
+const wantedOf = (plan) => [...plan.create, ...plan.change, ...plan.remove];
 
 /** A compaction may drop the values that were to be written, so that nobody could begin again. */
-function asFile(items) {
+function asFile(all) {
+    // A file for import has no deletions.
+    const items = all.filter((each) => !isDeletion(each));
+    if (!items.length) return undefined;
     const file = new Blob([`{"keys":[\n${items.map(({ key, value }) => line({ key, value })).join(',\n')}\n]}\n`]);
     return h(
         'a',
@@ -80,12 +84,15 @@ function asFile(items) {
 }
 
 function report({ written, overtaken, refused, unknown, left, failure }, { skipped }, total) {
-    const isWhole = written.length === total && !skipped.length;
+    const isWhole = written.length === total && !skipped.length, deleted = written.filter(isDeletion);
+    const counts = [number(written.length), number(total + skipped.length)];
     return [
         h(
             'p',
             { class: isWhole ? 'note' : 'note warn' },
-            t('Keys written: {0} of {1}.', number(written.length), number(total + skipped.length)),
+            deleted.length
+                ? t('Keys written or deleted: {0} of {1}.', ...counts)
+                : t('Keys written: {0} of {1}.', ...counts),
         ),
         failure && h('p', { class: 'bad' }, failure.message),
         unknown.length + left.length > 0 &&
@@ -95,7 +102,8 @@ function report({ written, overtaken, refused, unknown, left, failure }, { skipp
         group(t('Not written, because refused'), refused),
         group(t('Not written, because stopped before'), left),
         group(t('Skipped'), skipped),
-        group(t('Written'), written, plain, false),
+        group(t('Written'), written.filter((each) => !isDeletion(each)), plain, false),
+        group(t('Deleted'), deleted, plain, false),
     ];
 }
 
@@ -103,12 +111,20 @@ function report({ written, overtaken, refused, unknown, left, failure }, { skipp
 function proposal(plan, revision, warning) {
     const leased = plan.change.filter((each) => each.now.lease !== '0').length;
     return [
-        h('p', { class: 'soft' }, t('Compared with revision {0}. No key is deleted.', number(revision))),
+        h('p', { class: 'soft' }, t('Compared with revision {0}.', number(revision))),
+        plan.remove.length > 0
+            ? h(
+                'p',
+                { class: 'note warn' },
+                t('Keys that did not exist before, and will be deleted: {0}.', number(plan.remove.length)),
+            )
+            : h('p', { class: 'soft' }, t('No key is deleted.')),
         warning && h('p', { class: 'note warn' }, warning),
         leased > 0 && h('p', { class: 'note warn' }, t('Keys that lose their lease: {0}.', number(leased))),
         !wantedOf(plan).length && h('p', {}, t('There is nothing to write.')),
+        group(t('To delete'), plan.remove, withValue),
         group(t('To change'), plan.change, changed),
-        group(t('To create'), plan.create, created),
+        group(t('To create'), plan.create, withValue),
         group(t('Skipped'), plan.skipped),
         group(t('Unchanged'), plan.unchanged, plain, false),
     ];

@@ -1,5 +1,5 @@
-// Writes many v3 keys for a restoration or an import. It deletes nothing, and overwrites only what the
-// preview has shown. An item is `{key, value, now}`, where `now` is the record that it replaces.
+// Writes many v3 keys for an undo or an import, and replaces only what the preview has shown. An item is
+// `{key, value, now}`, where `now` is the record that it replaces. An item without a value deletes its key.
 
 import { call, metrics, status, toText } from './api.js';
 import { size } from './dom.js';
@@ -50,7 +50,9 @@ function field(name, bytes) {
 export const line = ({ key, value, lease = '0' }) =>
     JSON.stringify({ ...field('key', key), ...field('value', value), ...(lease !== '0' && { leased: true }) });
 
-export const isUnchanged = ({ value, now }) => now !== undefined && now.value === value && now.lease === '0';
+export const isDeletion = (item) => item.value === undefined;
+export const isUnchanged = (item) =>
+    item.now ? item.now.value === item.value && item.now.lease === '0' : isDeletion(item);
 
 /** The share of a record in the pages of the database, of which each holds at least two records. */
 function need(item) {
@@ -69,7 +71,7 @@ export async function checkRoom(items) {
         return quota > 0 ? quota - Number(own.dbSizeInUse) : Infinity;
     });
     const room = alarms.some((each) => each.alarm === 'NOSPACE') ? 0 : Math.max(0, Math.min(...rooms));
-    const needed = 1.1 * sum(items, need);
+    const needed = 1.1 * sum(items.filter((each) => !isDeletion(each)), need);
     if (needed <= room) return;
     throw new Error(
         t(
@@ -101,6 +103,11 @@ function* batches(items) {
 const isRefusal = ({ status: code, message }) =>
     [403, 413].includes(code) || /too many operations|request is too large|larger than max/.test(message);
 
+function operationOf(item) {
+    const key = btoa(item.key);
+    return isDeletion(item) ? { request_delete_range: { key } } : { request_put: { key, value: btoa(item.value) } };
+}
+
 async function commit(batch) {
     const { succeeded } = await call('kv/txn', {
         compare: batch.map(({ key, now }) => ({
@@ -108,7 +115,7 @@ async function commit(batch) {
             target: 'MOD',
             mod_revision: String(now?.revision ?? 0),
         })),
-        success: batch.map(({ key, value }) => ({ request_put: { key: btoa(key), value: btoa(value) } })),
+        success: batch.map(operationOf),
     });
     return succeeded ?? false;
 }
