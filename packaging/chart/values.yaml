@@ -25,7 +25,8 @@ image:
   pullSecrets: []
 
 # These are part of the members' addresses, and cannot change later. The name is RELEASE-etcd by
-# default, or RELEASE if that contains "etcd"; nameOverride takes the place of "etcd".
+# default, or RELEASE if that contains "etcd"; nameOverride takes the place of "etcd", and without it
+# the chart's alias in a parent chart.
 nameOverride: ""
 fullnameOverride: ""
 clusterDomain: cluster.local

@@ -35,12 +35,14 @@ struct KubernetesAPI: Sendable {
 
     /// Returns the objects of a Helm release, with the StatefulSet that it is to get.
     func change(to target: MemberSet, release: String) async throws(Objection) -> ReleaseChange {
-        let selector = "labelSelector=app.kubernetes.io/name=etcd-swift"
         let members = "app.kubernetes.io/instance=\(release),statefulset.kubernetes.io/pod-name"
         var change = ReleaseChange(target: target)
-        change.sets = try await list("apis/apps/v1", "statefulsets?\(selector)")
+        change.sets = try await list("apis/apps/v1", "statefulsets")
             .filter { MemberSet.release(of: $0) == release }.map(MemberSet.init)
-        change.pods = try await list("api/v1", "pods?\(selector),\(members)").compactMap(Pod.init)
+            .filter { !target.isSibling(of: $0) }
+        change.pods = try await list("api/v1", "pods?labelSelector=\(members)").compactMap(Pod.init)
+            // In a parent chart, the other pods may be those of a sibling.
+            .filter { target.subchart == nil || $0.owner == target.name }
         for pod in (0..<max(change.size, target.size)).map(target.pod) {
             if let claim = try await send("api/v1", "persistentvolumeclaims/data-\(pod)") {
                 change.claims.append(Claim(claim))

@@ -28,7 +28,7 @@ struct ReleaseChange: Sendable {
     var target: MemberSet
     /// Whether `target` has a generated certificate that does not exist yet.
     var needsCertificate = false
-    /// Those with the labels of the release, under any name.
+    /// Those of the release under any name, except for other clusters of a parent chart.
     var sets: [MemberSet] = []
     var pods: [Pod] = []
     /// Those that `target` would use.

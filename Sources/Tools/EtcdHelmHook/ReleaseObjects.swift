@@ -34,9 +34,16 @@ struct MemberSet: Sendable {
     var restore: String?
     /// A checksum of the claims' settings; `nil` for an older chart.
     var claims: String?
+    /// The place of the chart in its parent; `nil` without a parent, and for an older chart.
+    var subchart: String?
     var template = PodSettings()
 
     func pod(_ number: Int) -> String { "\(name)-\(number)" }
+
+    /// Returns whether `other` is another cluster of the same parent chart.
+    func isSibling(of other: MemberSet) -> Bool {
+        name != other.name && other.subchart != nil && other.subchart != subchart
+    }
 }
 
 struct Pod: Sendable {
@@ -89,9 +96,11 @@ extension PodSettings {
 }
 
 extension MemberSet {
-    /// Returns the name of the Helm release. Argo CD may overwrite the label of the object itself.
+    /// Returns the name of the Helm release; `nil` for another chart. Argo CD may overwrite the
+    /// label of the object itself.
     static func release(of object: JSONValue) -> String? {
-        object["spec"]?["selector"]?["matchLabels"]?["app.kubernetes.io/instance"]?.text
+        let labels = object["spec"]?["selector"]?["matchLabels"]
+        return labels?.namesThisChart == true ? labels?["app.kubernetes.io/instance"]?.text : nil
     }
 
     init(_ object: JSONValue) {
@@ -102,6 +111,7 @@ extension MemberSet {
             size: max(members, Int(clamping: object["spec"]?["replicas"]?.unsigned ?? 0)),
             restore: annotations?["etcd-swift/restore"]?.text,
             claims: annotations?["etcd-swift/claims"]?.text,
+            subchart: annotations?["etcd-swift/subchart"]?.text,
             template: PodSettings(object["spec"]?["template"]))
     }
 }
@@ -109,9 +119,10 @@ extension MemberSet {
 extension Pod {
     private static let removedExitCode: UInt64 = 3
 
-    /// Returns `nil` if the name is not that of a StatefulSet's pod.
+    /// Returns `nil` if this is no pod of one of the chart's StatefulSets.
     init?(_ object: JSONValue) {
-        guard let name = object["metadata"]?["name"]?.text, let dash = name.lastIndex(of: "-"),
+        guard object["metadata"]?["labels"]?.namesThisChart == true,
+            let name = object["metadata"]?["name"]?.text, let dash = name.lastIndex(of: "-"),
             let number = Int(name[dash...].dropFirst())
         else { return nil }
         let isTerminating = object["metadata"]?["deletionTimestamp"]?.text != nil
@@ -131,14 +142,18 @@ extension Pod {
 
 extension Claim {
     init(_ object: JSONValue) {
-        let chart = object["metadata"]?["labels"]?["app.kubernetes.io/name"]?.text
         self.init(
             name: object["metadata"]?["name"]?.text ?? "",
-            isForeign: chart != nil && chart != "etcd-swift")
+            isForeign: object["metadata"]?["labels"]?.namesThisChart == false)
     }
 }
 
 extension JSONValue {
+    /// Whether these labels name `etcd-swift` or `etcd-swift.NAME`; `nil` if they name no chart.
+    fileprivate var namesThisChart: Bool? {
+        self["app.kubernetes.io/name"]?.text.map { $0.prefix { $0 != "." } == "etcd-swift" }
+    }
+
     /// Returns the element of an array that has this `name`.
     fileprivate func element(named name: String) -> JSONValue? {
         elements?.first { $0["name"]?.text == name }

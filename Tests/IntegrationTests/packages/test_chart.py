@@ -2,6 +2,7 @@
 the image in namespaces (kubelet.py). No controller, scheduler or kubelet of Kubernetes takes part."""
 
 import http.client
+import itertools
 import json
 import os
 import pathlib
@@ -67,6 +68,26 @@ def render(*values, options=(), chart=CHART):
     return [item for item in yaml.safe_load_all(text) if item]
 
 
+def parent_chart(directory, *aliases):
+    """Returns a chart that contains ours under each alias, if `ALIAS.enabled` is not false."""
+    parent = directory / "parent"
+    shutil.copytree(CHART, parent / "charts/etcd-swift")
+    (parent / "Chart.yaml").write_text(json.dumps({
+        "apiVersion": "v2", "name": "parent", "version": "1.0.0", "dependencies": [
+            {"name": "etcd-swift", "version": "*", "alias": alias, "condition": f"{alias}.enabled"}
+            for alias in aliases]}))
+    (parent / "values.yaml").write_text(json.dumps(
+        {alias: {"image": {"repository": IMAGE.split("=")[1]}} for alias in aliases}))
+    return parent
+
+
+def labels_in(value):
+    """Returns all sets of labels and all selectors below a value."""
+    if isinstance(value, dict):
+        return [value] if "app.kubernetes.io/name" in value else labels_in(list(value.values()))
+    return [found for element in value for found in labels_in(element)] if isinstance(value, list) else []
+
+
 # The values
 
 def test_lint():
@@ -110,6 +131,27 @@ def test_invalid_value(value, complaint):
 def test_result_does_not_vary():
     """Argo CD renders the chart again and again, without `lookup`."""
     assert render() == render()
+
+
+def test_clusters_of_one_release_share_nothing(tmp_path):
+    names = {"etcd": [], "meta": [], "second": ["nameOverride=locks"], "third": ["fullnameOverride=" + "a" * 52]}
+    objects = render(chart=parent_chart(tmp_path, *names), *(
+        f"{alias}.{value}" for alias in names for value in [*names[alias], *EVERYTHING, *MONITORING, "tls.peerSecret="]))
+    clusters = {name: [item for item in objects if item["metadata"]["name"].startswith(name)]
+                for name in ("shop-etcd", "shop-meta", "shop-locks", "a" * 52)}
+    # `helm template` accepts the name of a release twice.
+    clusters["shop-other"] = render(*EVERYTHING, *MONITORING, "nameOverride=other")
+    for one, other in itertools.permutations(clusters.values(), 2):
+        for selector, labels in itertools.product(labels_in(one), labels_in(other)):
+            assert not selector.items() <= labels.items()
+    for name, cluster in clusters.items():
+        assert [item["kind"] for item in cluster] == [item["kind"] for item in clusters["shop-other"]]
+        assert set(re.findall(r"shop-(?:etcd|meta|locks|other)|a{52}", json.dumps(cluster))) == {name}
+        assert max(len(value) for labels in labels_in(cluster) for value in labels.values()) <= 63
+    # Kubernetes does not let the selector of an existing release change.
+    [members] = of_kind(clusters["shop-etcd"], "StatefulSet")
+    assert members["spec"]["selector"] == {"matchLabels": {
+        "app.kubernetes.io/name": "etcd-swift", "app.kubernetes.io/instance": RELEASE}}
 
 
 def test_size_restarts_no_pod():
@@ -262,16 +304,20 @@ class APIServer:
             "apiVersion": "v1", "kind": "Pod", "metadata": {"name": "pod"}, "spec": pod["spec"]})
 
 
-# The API server exits if a step of its start takes half a minute, so it must not run beside other tests.
-@pytest.mark.alone
-def test_api_server_accepts_it_and_the_hook_guards_it(start, closing, tmp_path):
+@pytest.fixture
+def server(start, closing, tmp_path):
+    """An API server. It exits if a step of its start takes half a minute, so its tests must run alone."""
     tool("helm")
-    server = APIServer(tool("kube-apiserver"), start(), tmp_path)
-    closing(server.process)
-    harness.eventually(lambda: server.request("/readyz")[0] == 200, 600, "the API server", 1)
-    assert server.request("/api/v1/namespaces", {"metadata": {"name": NAMESPACE, "labels": {
+    made = APIServer(tool("kube-apiserver"), start(), tmp_path)
+    closing(made.process)
+    harness.eventually(lambda: made.request("/readyz")[0] == 200, 600, "the API server", 1)
+    assert made.request("/api/v1/namespaces", {"metadata": {"name": NAMESPACE, "labels": {
         "pod-security.kubernetes.io/enforce": "restricted"}}})[0] == 201
+    return made
 
+
+@pytest.mark.alone
+def test_api_server_accepts_it_and_the_hook_guards_it(server, tmp_path):
     def run(*words, values):
         succeeded(helm(*words, "--no-hooks", CHART, values=values, configuration=server.configuration))
 
@@ -323,6 +369,48 @@ def test_api_server_accepts_it_and_the_hook_guards_it(start, closing, tmp_path):
         del pod["spec"]["securityContext"]
         status, text = server.admit(pod)
         assert status == 403 and "violates PodSecurity" in text, text
+
+
+@pytest.mark.alone
+def test_each_alias_has_a_hook_of_its_own(server, tmp_path):
+    parent, account = parent_chart(tmp_path, "etcd", "meta"), tmp_path / "account"
+    account.mkdir()
+
+    def upgrade():
+        return helm("upgrade", "--install", "--no-hooks", RELEASE, parent, configuration=server.configuration)
+
+    def hook(*values):
+        return server.run_hook(render(*values, chart=parent), account)
+
+    def create(path, item):
+        status, text = server.request(path, item)
+        assert status == 201, text
+
+    # Earlier versions of the chart gave each cluster of a release the same selector.
+    sets = f"/apis/apps/v1/namespaces/{NAMESPACE}/statefulsets"
+    [old] = of_kind(render("etcd.enabled=false", chart=parent), "StatefulSet")
+    for labels in labels_in(old):
+        labels["app.kubernetes.io/name"] = "etcd-swift"
+    old["metadata"]["annotations"] = {"meta.helm.sh/release-name": RELEASE, "meta.helm.sh/release-namespace": NAMESPACE}
+    create(sets, old)
+    assert "kubectl -n store delete statefulset shop-meta" in upgrade().stderr
+    assert not server.list("api/v1", "services")
+    assert "fullnameOverride=shop-meta" in hook("etcd.enabled=false", "meta.nameOverride=other").stderr
+    assert server.request(f"{sets}/shop-meta", {"kind": "DeleteOptions"}, "DELETE")[0] == 200
+
+    for _ in range(2):
+        succeeded(upgrade())
+    for members in server.list("apis/apps/v1", "statefulsets"):
+        pod = pod_of(members, 0)
+        pod["metadata"]["labels"]["statefulset.kubernetes.io/pod-name"] = pod["metadata"]["name"]
+        create(f"/api/v1/namespaces/{NAMESPACE}/pods", pod)
+    for alias, other in itertools.permutations(["etcd", "meta"]):
+        succeeded(hook(f"{other}.enabled=false"))
+        assert f"fullnameOverride=shop-{alias}" in hook(f"{other}.enabled=false", f"{alias}.nameOverride=other").stderr
+    assert len(server.list("api/v1", "secrets?fieldSelector=type=kubernetes.io/tls")) == 2
+    # Only the pod still has the previous directory.
+    assert server.request(f"{sets}/shop-meta", {"kind": "DeleteOptions"}, "DELETE")[0] == 200
+    assert "cannot change" in hook("etcd.enabled=false", "meta.env.ETCD_DATA_DIR=/other").stderr
 
 
 # The pods

@@ -1,9 +1,21 @@
 {{/* The names of pods, services and claims are those of Bitnami's chart, so that its volumes and its
-clients keep working. */}}
+clients keep working. Below an alias, Helm gives the chart that name. */}}
 {{- define "etcd-swift.name" -}}
-{{- $release := .Release.Name -}}
-{{- $word := .Values.nameOverride | default "etcd" -}}
-{{- .Values.fullnameOverride | default (contains $word $release | ternary $release (print $release "-" $word)) -}}
+{{- $word := .Values.nameOverride | default (eq .Chart.Name "etcd-swift" | ternary "etcd" .Chart.Name) -}}
+{{- .Values.fullnameOverride | default (include "etcd-swift.withRelease" (list . $word)) -}}
+{{- end }}
+
+{{/* Takes a list of the root context and a word. */}}
+{{- define "etcd-swift.withRelease" -}}
+{{- $release := (first .).Release.Name -}}
+{{ contains (last .) $release | ternary $release (print $release "-" (last .)) }}
+{{- end }}
+
+{{/* Tells the clusters of one release apart. It is empty for the default name, because Kubernetes does not
+let the selector of an existing release change. */}}
+{{- define "etcd-swift.labelSuffix" -}}
+{{- $name := include "etcd-swift.name" . -}}
+{{ if ne $name (include "etcd-swift.withRelease" (list . "etcd")) }}.{{ $name }}{{ end }}
 {{- end }}
 
 {{/* The domain in which each pod has its name. */}}
@@ -44,13 +56,14 @@ restored-{{ toJson .Values.restore | sha256sum | trunc 16 }}
 {{- end }}
 
 {{- define "etcd-swift.selector" -}}
-app.kubernetes.io/name: etcd-swift
+app.kubernetes.io/name: etcd-swift{{ include "etcd-swift.labelSuffix" . }}
 app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{- end }}
 
-{{/* Its own name keeps the hook's pod out of the services and the disruption budget. */}}
+{{/* Its own name keeps the hook's pod out of the services and the disruption budget. A label has at most
+63 characters. */}}
 {{- define "etcd-swift.hookSelector" -}}
-app.kubernetes.io/name: etcd-swift-hook
+app.kubernetes.io/name: {{ with include "etcd-swift.labelSuffix" . }}etcd-hook{{ . }}{{ else }}etcd-swift-hook{{ end }}
 app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{- end }}
 

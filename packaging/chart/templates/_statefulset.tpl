@@ -6,6 +6,9 @@
 {{- if .Values.restore.from }}
 {{- $_ := set $annotations "etcd-swift/restore" (include "etcd-swift.restoreToken" .) }}
 {{- end }}
+{{- with regexFind "/charts/.*" (dir .Template.BasePath) }}
+{{- $_ := set $annotations "etcd-swift/subchart" . }}
+{{- end }}
 {{- $labels := include "etcd-swift.podLabels" . }}
 {{- $spec := include "etcd-swift.podSpec" . }}
 {{- $checksum := toJson (list $labels .Values.podAnnotations (fromYaml $spec)) | sha256sum | trunc 16 -}}

@@ -3,6 +3,11 @@
 {{- if not (regexMatch "^[a-z]([-a-z0-9]{0,50}[a-z0-9])?$" $name) }}
 {{- fail (printf "%s cannot name the pods; set fullnameOverride to at most 52 lower-case letters, digits and dashes, with a letter first" $name) }}
 {{- end }}
+{{- /* Helm would change the services before the StatefulSet fails, and they would lead to no pod. */}}
+{{- $label := dig "spec" "selector" "matchLabels" "app.kubernetes.io/name" "" (lookup "apps/v1" "StatefulSet" .Release.Namespace $name) }}
+{{- if and (eq $label "etcd-swift") (include "etcd-swift.labelSuffix" .) }}
+{{- fail (printf "the StatefulSet %s has the selector of an earlier chart, which cannot change. Stop its members with \"kubectl -n %s delete statefulset %s\", and repeat this command; see \"Several clusters in one release\" in the manual" $name .Release.Namespace $name) }}
+{{- end }}
 {{- if and .Values.tls.requireClientCertificates (not .Values.tls.clientSecret) }}
 {{- fail "tls.requireClientCertificates needs tls.clientSecret" }}
 {{- end }}
