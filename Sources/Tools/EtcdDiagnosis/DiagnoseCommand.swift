@@ -35,7 +35,7 @@ package enum DiagnoseCommand {
             .boolean(
                 "compare", "compare the keys of all members, also if they use more than 256 MiB"),
         ] + ClientFlags.all,
-        argumentCount: 0, body: { try await diagnose($0) })
+        argumentsMax: 0, body: { try await diagnose($0) })
 
     private static func diagnose(_ given: ToolInvocation) async throws(ToolError) -> Int32 {
         var invocation = given

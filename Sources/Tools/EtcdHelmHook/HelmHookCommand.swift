@@ -29,7 +29,7 @@ package enum HelmHookCommand {
             .text(
                 "service-account", "directory with the token and the CA for the API server",
                 initial: "/var/run/secrets/kubernetes.io/serviceaccount"),
-        ], argumentCount: 1,
+        ], argumentCount: 1, argumentsMax: 1,
         body: { invocation in
             do {
                 var hook = try HelmHook(invocation)

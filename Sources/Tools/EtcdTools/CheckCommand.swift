@@ -18,7 +18,7 @@ enum CheckCommand {
                 "Required. Checks a data directory not in use by etcd, without changing it.",
                 isRequired: true),
             .text("wal-dir", "Path to the WAL directory (use --data-dir if none given)"),
-        ],
+        ], argumentsMax: 0,
         body: { invocation in
             try ResultFormat.check(invocation)
             let format = invocation.text("write-out")

@@ -160,7 +160,7 @@ struct QuorumRecovery {
             .text(
                 "initial-advertise-peer-urls",
                 "New peer URLs of the member (default: those it has)"),
-        ],
+        ], argumentsMax: 0,
         body: { invocation in
             var urls: [String]?
             if invocation.isGiven("initial-advertise-peer-urls") {

@@ -13,7 +13,7 @@ enum SnapshotList {
         use: "list <url>", short: "Lists the backups in a directory or an S3-compatible store",
         flags: [.boolean("check", "Read all backups and verify their SHA-256 and checksums")]
             + BackupSource.storeFlags,
-        argumentCount: 1, body: { try await list($0) })
+        argumentCount: 1, argumentsMax: 1, body: { try await list($0) })
 
     /// - Returns: the exit code: a failure if a backup is damaged.
     private static func list(_ invocation: ToolInvocation) async throws(ToolError) -> Int32 {

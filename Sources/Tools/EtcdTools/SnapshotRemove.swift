@@ -13,7 +13,7 @@ enum SnapshotRemove {
             .text("line", "The line, as snapshot list shows it", isRequired: true),
             .unsigned("keep", "How many of its newest backups to keep"),
         ] + BackupSource.storeFlags,
-        argumentCount: 1, body: { try await remove($0) })
+        argumentCount: 1, argumentsMax: 1, body: { try await remove($0) })
 
     private static func remove(_ invocation: ToolInvocation) async throws(ToolError) -> Int32 {
         let store = try BackupSource.store(at: invocation.arguments[0], invocation)

@@ -426,6 +426,19 @@ def test_save_over_tls(closing, tmp_path):
     assert (code, "KeyFile and CertFile must both be present" in errors) == (128, True)
 
 
+def test_own_commands_reject_stray_arguments(tmp_path):
+    """`recover peers` must not make the member the only one of its cluster."""
+    place = ["--data-dir", str(tmp_path)]
+    for reason, *words in [
+            ('unexpected argument "peers"', "recover", *place, "peers"),
+            ("--if-removed=false", "recover", *place, "--from", "peers", "--if-removed", "false"),
+            ('unexpected argument "other"', "check", *place, "other"),
+            ("--compare=true", "diagnose", *place, "--compare", "true"),
+            ("--check=true", "snapshot", "list", tmp_path.as_uri(), "--check", "true")]:
+        code, _, errors = outcome(US, *words)
+        assert code == 1 and reason in errors, errors
+
+
 def test_save_refusals(tmp_path):
     """No endpoint, too many endpoints, and no place for the output."""
     image = tmp_path / "image.db"

@@ -238,10 +238,12 @@ def test_undo(either):
         client.put("/routes/1", "new")
         undo(either, "/routes/", "--to", old, "--keep-new", "--yes")
         assert state(client, "/routes/") == {"/routes/1": "old", "/routes/10": "new", "/routes/2": "new"}
-        ctl(either, "undo", "/routes/1", "/routes/2", "--to", old, "--yes")
+        assert "--yes=true" in ctl(either, "undo", "/routes/1", "--to", old, "--yes", "true", code=1).stderr
+        assert "--range-end" in ctl(either, "undo", "/routes/1", "/routes/2", "--to", old, "-y", code=1).stderr
+        ctl(either, "undo", "/routes/1", "--range-end", "/routes/2", "--to", old, "--yes")
         assert state(client, "/routes/") == {"/routes/1": "old", "/routes/2": "new"}
         assert "no such key" in ctl(either, "undo", "/routes/", "--to", old, "--yes", code=1).stderr
-        for keys in ([], [""], ["a", "b", "c"]):
+        for keys in ([], [""]):
             assert "--prefix" in ctl(either, "undo", *keys, "--to", old, "--yes", code=128).stderr
 
 

@@ -1,7 +1,9 @@
 //  The parts of `history` and `undo` that need no cluster.
 
 import EtcdCommandLine
+import EtcdConfig
 import EtcdProto
+import EtcdTools
 import RuntimeCore
 import TestSupport
 import Testing
@@ -57,6 +59,53 @@ struct UndoTests {
         }
         let known = Dictionary(hasTimes ? times : []) { first, _ in first }
         #expect(ChangeSummary.largestLoss(in: events, times: known) == 50)
+    }
+
+    /// Parses a command line of the client.
+    private func invocation(_ line: String) throws -> ToolInvocation {
+        var root = V3Program.root
+        root.subcommands += V3Program.additions(BackupKeys.reader)
+        var path = ToolPath(root: root)
+        let rest = try path.resolve(line.split(separator: " ").map { String($0) })
+        let parsed = try path.parse(rest)
+        let invocation = try #require(parsed)
+        try path.check(invocation)
+        return invocation
+    }
+
+    @Test(
+        "a range needs a flag, and the word after a switch is not taken for a key",
+        arguments: [
+            ("undo /cfg/a --to 5 --yes true", "write --yes, --yes=true or --yes=false"),
+            ("undo --yes true /cfg/a --to 5", "--yes is a switch"),
+            ("undo --to 5 --yes false", "\"false\" belongs after --"),
+            ("undo /a --to 5 -y 1", "--yes is a switch"),
+            ("undo /a --to 5 --dry-run False", "--dry-run is a switch"),
+            ("history --prefix true", "--prefix is a switch"),
+            ("import file --yes no", "--yes is a switch"), ("import --yes true", "is a switch"),
+            ("undo /a /b --to 5", "--range-end"), ("history /a /b", "--range-end"),
+            ("export -- /a /b", "--range-end"), ("import a b", "unexpected argument \"b\""),
+            ("export /b --range-end /a", "must follow"), ("export /b --range-end=", "must follow"),
+            ("export --prefix /a --range-end /b", "only one of"),
+        ])
+    func rejectedKeys(line: String, reason: String) {
+        let error = #expect(throws: (any Error).self) {
+            try KeyArguments(requiredBy: try invocation(line))
+        }
+        let message = (error as? ToolError)?.message ?? (error as? ValueError)?.description
+        #expect(message?.contains(reason) == true)
+    }
+
+    @Test("flags name ranges and unusual keys, and etcd's commands keep their syntax")
+    func acceptedKeys() throws {
+        for (line, key, end) in [
+            ("undo /a --range-end /b --yes=true", "/a", "/b"), ("undo --prefix 1", "1", "2"),
+            ("undo --prefix -- true", "true", "truf"), ("history true", "true", ""),
+        ] {
+            let keys = try KeyArguments(requiredBy: try invocation(line))
+            #expect(keys == KeyArguments(key: Bytes(key), end: Bytes(end)))
+        }
+        #expect(try invocation("get /a --keys-only true").arguments == ["/a", "true"])
     }
 
     @Test("keys in suggested commands keep their bytes")

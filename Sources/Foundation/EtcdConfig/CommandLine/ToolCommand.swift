@@ -19,6 +19,9 @@ package struct ToolCommand: Sendable {
     package var inheritedFlags: [ToolFlag]
     /// The number of arguments; `nil` if the body checks them.
     package var argumentCount: Int?
+    /// The most arguments of a command that etcd does not have. Such a command also rejects `true`
+    /// and `false` after a switch, which cobra takes for arguments.
+    package var argumentsMax: Int?
     /// The valid arguments, or none if any text is valid.
     package var choices: [String]
     /// Whether the usage line ends with `[flags]`.
@@ -37,8 +40,8 @@ package struct ToolCommand: Sendable {
     package init(
         use: String, short: String, long: String = "", example: String = "", group: String = "",
         flags: [ToolFlag] = [], inheritedFlags: [ToolFlag] = [], argumentCount: Int? = nil,
-        choices: [String] = [], showsFlagsInUse: Bool = true, isHidden: Bool = false,
-        subcommands: [ToolCommand] = [], body: Body? = nil
+        argumentsMax: Int? = nil, choices: [String] = [], showsFlagsInUse: Bool = true,
+        isHidden: Bool = false, subcommands: [ToolCommand] = [], body: Body? = nil
     ) {
         self.use = use
         self.short = short
@@ -48,6 +51,7 @@ package struct ToolCommand: Sendable {
         self.flags = flags
         self.inheritedFlags = inheritedFlags
         self.argumentCount = argumentCount
+        self.argumentsMax = argumentsMax
         self.choices = choices
         self.showsFlagsInUse = showsFlagsInUse
         self.isHidden = isHidden

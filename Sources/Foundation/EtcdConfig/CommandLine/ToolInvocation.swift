@@ -14,6 +14,8 @@ package struct ToolInvocation: Sendable {
     /// The command line as it was given, without the name of the program.
     package let line: [String]
     package private(set) var arguments: [String] = []
+    /// The switches without `=`, each with the word that follows it.
+    private(set) var wordsAfterSwitches: [(flag: String, word: String)] = []
     private var flags: [ToolFlag] = []
     private var dialect = FlagDialect.cobra
     /// The valid values that each flag was given, in their order.
@@ -39,7 +41,11 @@ package struct ToolInvocation: Sendable {
         var parser = FlagParser(words, flags: flags, dialect: dialect)
         reading: while let token = parser.next() {
             switch token {
-            case .flag(let flag, let value): try set(flag, value ?? "true")
+            case .flag(let flag, let value):
+                try set(flag, value ?? "true")
+                if value == nil, let word = parser.rest.first {
+                    wordsAfterSwitches.append((flag.name, word))
+                }
             case .invalid(_, _, let message): throw ValueError(message)
             case .separator: break reading
             case .argument(let word):

@@ -117,6 +117,7 @@ package struct ToolPath: Sendable {
 
     /// Checks the number of arguments and the required flags.
     package func check(_ invocation: ToolInvocation) throws(ValueError) {
+        if let most = command.argumentsMax { try checkArguments(of: invocation, most: most) }
         if let count = command.argumentCount, invocation.arguments.count != count {
             throw ValueError("accepts \(count) arg(s), received \(invocation.arguments.count)")
         }
@@ -131,5 +132,25 @@ package struct ToolPath: Sendable {
             let names = missing.map { "\"\($0)\"" }.joined(separator: ", ")
             throw ValueError("required flag(s) \(names) not set")
         }
+    }
+
+    private func checkArguments(of invocation: ToolInvocation, most: Int) throws(ValueError) {
+        let surplus = invocation.arguments.dropFirst(most).first
+        // Words such as `1` are plausible keys, and so are only suspected if a word is too many.
+        let values =
+            ["true", "false"]
+            + (surplus == nil ? [] : ["yes", "no", "y", "n", "on", "off", "1", "0", "t", "f"])
+        for (flag, word) in invocation.wordsAfterSwitches where values.contains(word.lowercased()) {
+            throw ValueError(
+                "--\(flag) is a switch, so \"\(word)\" is not its value; write --\(flag), "
+                    + "--\(flag)=true or --\(flag)=false"
+                    + (surplus == nil ? ". An argument \"\(word)\" belongs after --" : ""))
+        }
+        guard let surplus else { return }
+        let takesRanges = flags.contains { $0.name == "range-end" }
+        throw ValueError(
+            "unexpected argument \"\(surplus)\": \(command.name) takes "
+                + (most == 0 ? "only flags" : "\(most) argument beside its flags")
+                + (takesRanges ? ". For several keys, give --prefix or --range-end" : ""))
     }
 }

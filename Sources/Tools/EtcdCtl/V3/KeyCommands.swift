@@ -133,19 +133,31 @@ struct KeyArguments: Sendable, Equatable {
     static let flags: [ToolFlag] = [
         .boolean("prefix", "Take all keys that begin with the key"),
         .boolean("from-key", "Take the key and all that follow it in the order of bytes"),
+        .text("range-end", "Take the keys from the key up to this one, which is not included"),
     ]
 
     init(key: Bytes, end: Bytes) { (self.key, self.end) = (key, end) }
 
-    /// Checks the number of the arguments, too.
+    /// For a command with `flags` and at most one argument.
     init(requiredBy invocation: ToolInvocation) throws(ToolError) {
-        if (1...2).contains(invocation.arguments.count) {
-            try self.init(invocation)
-            if !key.isEmpty { return }
+        let chosen = invocation.arguments.isEmpty ? nil : try KeyArguments(invocation)
+        guard let chosen, !chosen.key.isEmpty else {
+            throw .arguments("name a key, or --prefix and a prefix; --prefix '' takes all keys")
         }
-        throw .arguments(
-            "name a key, a key and the end of a range, or --prefix and a prefix; --prefix '' "
-                + "takes all keys")
+        key = chosen.key
+        guard invocation.isGiven("range-end") else {
+            end = chosen.end
+            return
+        }
+        end = ArgumentText.bytes(invocation.text("range-end"))
+        guard chosen.end.isEmpty else {
+            throw .arguments("give only one of --prefix, --from-key and --range-end")
+        }
+        guard key < end else {
+            throw .arguments(
+                "--range-end \(end.shellText) must follow the key \(key.shellText) in the order "
+                    + "of bytes")
+        }
     }
 
     /// The invocation must have an argument.

@@ -10,12 +10,12 @@ import RuntimeCore
 
 enum HistoryCommand {
     static let command = ToolCommand(
-        use: "history [options] <key> [range_end]",
+        use: "history [options] <key>",
         short: "Lists the versions of a key, or the changes of a prefix, the oldest first",
         group: V3Program.keys,
         flags: KeyArguments.flags + [
             .text("since", "Begin at \(PastPoint.forms)")
-        ],
+        ], argumentsMax: 1,
         body: { try await run($0) })
 
     private static func run(_ invocation: ToolInvocation) async throws(ToolError) -> Int32 {
@@ -124,14 +124,16 @@ enum HistoryCommand {
 
     /// Shows the next command, with the revision of what is most likely a mistake.
     private static func suggestUndo(of revision: Int64, _ invocation: ToolInvocation) {
-        let flags = ["prefix", "from-key"].filter(invocation.isOn).map { " --\($0)" }.joined()
-        let keys = invocation.arguments.map { ArgumentText.bytes($0).shellText }.joined(
-            separator: " ")
+        var flags = ["prefix", "from-key"].filter(invocation.isOn).map { " --\($0)" }.joined()
+        if invocation.isGiven("range-end") {
+            flags += " --range-end \(ArgumentText.bytes(invocation.text("range-end")).shellText)"
+        }
+        let key = ArgumentText.bytes(invocation.arguments[0])
         let options = "--to \(revision - 1) --keep-new"
         let command =
-            invocation.arguments.contains { $0.hasPrefix("-") }
-            ? invocation.suggestion("undo\(flags) \(options)") + " -- \(keys)"
-            : invocation.suggestion("undo\(flags) \(keys) \(options)")
+            key.text.hasPrefix("-") || ["true", "false"].contains(key.text.lowercased())
+            ? invocation.suggestion("undo\(flags) \(options)") + " -- \(key.shellText)"
+            : invocation.suggestion("undo\(flags) \(key.shellText) \(options)")
         ToolOutput.writeError(
             "To undo revision \(revision), for example, and the later changes of these keys:\n"
                 + "  \(command)\n")

@@ -9,9 +9,10 @@ import RuntimeCore
 
 enum ExportCommand {
     static let command = ToolCommand(
-        use: "export [options] <key> [range_end]",
+        use: "export [options] <key>",
         short: "Writes keys and their values as JSON for import", group: V3Program.keys,
         flags: KeyArguments.flags + [.signed("rev", "Take the keys as of this revision")],
+        argumentsMax: 1,
         body: { invocation in
             let range = try KeyArguments(requiredBy: invocation)
             let keys = V3UndoKeys(try await CommandContext(invocation), range)
@@ -31,7 +32,7 @@ enum ImportCommand {
     static let command = ToolCommand(
         use: "import [options] <file>",
         short: "Creates and changes keys as a file of export lists them, after a preview",
-        group: V3Program.keys, flags: Restoration.flags, argumentCount: 1,
+        group: V3Program.keys, flags: Restoration.flags, argumentCount: 1, argumentsMax: 1,
         body: { invocation in
             let path = invocation.arguments[0]
             if path == "-", !invocation.isOn("yes"), !invocation.isOn("dry-run") {

@@ -19,10 +19,10 @@ enum UndoCommand {
 
     static func command(_ backups: BackupReader) -> ToolCommand {
         ToolCommand(
-            use: "undo [options] <key> [range_end] --to <revision|time>",
+            use: "undo [options] <key> --to <revision|time>",
             short: "Gives a key or a prefix an earlier state, as new revisions",
             group: V3Program.keys,
-            flags: KeyArguments.flags + flags + Restoration.flags + backups.flags,
+            flags: KeyArguments.flags + flags + Restoration.flags + backups.flags, argumentsMax: 1,
             body: { invocation in
                 let output = try Output(invocation)
                 guard output.format == .simple else { throw output.unsupported }
@@ -56,8 +56,10 @@ enum UndoCommand {
     /// With `--v2`, the key is a path, which includes all below it.
     private static func range(_ invocation: ToolInvocation) throws(ToolError) -> KeyArguments {
         guard invocation.isOn("v2") else { return try KeyArguments(requiredBy: invocation) }
-        guard invocation.arguments.count == 1, !invocation.isOn("from-key") else {
-            throw .arguments("--v2 takes one key or directory")
+        guard invocation.arguments.count == 1, !invocation.isOn("from-key"),
+            !invocation.isGiven("range-end")
+        else {
+            throw .arguments("--v2 takes one key or directory, and no range")
         }
         return KeyArguments(key: ArgumentText.bytes(invocation.arguments[0]), end: .empty)
     }
