@@ -6,6 +6,7 @@ import itertools
 import json
 import os
 import re
+import shlex
 import shutil
 import socket
 import subprocess
@@ -215,6 +216,18 @@ def test_undo(either):
             assert "future" not in refused or "--from-backup" not in refused
         assert client.get("/q").header.revision == last + 1
 
+        # A resumed reversal leaves the other keys alone, also after a compaction.
+        first = client.put("/r/mistake").header.revision
+        client.put("/r/edited", "mistake")
+        client.put("/r/edited", "later")
+        revisions = ["--revision", f"{first}..{first + 1}", "--yes"]
+        client.put("/r/other", "stays")
+        path = undo(either, "/r/", *revisions, code=1).stderr.split("--resume ")[1].split()[0]
+        ctl(either, "compaction", client.put("/q", "new").header.revision)
+        assert "other revisions" in undo(either, "/r/", "--revision", first, "--resume", path, code=128).stderr
+        assert undo(either, "/r/", *revisions, "--resume", path, code=1).stdout.count("!") == 1
+        assert state(client, "/r/") == {"/r/edited": "later", "/r/other": "stays"}
+
         # A key that was permanent becomes so again, whatever its value.
         old = client.put("/p/deleted", "old").header.revision
         client.put("/p/same", "old", lease=lease)
@@ -267,6 +280,9 @@ def test_undo_that_does_not_fit(request, start, program, saved, tmp_path, monkey
         last = client.delete("/big/", range_end="/big0").header.revision
         harness.eventually(lambda: client.status().dbSizeInUse > 4_500_000, 30, "the commit")
         assert "--from-backup" in undo(member, "/big/", "--to", old, "--dry-run", code=1).stderr
+        unsaved = harness.run(command(member, "undo", "--prefix", "/big/", "--revision", last, "--yes"),
+                              environment={"TMPDIR": str(tmp_path / "missing")})
+        assert unsaved.returncode == 1 and "Do not compact" in unsaved.stderr
         assert list(saved.iterdir()) == []
         twice = types.SimpleNamespace(client=f"{member.client},{member.client}")
         refusal = undo(twice, "/big/", "--to", old, "--yes", code=1).stderr
@@ -304,6 +320,14 @@ def test_undo_of_keys_that_fill_the_quota(start, tmp_path, monkeypatch):
     assert "formed again" in ctl(member, "undo", "--resume", "copy.json", "--yes", code=1).stderr
 
 
+def follow(hint, code=0):
+    """Runs the undo that `history` has suggested, and returns its output."""
+    words = shlex.split(re.search(r" ctl undo (.*)", hint)[1])
+    result = harness.run([harness.OURS, "ctl", "undo", "--yes=true", *words])
+    assert result.returncode == code, result
+    return result.stdout
+
+
 def test_history_of_a_prefix(either):
     with Client(either.client) as client:
         client.put("/p/a", "one")
@@ -328,8 +352,47 @@ def test_history_of_a_prefix(either):
         assert listed("--since", "100h ago")[0] == lines
         assert len(history(either, "/p/", "--prefix", "--since", mistake)) == 162
         assert len(history(either, "/p/a", "--since", 3)) == 3
-        harness.run([harness.OURS, "ctl", *hint.split(" ctl ")[1].split(), "--yes"], check=True)
-        assert len(state(client, "/p/")) == 161 and client.value("/p/a") == b"two"
+        assert '"/p/a" has changed meanwhile' in follow(hint, code=1)
+        assert len(state(client, "/p/")) == 161 and client.value("/p/a") == b"three"
+
+        # The suggestions spare a password that was rotated after a deletion, or during a script.
+        routes = [f"/app/routes/{number:05}" for number in range(60)]
+        fill(client, "/app/routes/", len(routes), "route")
+        client.put("/app/db/password", "old")
+        client.delete("/app/routes/", range_end="/app/routes0")
+        client.put("/app/db/password", "new")
+        hint = ctl(either, "history", "--prefix", "/app/").stderr
+        follow(hint)
+        assert state(client, "/app/") == dict.fromkeys(routes, "route") | {"/app/db/password": "new"}
+        assert "\n0 restored" in follow(hint)
+        first = client.put("/q").header.revision + 1
+        for key in routes:
+            last = client.delete(key).header.revision
+            if key == routes[20]:
+                client.put("/app/db/password", "newer")
+        follow(ctl(either, "history", "--prefix", "/app/", "--since", first).stderr)
+        assert state(client, "/app/") == dict.fromkeys(routes, "route") | {"/app/db/password": "newer"}
+        follow(ctl(either, "history", "/app/db/password").stderr)
+        assert client.value("/app/db/password") == b"new"
+        client.put("true", "old")
+        client.put("true", "new")
+        follow(ctl(either, "history", "true", "--prefix").stderr)
+        follow(ctl(either, "history", "true", "--range-end", "u").stderr)
+        assert client.value("true") == b"new"
+
+        # Revision 2 has created /p/a, and the state before it is not the newest one.
+        assert '"/p/a" has changed' in undo(either, "/p/", "--revision", "1..2", "--dry-run").stdout
+        assert "none of these keys" in undo(either, "/p/", "--revision", 1, "-y", code=1).stderr
+        assert "newest revision is" in undo(either, "/app/", "--revision", "2..999", "-y", code=1).stderr
+        for flags in (["--to", 3], ["--revision", 3], ["--from-backup", "file"], ["--v2"]):
+            assert "--revision" in undo(either, "/app/", "--revision", last, *flags, "-y", code=128).stderr
+        assert "--revision" in undo(either, "/app/", "-y", code=128).stderr
+        created = client.put("/app/created").header.revision
+        ctl(either, "compaction", created - 1)
+        assert "compacted" in undo(either, "/app/", "--revision", f"{created - 1}..{created}", code=1).stderr
+        assert "\n0 restored" in undo(either, "/app/", "--revision", created, "--keep-new", "-y").stdout
+        undo(either, "/app/", "--revision", created, "-y")
+        assert state(client, "/app/") == dict.fromkeys(routes, "route") | {"/app/db/password": "new"}
 
 
 @pytest.mark.long
@@ -523,7 +586,8 @@ def test_permissions(start):
     for prefix in ("/read/", "/secret/"):
         refused = undo(member, prefix, "--to", old, "--yes", "--user", "ann:a", code=1)
         assert "permission denied" in refused.stderr and "/secret/k" not in refused.stdout
-    undo(member, "/own/", "--to", old, "--yes", "--user", "ann:a")
+    assert "permission denied" in undo(member, "/", "--revision", old + 1, "--user", "ann:a", code=1).stderr
+    undo(member, "/own/", "--revision", old + 1, "--yes", "--user", "ann:a")
     assert ctl(member, "get", "/", "--prefix", "--user", "root:r").stdout == "/own/k\nold\n"
     ctl(member, "role", "grant-permission", "app", "read", "/", "--prefix", "--user", "root:r")
     ctl(member, "del", "/own/k", "--user", "ann:a")

@@ -16,6 +16,10 @@ struct UndoTests {
         Event(kv: KeyValue(key: Bytes(key), modRevision: revision, version: 2))
     }
 
+    private func deletion(_ key: String, at revision: Int64) -> Event {
+        Event(type: .delete, kv: KeyValue(key: Bytes(key), modRevision: revision))
+    }
+
     private func summary(_ events: [Event], milliseconds: (Int64) -> Int64) -> [String] {
         let times = events.map {
             RevisionTime(revision: $0.revision, time: milliseconds($0.revision))
@@ -39,26 +43,106 @@ struct UndoTests {
         #expect(summary(Array(events.prefix(50))) { $0 }.count == 50)
     }
 
-    @Test("the suggested undo begins with a burst, and ignores leases", arguments: [true, false])
-    func largestLoss(hasTimes: Bool) {
-        func deletion(_ key: String, at revision: Int64) -> Event {
-            Event(type: .delete, kv: KeyValue(key: Bytes(key), modRevision: revision))
+    /// Returns the revisions of the suggested undo, and its prefix if that is narrowed.
+    private func suggestion(_ events: [Event], hasTimes: Bool = true, mayNarrow: Bool = true)
+        -> String?
+    {
+        let times = events.map {
+            ($0.revision, RevisionTime(revision: $0.revision, time: $0.revision * 100))
         }
+        let known = Dictionary(hasTimes ? times : []) { first, _ in first }
+        return Loss.largest(in: events, times: known, mayNarrow: mayNarrow).map {
+            Reversal.text(of: $0.revisions) + ($0.prefix.map { " " + $0.text } ?? "")
+        }
+    }
+
+    @Test("the suggested undo is a burst, and ignores leases", arguments: [true, false])
+    func largestLoss(hasTimes: Bool) {
         let locks = (0..<9).map { "lock\($0)" }
         var events = locks.map {
             Event(kv: KeyValue(key: Bytes($0), modRevision: 2, version: 1, lease: 7))
         }
         events += [
-            deletion("a", at: 50), deletion("b", at: 51), put("other", at: 52),
-            deletion("c", at: 53),
+            deletion("/a", at: 50), deletion("/b", at: 51), put("other", at: 52),
+            deletion("/c", at: 53),
         ]
         events += [deletion("d", at: 99)] + locks.map { deletion($0, at: 200) }
         events += (300..<400).map { put("beat", at: $0) }
-        let times = events.map {
-            ($0.revision, RevisionTime(revision: $0.revision, time: $0.revision * 100))
+        #expect(suggestion(events, hasTimes: hasTimes) == "50..53 /")
+    }
+
+    @Test("the suggested undo touches no keys of other revisions")
+    func suggestionSparesOthers() {
+        func password(at revision: Int64) -> Event { put("/app/db/password", at: revision) }
+        #expect(suggestion([deletion("/app/routes/a", at: 5), password(at: 6)]) == "5")
+        let overwritten = [put("/app/routes/a", at: 5), put("/app/routes/b", at: 6)]
+        #expect(suggestion(overwritten + [password(at: 7)]) == "5..6")
+        #expect(suggestion([deletion("k", at: 5), put("k", at: 6), put("k", at: 7)]) == "7")
+        var script = (10..<310).map { deletion("/app/routes/\($0)", at: $0) }
+        #expect(suggestion(script + [password(at: 310)]) == "10..309")
+        script[100] = password(at: 110)
+        #expect(suggestion(script) == "10..309 /app/routes/")
+        #expect(suggestion(script, mayNarrow: false) == "111..309")
+        script[100] = Event(kv: KeyValue(key: Bytes("/app/routes/x"), modRevision: 110, version: 1))
+        #expect(suggestion(script) == "111..309")
+        script[100].kv?.lease = 7
+        #expect(suggestion(script) == "10..309")
+    }
+
+    @Test("a reversal takes back only its revisions, also from its file")
+    func reversal() throws {
+        // The steps of each key in revisions 4 to 8: a value, `-` for a deletion, `L` for a value
+        // with a lease, or a blank. Revisions 5 and 6 are taken back.
+        let steps = [
+            "changed": "ab   ", "twice": "abc  ", "deleted": "a -  ", "created": " a   ",
+            "recreated": "a-b  ", "transient": " a-  ", "restored": "ab a ", "gone": " a - ",
+            "later": "a  b ", "earlier": "a    ", "new": "   a ", "again": "ab c ",
+            "back": "ab cb", "removed": "ab - ", "returned": "a- b-", "edited": " a b ",
+            "expired": "aL - ", "bound": "aL   ", "service": " L   ", "dead": "L-   ",
+        ]
+        var (old, present, events) = (KeySet(), KeySet(), [Event]())
+        for revision in Int64(4)...8 {
+            for (name, text) in steps {
+                let step = Array(text.utf8)[Int(revision) - 4]
+                if step == UInt8(ascii: " ") { continue }
+                let pair = KeyValue(
+                    key: Bytes(name), modRevision: revision, value: [step],
+                    lease: step == UInt8(ascii: "L") ? 7 : 0)
+                let isDeleted = step == UInt8(ascii: "-")
+                present.pairs[pair.key] = isDeleted ? nil : pair
+                if revision > 4 { events.append(Event(type: isDeleted ? .delete : .put, kv: pair)) }
+            }
+            if revision == 4 { old = present }
         }
-        let known = Dictionary(hasTimes ? times : []) { first, _ in first }
-        #expect(ChangeSummary.largestLoss(in: events, times: known) == 50)
+        #expect(Reversal(of: 9...9, old: present, events: []) == nil)
+        let reversal = try #require(Reversal(of: 5...6, old: old, events: events))
+        let attempt = KeyFile.Attempt(
+            cluster: "c", range: KeyArguments(key: [0], end: [0]), isV2: false,
+            start: reversal.start)
+        let file = try KeyFile(KeyFile(keys: reversal.wanted, attempt: attempt).bytes, name: "file")
+        for plan in [
+            UndoPlan(old: reversal.wanted, present: present, start: reversal.start),
+            UndoPlan(old: file.keys, present: present, start: file.attempt?.start),
+        ] {
+            let changes: [String] = plan.changes.map { "\($0.key.text) \($0.value?.text ?? "-")" }
+            #expect(
+                changes == [
+                    "created -", "bound a", "changed a", "deleted a", "recreated a", "twice a",
+                ])
+            #expect(
+                plan.conflicts.map(\.text) == [
+                    "again", "back", "edited", "expired", "removed", "returned",
+                ])
+            #expect(plan.leased.map(\.text) == ["dead", "service"])
+        }
+    }
+
+    @Test("--revision takes one revision or an ascending range")
+    func revisions() throws {
+        #expect(try ["5", "5..9", "5-9"].map(Reversal.revisions) == [5...5, 5...9, 5...9])
+        for text in ["", "0", "-1", "9..5", "5..", "..5", "5...9", "5..7..9", "5,9", "1m ago"] {
+            #expect(throws: ToolError.self) { try Reversal.revisions(text) }
+        }
     }
 
     /// Parses a command line of the client.
@@ -123,7 +207,7 @@ struct UndoTests {
         }
         let attempt = KeyFile.Attempt(
             cluster: "c", range: KeyArguments(key: [0], end: [0xFF, 0]), isV2: false,
-            start: UndoPlan.Start(revision: 9, permanent: [Bytes("changed"), Bytes("deleted")]))
+            start: UndoPlan.Start(revision: 9, found: [Bytes("changed"), Bytes("deleted")]))
         let file = try KeyFile(KeyFile(keys: old, attempt: attempt).bytes, name: "file")
         #expect(file.keys.pairs == old.pairs && file.attempt?.range == attempt.range)
         var present = KeySet(revision: 12)

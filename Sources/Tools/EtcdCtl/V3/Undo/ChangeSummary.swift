@@ -16,8 +16,7 @@ struct ChangeSummary: Sendable {
     /// The most revisions of a series that are listed one by one.
     private static let seriesMax = 50
     /// A longer pause ends a series.
-    private static let pauseMillisecondsMax: Int64 = 2_000
-    private static let pauseRevisionsMax: Int64 = 10
+    static let pauseMillisecondsMax: Int64 = 2_000
     private static let namesMax = 3
 
     let kind: Kind
@@ -63,37 +62,6 @@ struct ChangeSummary: Sendable {
     private func isContinued(by next: ChangeSummary) -> Bool {
         kind == next.kind && hasLeases == next.hasLeases && keys.count == next.keys.count
             && (first.time == 0 || next.first.time - first.time <= Self.pauseMillisecondsMax)
-    }
-
-    /// Returns the first revision of the burst that has deleted, or has overwritten, the most
-    /// permanent keys; the last one among equals. Without times, only deletions form bursts.
-    static func largestLoss(in events: [Event], times: [Int64: RevisionTime]) -> Int64? {
-        var leased: Set<Bytes> = []
-        var bursts: [Kind: (first: Int64, last: Int64, keys: Set<Bytes>)] = [:]
-        var largest: (revision: Int64, count: Int)?
-        for event in events {
-            guard let pair = event.kv else { continue }
-            let (kind, revision) = (Kind(event), event.revision)
-            let hadLease = leased.remove(pair.key) != nil
-            if pair.lease != 0 { leased.insert(pair.key) }
-            if hadLease || kind == .created { continue }
-            var burst = bursts.removeValue(forKey: kind) ?? (revision, revision, [])
-            let (before, now) = (times[burst.last]?.time ?? 0, times[revision]?.time ?? 0)
-            let continues =
-                before > 0 && now > 0
-                ? now - before <= pauseMillisecondsMax
-                : revision - burst.last <= (kind == .deleted ? pauseRevisionsMax : 0)
-            if !continues { burst = (revision, revision, []) }
-            // A key that is written again and again does not prolong a burst.
-            if burst.keys.insert(pair.key).inserted {
-                burst.last = revision
-                if burst.keys.count >= largest?.count ?? 0 {
-                    largest = (burst.first, burst.keys.count)
-                }
-            }
-            bursts[kind] = burst
-        }
-        return largest?.revision
     }
 
     /// Such as `5` or `5-1804`.

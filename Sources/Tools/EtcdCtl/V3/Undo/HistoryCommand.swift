@@ -22,7 +22,8 @@ enum HistoryCommand {
         let keys = try KeyArguments(requiredBy: invocation)
         let since = invocation.isGiven("since") ? try PastPoint("since", of: invocation) : nil
         let context = try await CommandContext(invocation)
-        let isSummary = !keys.end.isEmpty && [.simple, .table].contains(context.output.format)
+        let isForPeople = [.simple, .table].contains(context.output.format)
+        let isSummary = isForPeople && !keys.end.isEmpty
         let history: WatchResponse
         do throws(GRPCStatus) {
             let start = try await firstRevision(since: since, context)
@@ -39,12 +40,18 @@ enum HistoryCommand {
         if isSummary {
             let changes = ChangeSummary.all(of: history.events, times: times)
             try context.output.show(changes: changes, of: history)
-            let undoable = history.events.filter { $0.revision > history.compactRevision }
-            if let revision = ChangeSummary.largestLoss(in: undoable, times: times) {
-                suggestUndo(of: revision, invocation)
-            }
         } else {
             try context.output.show(history: history, times: times)
+        }
+        if isForPeople {
+            let undoable = history.events.filter { $0.revision > history.compactRevision }
+            // An undo would leave a single key alone after any later change.
+            if let loss = Loss.largest(
+                in: undoable, times: times, mayNarrow: invocation.isOn("prefix")),
+                isSummary || loss.revisions.upperBound == revisions.last
+            {
+                suggestUndo(of: loss, invocation)
+            }
         }
         if history.events.isEmpty {
             let isWhole = since == nil && history.compactRevision == 0
@@ -122,20 +129,20 @@ enum HistoryCommand {
         return history
     }
 
-    /// Shows the next command, with the revision of what is most likely a mistake.
-    private static func suggestUndo(of revision: Int64, _ invocation: ToolInvocation) {
+    /// Shows the next command, with the revisions of what is most likely a mistake.
+    private static func suggestUndo(of loss: Loss, _ invocation: ToolInvocation) {
         var flags = ["prefix", "from-key"].filter(invocation.isOn).map { " --\($0)" }.joined()
         if invocation.isGiven("range-end") {
             flags += " --range-end \(ArgumentText.bytes(invocation.text("range-end")).shellText)"
         }
-        let key = ArgumentText.bytes(invocation.arguments[0])
-        let options = "--to \(revision - 1) --keep-new"
+        let key = loss.prefix ?? ArgumentText.bytes(invocation.arguments[0])
+        let options = "--revision \(Reversal.text(of: loss.revisions))"
         let command =
             key.text.hasPrefix("-") || ["true", "false"].contains(key.text.lowercased())
             ? invocation.suggestion("undo\(flags) \(options)") + " -- \(key.shellText)"
             : invocation.suggestion("undo\(flags) \(key.shellText) \(options)")
         ToolOutput.writeError(
-            "To undo revision \(revision), for example, and the later changes of these keys:\n"
-                + "  \(command)\n")
+            "To take back \(Reversal.name(of: loss.revisions)) "
+                + "(\(Bytes(loss.text.bytes).text)), for example:\n  \(command)\n")
     }
 }

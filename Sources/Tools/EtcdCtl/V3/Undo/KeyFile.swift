@@ -37,13 +37,21 @@ struct KeyFile: Sendable {
             text += Self.field("range_end", attempt.range.end)
             text += ",\"keep_new\":\(attempt.keepsNew),\"began\":\(attempt.start.revision)},".utf8
         }
+        if let absent = keys.absent {
+            let entries: [[UInt8]] = absent.sorted().map {
+                Array("\n{".utf8) + Self.field("key", $0) + Array("}".utf8)
+            }
+            text += "\"absent\":[".utf8
+            text += entries.joined(separator: ",".utf8)
+            text += "],".utf8
+        }
         text += "\"keys\":[".utf8
         for (place, (key, pair)) in keys.pairs.sorted(by: { $0.key < $1.key }).enumerated() {
             text += (place == 0 ? "\n{" : ",\n{").utf8
             text += Self.field("key", key) + ",".utf8
             text += Self.field("value", pair.value)
             if pair.lease != 0 { text += ",\"leased\":true".utf8 }
-            if attempt?.start.permanent.contains(key) == true { text += ",\"found\":true".utf8 }
+            if attempt?.start.found.contains(key) == true { text += ",\"found\":true".utf8 }
             text += "}".utf8
         }
         return text + "\n]}\n".utf8
@@ -76,7 +84,10 @@ struct KeyFile: Sendable {
         }
         guard let entries = json["keys"]?.elements else { throw invalid("it has no list \"keys\"") }
         keys.revision = Int64(clamping: json["revision"]?.unsigned ?? 0)
-        var permanent: Set<Bytes> = []
+        keys.absent = json["absent"].map { list in
+            Set((list.elements ?? []).compactMap { Self.field("key", of: $0) })
+        }
+        var found: Set<Bytes> = []
         for (place, entry) in entries.enumerated() {
             guard let key = Self.field("key", of: entry), !key.isEmpty,
                 let value = Self.field("value", of: entry)
@@ -86,7 +97,7 @@ struct KeyFile: Sendable {
             guard keys.pairs.updateValue(pair, forKey: key) == nil else {
                 throw invalid("entry \(place + 1) repeats the key \(key.shellText)")
             }
-            if entry["found"]?.bool == true { permanent.insert(key) }
+            if entry["found"]?.bool == true { found.insert(key) }
         }
         guard let undo = json["undo"], let cluster = undo["cluster"]?.text,
             let key = Self.field("key", of: undo), let end = Self.field("range_end", of: undo),
@@ -96,7 +107,7 @@ struct KeyFile: Sendable {
             cluster: cluster, history: HistoryID(text: undo["history"]?.text ?? ""),
             range: KeyArguments(key: key, end: end),
             isV2: undo["v2"]?.bool == true, keepsNew: undo["keep_new"]?.bool == true,
-            start: UndoPlan.Start(revision: Int64(clamping: began), permanent: permanent))
+            start: UndoPlan.Start(revision: Int64(clamping: began), found: found))
     }
 
     private static func field(_ name: String, of object: JSONValue) -> Bytes? {

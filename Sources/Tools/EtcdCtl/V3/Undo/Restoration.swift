@@ -13,7 +13,7 @@ struct Restoration {
         /// The old keys may be compacted at any time, so they are saved before the first write.
         case undo(KeyArguments, isV2: Bool)
         /// Continues the undo that has saved this file.
-        case resumption(path: String, UndoPlan.Start)
+        case resumption(path: String)
         case fileImport
     }
 
@@ -27,6 +27,8 @@ struct Restoration {
 
     let keys: any UndoKeys
     let wanted: KeySet
+    /// `nil` if no changes before this attempt are spared.
+    var start: UndoPlan.Start?
     let purpose: Purpose
     /// Whether the keys that `wanted` lacks are left alone.
     let keepsNew: Bool
@@ -35,9 +37,8 @@ struct Restoration {
     /// - Throws: unless all keys have the wanted state in the end, except those that belong to
     ///   leases.
     func run() async throws(ToolError) {
-        var start: UndoPlan.Start?
         var saved: String?
-        if case .resumption(let path, let first) = purpose { (saved, start) = (path, first) }
+        if case .resumption(let path) = purpose { saved = path }
         let present = try await keys.present(comparedWith: wanted)
         if let start, present.revision < start.revision {
             throw ToolError(
@@ -45,7 +46,7 @@ struct Restoration {
                     + "\(present.revision), as after a restore. Nothing was changed; `import` can "
                     + "write the old keys of the file.")
         }
-        if wanted.pairs.isEmpty, present.pairs.isEmpty {
+        if wanted.absent == nil, wanted.pairs.isEmpty, present.pairs.isEmpty {
             throw ToolError(
                 "there is no such key, neither now nor in the old state. A prefix needs --prefix, "
                     + "and v2 keys need --v2.")
@@ -55,8 +56,9 @@ struct Restoration {
         let deletions = plan.changes.filter { $0.value == nil }
         let puts = plan.changes.filter { $0.value != nil }
         if !deletions.isEmpty {
+            let when: String = wanted.absent == nil ? "since" : "by these revisions"
             ToolOutput.writeError(
-                "Keys that were created since are deleted, unless you give --keep-new.\n")
+                "Keys that were created \(when) are deleted, unless you give --keep-new.\n")
         }
         for key in plan.conflicts { Self.report(.conflict, of: key) }
         // With a reserve of a tenth. No quota refuses a deletion.
@@ -126,7 +128,7 @@ struct Restoration {
         let attempt = KeyFile.Attempt(
             cluster: try await keys.clusterID(), history: await keys.v3?.historyID() ?? .unknown,
             range: range, isV2: isV2, keepsNew: keepsNew,
-            start: UndoPlan.Start(revision: present.revision, permanent: permanent))
+            start: start ?? UndoPlan.Start(revision: present.revision, found: permanent))
         do throws(FileError) {
             return try KeyFile(keys: wanted, attempt: attempt).save(for: attempt.cluster)
         } catch {
@@ -147,6 +149,12 @@ struct Restoration {
             return advice + ", or delete other keys and compact; there is no history to drop. Then "
                 + (resumption.map { "run:\n  " + invocation.suggestion($0) }
                     ?? "repeat this command.")
+        }
+        // A backup gives all keys their old state, and so cannot replace the saved keys.
+        if saved == nil, case .undo = purpose, wanted.absent != nil {
+            return advice + ". Or repeat this command without --dry-run and with room in TMPDIR: "
+                + "it saves the old keys, and names the steps that free space. Do not compact "
+                + "before that."
         }
         // `snapshot save` replaces a file, and so must not get the name of an earlier advice.
         let file = "history-\(CivilDate(SystemClock().now().wall).unixSeconds).db"

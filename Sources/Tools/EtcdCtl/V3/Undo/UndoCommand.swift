@@ -9,7 +9,8 @@ import RuntimePosix
 
 enum UndoCommand {
     private static let flags: [ToolFlag] = [
-        .text("to", "Go back to \(PastPoint.forms)"),
+        .text("revision", "Take back this revision, or a range such as 5..9; spare other changes"),
+        .text("to", "Take back all changes after \(PastPoint.forms)"),
         .boolean("keep-new", "Do not delete the keys that were created since"),
         .text("from-backup", "Take the old state from this file, or from the backups at this URL"),
         .boolean("other-history", "With --yes, accept a backup that is not of this cluster's past"),
@@ -19,8 +20,8 @@ enum UndoCommand {
 
     static func command(_ backups: BackupReader) -> ToolCommand {
         ToolCommand(
-            use: "undo [options] <key> --to <revision|time>",
-            short: "Gives a key or a prefix an earlier state, as new revisions",
+            use: "undo [options] <key> --revision <N[..M]> | --to <revision|time>",
+            short: "Takes back changes of a key or a prefix, by writing new revisions",
             group: V3Program.keys,
             flags: KeyArguments.flags + flags + Restoration.flags + backups.flags, argumentsMax: 1,
             body: { invocation in
@@ -34,13 +35,28 @@ enum UndoCommand {
     private static func restoration(_ invocation: ToolInvocation, _ backups: BackupReader)
         async throws -> Restoration
     {
-        if invocation.isGiven("resume") { return try await resumption(invocation) }
+        let revisions = try revisions(invocation)
+        if invocation.isGiven("resume") { return try await resumption(of: revisions, invocation) }
         let range = try range(invocation)
         if invocation.isGiven("from-backup") {
             return try await restoration(of: range, from: backups, invocation)
         }
         if invocation.isOn("v2") {
             throw ToolError.arguments("v2 keys have no history; name a backup by --from-backup")
+        }
+        if let revisions {
+            let keys = V3UndoKeys(try await CommandContext(invocation), range)
+            let reversal = try await keys.reversal(of: revisions)
+            ToolOutput.write("Taking back \(Reversal.name(of: revisions)):\n")
+            return Restoration(
+                keys: keys, wanted: reversal.wanted, start: reversal.start,
+                purpose: .undo(range, isV2: false), keepsNew: invocation.isOn("keep-new"),
+                invocation: invocation)
+        }
+        guard invocation.isGiven("to") else {
+            throw ToolError.arguments(
+                "give --revision to take back some revisions, or --to for all changes after a "
+                    + "revision or time; `history` lists them")
         }
         let point = try PastPoint("to", of: invocation)
         let context = try await CommandContext(invocation)
@@ -51,6 +67,22 @@ enum UndoCommand {
         return Restoration(
             keys: keys, wanted: old, purpose: .undo(range, isV2: false),
             keepsNew: invocation.isOn("keep-new"), invocation: invocation)
+    }
+
+    /// Returns `nil` without `--revision`.
+    private static func revisions(_ invocation: ToolInvocation) throws(ToolError)
+        -> ClosedRange<Int64>?
+    {
+        guard invocation.isGiven("revision") else { return nil }
+        guard invocation.values("revision").count == 1, !invocation.isGiven("to") else {
+            throw .arguments("give either --to, or --revision once; it takes a range such as 5..9")
+        }
+        guard !invocation.isGiven("from-backup"), !invocation.isOn("v2") else {
+            throw .arguments(
+                "--revision needs the history of v3 keys in the cluster. With --from-backup, "
+                    + "name only the keys that are to have their old state, and omit --revision.")
+        }
+        return try Reversal.revisions(invocation.text("revision"))
     }
 
     /// With `--v2`, the key is a path, which includes all below it.
@@ -73,9 +105,10 @@ enum UndoCommand {
         return V3UndoKeys(try await CommandContext(invocation), range)
     }
 
-    /// The file replaces `--to` and `--from-backup`, so the first command can be repeated with it.
-    private static func resumption(_ invocation: ToolInvocation) async throws(ToolError)
-        -> Restoration
+    /// The file replaces `--revision`, `--to` and `--from-backup`, so the first command can be
+    /// repeated with it.
+    private static func resumption(of revisions: ClosedRange<Int64>?, _ invocation: ToolInvocation)
+        async throws(ToolError) -> Restoration
     {
         let path = invocation.text("resume")
         guard KeyFile.isOwn(path) else {
@@ -90,6 +123,12 @@ enum UndoCommand {
         if !invocation.arguments.isEmpty, try range(invocation) != attempt.range {
             throw .arguments("\(path) is the undo of other keys; give --resume without a key")
         }
+        if let revisions,
+            file.keys.absent == nil || attempt.start.revision != revisions.upperBound
+                || file.keys.revision != max(1, revisions.lowerBound - 1)
+        {
+            throw .arguments("\(path) is the undo of other revisions; omit --revision or --resume")
+        }
         let keys = try await keys(attempt.range, isV2: attempt.isV2, invocation)
         let cluster = try await keys.clusterID()
         guard cluster == attempt.cluster else {
@@ -103,7 +142,7 @@ enum UndoCommand {
         }
         ToolOutput.write("Back to the keys in \(path):\n")
         return Restoration(
-            keys: keys, wanted: file.keys, purpose: .resumption(path: path, attempt.start),
+            keys: keys, wanted: file.keys, start: attempt.start, purpose: .resumption(path: path),
             keepsNew: attempt.keepsNew || invocation.isOn("keep-new"),
             invocation: invocation)
     }

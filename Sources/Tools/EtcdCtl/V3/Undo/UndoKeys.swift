@@ -54,10 +54,14 @@ struct V3UndoKeys: UndoKeys {
     // MARK: Reading
 
     func clusterID() async throws(ToolError) -> String {
+        String(try await header().clusterID, radix: 16)
+    }
+
+    private func header() async throws(ToolError) -> ResponseHeader {
         do throws(GRPCStatus) {
             let response = try await context.cluster.call(
                 RangeRequest(key: range.key, countOnly: true), until: context.settings.newDeadline)
-            return String(response.header?.clusterID ?? 0, radix: 16)
+            return response.header ?? ResponseHeader()
         } catch {
             throw ToolError(error)
         }
@@ -76,6 +80,36 @@ struct V3UndoKeys: UndoKeys {
             guard [.outOfRange, .unimplemented].contains(error.code) else { throw ToolError(error) }
             throw await unavailable(target, error.message)
         }
+    }
+
+    /// Reads what takes back these revisions.
+    ///
+    /// - Throws: unless all of them and the one before are available, and they have changed a key.
+    func reversal(of revisions: ClosedRange<Int64>) async throws(ToolError) -> Reversal {
+        let name = Reversal.name(of: revisions)
+        let newest = try await header().revision
+        guard revisions.upperBound <= newest else {
+            throw ToolError(
+                "cannot take back \(name): the newest revision is \(newest). Nothing was changed.")
+        }
+        // Revision 1 is the empty store, and 0 would mean the newest one.
+        let earlier = try await old(.revision(max(1, revisions.lowerBound - 1)))
+        var events: [Event] = []
+        do throws(GRPCStatus) {
+            if earlier.revision < newest {
+                events = try await context.events(
+                    of: KeyArguments(key: range.key, end: range.rangeEnd),
+                    in: (earlier.revision + 1)...newest, keepsValues: false)
+            }
+        } catch {
+            throw ToolError(error)
+        }
+        guard let reversal = Reversal(of: revisions, old: earlier, events: events) else {
+            throw ToolError(
+                "none of these keys was changed by \(name). A prefix needs --prefix, and "
+                    + "`history` lists the revisions. Nothing was changed.")
+        }
+        return reversal
     }
 
     private func unavailable(_ target: String, _ reason: String) async -> ToolError {

@@ -8,6 +8,9 @@ import RuntimeCore
 struct KeySet: Sendable {
     var revision: Int64 = 0
     var pairs: [Bytes: KeyValue] = [:]
+    /// The keys that did not exist, if the set says nothing about any others; `nil` if no key
+    /// outside `pairs` existed.
+    var absent: Set<Bytes>?
 }
 
 /// A write that gives a key its earlier state, without a lease.
@@ -26,11 +29,12 @@ struct UndoChange: Sendable {
 }
 
 struct UndoPlan: Sendable {
-    /// What the first attempt of an undo has found.
+    /// The point after which changes are spared: the first attempt of an undo that is resumed, or
+    /// the last revision that is taken back.
     struct Start: Sendable {
         let revision: Int64
-        /// The keys that existed and could not expire.
-        let permanent: Set<Bytes>
+        /// The keys that have been deleted after that point if they are missing now.
+        let found: Set<Bytes>
     }
 
     /// The most keys of one kind in a preview that is not whole.
@@ -41,15 +45,15 @@ struct UndoPlan: Sendable {
     /// Keys that differ, and belong to the holder of a lease: they had one, or are new and have
     /// one.
     private(set) var leased: [Bytes] = []
-    /// Keys that differ, but have changed since the first attempt.
+    /// Keys that differ, but have changed since the start.
     private(set) var conflicts: [Bytes] = []
 
     /// - Parameters:
-    ///   - start: `nil` unless this attempt resumes another one.
+    ///   - start: `nil` if no changes are spared.
     ///   - keepsNew: whether the keys that `old` lacks are left alone.
     init(old: KeySet, present: KeySet, start: Start? = nil, keepsNew: Bool = false) {
         var writes: [UndoChange] = []
-        for key in Set(old.pairs.keys).union(present.pairs.keys).sorted() {
+        for key in (old.absent ?? Set(present.pairs.keys)).union(old.pairs.keys).sorted() {
             let (earlier, now) = (old.pairs[key], present.pairs[key])
             if keepsNew, earlier == nil { continue }
             let (hadLease, hasLease) = (earlier?.lease ?? 0 != 0, now?.lease ?? 0 != 0)
@@ -57,7 +61,7 @@ struct UndoPlan: Sendable {
             if hadLease || earlier == nil && hasLease {
                 leased.append(key)
             } else if let start,
-                now.map({ $0.modRevision > start.revision }) ?? start.permanent.contains(key)
+                now.map({ $0.modRevision > start.revision }) ?? start.found.contains(key)
             {
                 conflicts.append(key)
             } else if let earlier {

@@ -1,0 +1,125 @@
+//  The changes for which `history` suggests an undo.
+
+import EtcdProto
+import RuntimeCore
+
+/// A burst of revisions that have deleted or overwritten permanent keys.
+///
+/// Taking back `revisions`, within `prefix` if there is one, touches only keys of the burst's own
+/// revisions, although others may lie between them.
+struct Loss: Sendable {
+    /// Without times, a longer pause ends a burst of deletions.
+    private static let pauseRevisionsMax: Int64 = 10
+
+    private let kind: ChangeSummary.Kind
+    private(set) var revisions: ClosedRange<Int64>
+    /// A prefix that excludes the keys of the other revisions; `nil` if none lie between.
+    private(set) var prefix: Bytes?
+    private var keys: Set<Bytes> = []
+    private let firstKey: Bytes
+    /// How many leading bytes all keys of the burst's revisions share with `firstKey`.
+    private var shared = Int.max
+    /// The most leading bytes that a key of another revision shares with it; -1 without one.
+    private var foreign = -1
+
+    private init(kind: ChangeSummary.Kind, revision: Int64, firstKey: Bytes) {
+        (self.kind, revisions, self.firstKey) = (kind, revision...revision, firstKey)
+    }
+
+    /// Such as `2 keys deleted: "a", "b"`.
+    var text: OutputText {
+        ChangeSummary(
+            kind: kind, hasLeases: false,
+            first: RevisionTime(revision: revisions.lowerBound, time: 0),
+            lastRevision: revisions.upperBound, keys: keys.sorted()
+        ).text
+    }
+
+    /// Returns the burst with the most keys. Among equals it is the last one, except that a
+    /// deletion is a more likely mistake than new values of other keys.
+    ///
+    /// - Parameters:
+    ///   - events: in the order of their revisions.
+    ///   - mayNarrow: whether the result may have a `prefix`. Otherwise, any other revision ends a
+    ///     burst.
+    static func largest(in events: [Event], times: [Int64: RevisionTime], mayNarrow: Bool) -> Loss?
+    {
+        var bursts: [Loss] = []
+        var open: [ChangeSummary.Kind: Int] = [:]
+        var leased: Set<Bytes> = []
+        var rest = events[...]
+        while let revision = rest.first?.revision {
+            let part = rest.prefix { $0.revision == revision }
+            rest = rest.dropFirst(part.count)
+            var (touched, lost): ([Bytes], [Bytes]) = ([], [])
+            var kind = ChangeSummary.Kind.deleted
+            for event in part {
+                guard let pair = event.kv else { continue }
+                let own = ChangeSummary.Kind(event)
+                let hadLease = leased.remove(pair.key) != nil
+                if pair.lease != 0 { leased.insert(pair.key) }
+                let wasPermanent = !hadLease && own != .created
+                // An undo skips the keys that belong to leases.
+                guard wasPermanent || own != .deleted && pair.lease == 0 else { continue }
+                touched.append(pair.key)
+                if wasPermanent { lost.append(pair.key) }
+                if wasPermanent, own == .changed { kind = .changed }
+            }
+            for (other, place) in open where lost.isEmpty || other != kind {
+                bursts[place].pass(touched, mayNarrow: mayNarrow)
+            }
+            guard let first = lost.first else { continue }
+            if let place = open[kind], bursts[place].continues(at: revision, lost, touched, times) {
+                bursts[place].add(revision, lost, touched)
+            } else {
+                open[kind] = bursts.count
+                bursts.append(Loss(kind: kind, revision: revision, firstKey: first))
+                bursts[bursts.count - 1].add(revision, lost, touched)
+            }
+        }
+        return bursts.reduce(nil) { (best: Loss?, next: Loss) -> Loss? in
+            guard let best, best.keys.count >= next.keys.count else { return next }
+            let isLikelier =
+                best.kind == .deleted && next.kind == .changed && best.keys != next.keys
+            return best.keys.count > next.keys.count || isLikelier ? best : next
+        }
+    }
+
+    /// New values continue a burst only in the same directory and with times, because most of them
+    /// are intended.
+    private func continues(
+        at revision: Int64, _ lost: [Bytes], _ touched: [Bytes], _ times: [Int64: RevisionTime]
+    ) -> Bool {
+        let last = revisions.upperBound
+        let (before, now) = (times[last]?.time ?? 0, times[revision]?.time ?? 0)
+        let isSoon =
+            before > 0 && now > 0
+            ? now - before <= ChangeSummary.pauseMillisecondsMax
+            : kind == .deleted && revision - last <= Self.pauseRevisionsMax
+        let directory = firstKey.array.lastIndex(of: UInt8(ascii: "/")).map { $0 + 1 } ?? 0
+        let length = shared(with: touched)
+        return isSoon && length > foreign && (kind == .deleted || length >= directory)
+            && !lost.contains(where: keys.contains)
+    }
+
+    private mutating func add(_ revision: Int64, _ lost: [Bytes], _ touched: [Bytes]) {
+        revisions = revisions.lowerBound...revision
+        keys.formUnion(lost)
+        shared = shared(with: touched)
+        if foreign >= 0 { prefix = firstKey.prefix(shared) }
+    }
+
+    /// Notes the keys of a revision that is not part of the burst.
+    private mutating func pass(_ others: [Bytes], mayNarrow: Bool) {
+        for key in others { foreign = mayNarrow ? max(foreign, commonLength(key)) : .max }
+    }
+
+    private func shared(with others: [Bytes]) -> Int {
+        others.reduce(shared) { min($0, commonLength($1)) }
+    }
+
+    /// Stops at a zero byte, which no argument of a command can contain.
+    private func commonLength(_ key: Bytes) -> Int {
+        zip(firstKey.array, key.array).prefix(while: { $0.0 == $0.1 && $0.0 != 0 }).count
+    }
+}

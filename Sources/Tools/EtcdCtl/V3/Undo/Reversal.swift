@@ -1,0 +1,60 @@
+//  `undo --revision`: takes back some revisions, as `git revert` takes back commits.
+
+import EtcdCommandLine
+import EtcdProto
+import RuntimeCore
+
+/// What takes back some revisions, and spares all other changes.
+struct Reversal: Sendable {
+    /// The keys that the revisions have changed, as they were before.
+    private(set) var wanted: KeySet
+    let start: UndoPlan.Start
+
+    /// - Parameters:
+    ///   - old: the keys just before the revisions.
+    ///   - events: those of the revisions and all later ones, in their order.
+    /// - Returns: `nil` if the revisions have no events.
+    init?(of revisions: ClosedRange<Int64>, old: KeySet, events: [Event]) {
+        var touched: Set<Bytes> = []
+        var found: Set<Bytes> = []
+        for event in events {
+            guard let key = event.kv?.key else { continue }
+            let isTakenBack = revisions.contains(event.revision)
+            if isTakenBack { touched.insert(key) }
+            if isTakenBack, event.type == .delete {
+                found.remove(key)
+            } else if touched.contains(key) {
+                found.insert(key)
+            }
+        }
+        if touched.isEmpty { return nil }
+        wanted = KeySet(revision: old.revision)
+        for key in touched { wanted.pairs[key] = old.pairs[key] }
+        wanted.absent = touched.filter { old.pairs[$0] == nil }
+        start = UndoPlan.Start(revision: revisions.upperBound, found: found)
+    }
+
+    /// Parses `5`, `5..9`, or `5-9` as `history` lists a series.
+    static func revisions(_ text: String) throws(ToolError) -> ClosedRange<Int64> {
+        let parts = text.replacing("..", with: "-")
+            .split(separator: "-", omittingEmptySubsequences: false)
+        guard parts.count <= 2, let first = Int64(parts[0]),
+            let last = Int64(parts[parts.count - 1]), 0 < first, first <= last
+        else {
+            throw .arguments(
+                "--revision \"\(text)\" is not a revision such as 42, or the first and the last "
+                    + "one of a range such as 42..50. For a time, use --to.")
+        }
+        return first...last
+    }
+
+    /// Such as `revision 5` or `revisions 5..9`.
+    static func name(of revisions: ClosedRange<Int64>) -> String {
+        (revisions.count == 1 ? "revision " : "revisions ") + text(of: revisions)
+    }
+
+    /// The value of `--revision`.
+    static func text(of revisions: ClosedRange<Int64>) -> String {
+        "\(revisions.lowerBound)" + (revisions.count == 1 ? "" : "..\(revisions.upperBound)")
+    }
+}
