@@ -77,8 +77,9 @@ restore:
 
 # The job that checks each installation, upgrade and rollback, and removes members.
 hook:
-  # It needs a Role. Without the job, nothing is checked, you remove members yourself, and
-  # tls.peerAuto has no certificate.
+  # For `helm template | kubectl apply`, `helm install --no-hooks` or a user who may not create a Role, set
+  # this to false, and set tls.peerSecret. No change is checked then, and you remove members yourself:
+  # see "Install without the hook" in the manual.
   enabled: true
   # Keep it below Helm's --timeout, so that the job does nothing after Helm has given up.
   timeoutSeconds: 280

@@ -24,7 +24,8 @@ FOLDERS = {
 LONG_FOLDERS = {"operations": "fish zsh", "packages": "busybox-static fish gnupg lintian rpmlint skopeo zsh"}
 PORTABLE_PROGRAM = ["binutils", "libjemalloc-dev"]
 # Debian has neither Helm nor an API server, so they come from conda-forge: by the names of their programs.
-KUBERNETES = {"helm": "kubernetes-helm=4.2", "kube-apiserver": "kubernetes-server=1.34"}
+KUBERNETES = {"helm": "kubernetes-helm=4.2", "kube-apiserver": "kubernetes-server=1.34",
+              "kubectl": "kubernetes-client=1.34"}
 KUBERNETES_PLACE = os.path.abspath(".build/kubernetes")
 
 IS_DEBIAN = bool(shutil.which("apt-get"))

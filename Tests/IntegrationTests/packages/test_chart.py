@@ -45,6 +45,15 @@ EVERYTHING = [
     "extraVolumeMounts[0].name=extra", "extraVolumeMounts[0].mountPath=/extra"]
 
 
+def without_hook():
+    """Returns the blocks of that section of the manual, for our release: the certificate, the values, the command."""
+    manual = (harness.ROOT / "packaging/manual/kubernetes.md").read_text()
+    section = manual.partition("## Install without the hook")[2].split("\n## ")[0]
+    section = section.replace("name=etcd namespace=default", f"name={RELEASE}-etcd namespace={NAMESPACE}")
+    section = section.replace("etcd packaging/chart -n default", f"{RELEASE} {CHART} -n {NAMESPACE}")
+    return re.findall(r"```\w+\n(.*?)```", section, re.S)
+
+
 def tool(name):
     """Returns the program that scripts/test.sh has installed, or else one of the PATH."""
     path = shutil.which(name, path=f"{harness.ROOT}/.build/kubernetes/bin:{os.environ['PATH']}")
@@ -131,6 +140,19 @@ def test_invalid_value(value, complaint):
 def test_result_does_not_vary():
     """Argo CD renders the chart again and again, without `lookup`."""
     assert render() == render()
+
+
+def test_values_without_hook_need_only_their_secret(tmp_path):
+    (tmp_path / "values").write_text(without_hook()[1])
+    objects = render(options=["-f", tmp_path / "values"])
+    assert {item["kind"] for item in objects} == {"ConfigMap", "PodDisruptionBudget", "Service", "StatefulSet"}
+    assert "helm.sh/hook" not in json.dumps(objects)
+    assert re.findall(r'"secretName": "(.*?)"', json.dumps(objects)) == ["etcd-peer"]
+
+
+def test_notes_explain_pods_that_wait_for_the_hook():
+    notes = succeeded(helm("install", RELEASE, CHART, "--no-hooks", "--dry-run=client", values=[IMAGE]))
+    assert re.search(r"wait for the secret shop-etcd-peer-.*Install without the hook", notes.split("NOTES:")[1], re.S)
 
 
 def test_clusters_of_one_release_share_nothing(tmp_path):
@@ -244,14 +266,16 @@ class APIServer:
         self.authority = authority.cert
         self.context = ssl.create_default_context(cafile=authority.cert)
         self.port, self.log = harness.free_port(), directory / "log"
-        (directory / "tokens").write_text("token,admin,1,system:masters\n")
-        self.configuration = directory / "kubeconfig"
-        self.configuration.write_text(json.dumps({
-            "apiVersion": "v1", "kind": "Config", "current-context": "test",
-            "contexts": [{"name": "test", "context": {"cluster": "test", "user": "admin"}}],
-            "users": [{"name": "admin", "user": {"token": "token"}}],
-            "clusters": [{"name": "test", "cluster": {
-                "server": f"https://127.0.0.1:{self.port}", "certificate-authority": authority.cert}}]}))
+        (directory / "tokens").write_text("token,admin,1,system:masters\neditor,editor,2\n")
+        # That of the administrator, and that of a user without rights so far.
+        self.configuration, self.editor = directory / "kubeconfig", directory / "editor"
+        for file, token in [(self.configuration, "token"), (self.editor, "editor")]:
+            file.write_text(json.dumps({
+                "apiVersion": "v1", "kind": "Config", "current-context": "test",
+                "contexts": [{"name": "test", "context": {"cluster": "test", "user": "test"}}],
+                "users": [{"name": "test", "user": {"token": token}}],
+                "clusters": [{"name": "test", "cluster": {
+                    "server": f"https://127.0.0.1:{self.port}", "certificate-authority": authority.cert}}]}))
         with self.log.open("wb") as log:
             self.process = subprocess.Popen([
                 program, f"--etcd-servers={member.client}", "--bind-address=127.0.0.1",
@@ -413,6 +437,37 @@ def test_each_alias_has_a_hook_of_its_own(server, tmp_path):
     assert "cannot change" in hook("etcd.enabled=false", "meta.env.ETCD_DATA_DIR=/other").stderr
 
 
+@pytest.mark.alone
+def test_role_edit_installs_without_hook(server, tmp_path):
+    # No controller combines these two into the role `edit`.
+    for role in ("system:aggregate-to-edit", "system:aggregate-to-view"):
+        assert server.request(f"/apis/rbac.authorization.k8s.io/v1/namespaces/{NAMESPACE}/rolebindings", {
+            "metadata": {"name": role}, "roleRef": {"kind": "ClusterRole", "name": role},
+            "subjects": [{"kind": "User", "name": "editor"}]})[0] == 201
+    certificate, values, command = without_hook()
+    path = ":".join([os.path.dirname(tool("kubectl")), os.path.dirname(tool("helm")), os.environ["PATH"]])
+
+    def shell(script):
+        return harness.run(["bash", "-eo", "pipefail", "-c", f"cd {tmp_path}\n{script}"], seconds=300, environment={
+            "PATH": path, "HOME": str(tmp_path), "KUBECONFIG": str(server.editor), "HELM_KUBEAPISERVER": ""})
+
+    succeeded(shell(certificate))
+    assert "forbidden" in helm("install", "guarded", CHART, values=[IMAGE], configuration=server.editor).stderr
+    for size, tag in [(3, "one"), (3, "one"), (5, "two")]:
+        (tmp_path / "values.yaml").write_text(
+            f"{values}replicaCount: {size}\nimage: {{repository: etcd-swift, tag: {tag}}}\n"
+            "networkPolicy: {enabled: true}\nserviceAccount: {create: true}\n")
+        succeeded(shell(command))
+        for release, *options in [["plain"], ["skipping", "--no-hooks"]]:
+            succeeded(helm("upgrade", "--install", release, CHART, "-f", tmp_path / "values.yaml", *options,
+                           configuration=server.editor))
+        assert [item["spec"]["replicas"] for item in server.list("apis/apps/v1", "statefulsets")] == [size] * 3
+    for members in server.list("apis/apps/v1", "statefulsets"):
+        [name] = re.findall(r'"secretName": "(.*?)"', json.dumps(members["spec"]))
+        secret = json.loads(server.request(f"/api/v1/namespaces/{NAMESPACE}/secrets/{name}")[1])
+        assert set(secret["data"]) == {"tls.crt", "tls.key", "ca.crt"}
+
+
 # The pods
 
 @pytest.fixture
@@ -540,6 +595,32 @@ def test_shrinking_and_growing_again(node):
     assert len(voters(node, as_root=True)) == 3
     assert etcdctl(node, 2, "get", "--keys-only", "--prefix", "", as_root=True).split() == ["alone", "kept"]
     assert [*node.claim("data-shop-etcd-2").glob("data/member/damaged/*/snap/db")]
+
+
+@pytest.mark.long
+def test_scaling_without_hook(node, tmp_path):
+    """The steps of the manual, with its certificate."""
+    certificate, values, _ = without_hook()
+    succeeded(harness.run(["sh", "-ec", f"cd {tmp_path}\n{certificate.split('kubectl')[0]}"]))
+    node.secrets["etcd-peer"] = {
+        key: (tmp_path / key.replace("ca.", "tls.")).read_text() for key in ("tls.crt", "tls.key", "ca.crt")}
+    (tmp_path / "values").write_text(values)
+    one, three = (render(f"replicaCount={size}", options=["-f", tmp_path / "values"]) for size in (1, 3))
+    node.apply(three)
+    bring_up(node, 0, 1, 2)
+    etcdctl(node, 0, "put", "kept", "value")
+    members = voters(node)
+    for number in (2, 1):
+        etcdctl(node, 0, "member", "remove", f"{members[f'shop-etcd-{number}']:x}")
+        assert node.pods[number].engine.wait(60) == 3
+    node.apply(one)
+    for number in (2, 1):
+        node.delete(number)
+    etcdctl(node, 0, "put", "alone", "value")
+    node.apply(three)
+    bring_up(node, 1, 2)
+    assert len(voters(node)) == 3
+    assert etcdctl(node, 2, "get", "--keys-only", "--prefix", "").split() == ["alone", "kept"]
 
 
 @pytest.mark.long

@@ -13,8 +13,8 @@ SUBPROCESS = pathlib.Path(subprocess.__file__)
 EVERYWHERE = [
     # Releases of etcd that neither Debian nor PyPI has. ETCD_REFERENCE_3_7 and the like name them.
     r"needs (the program of |our program and that of )?(etcd )?3\.[3678]( and 3\.[67])?",
-    # Debian has neither.
-    r"needs (helm|kube-apiserver), or micromamba for scripts/test\.sh to install it",
+    # They come from conda-forge.
+    r"needs (helm|kube-apiserver|kubectl), or micromamba for scripts/test\.sh to install it",
 ]
 
 # What a developer's machine may lack, but not that of CI.

@@ -24,5 +24,5 @@
 {{- fail "restore.from needs persistence.enabled" }}
 {{- end }}
 {{- if and .Values.tls.peerAuto (not .Values.tls.peerSecret) (not .Values.hook.enabled) }}
-{{- fail "only the hook generates a certificate for the peers; without it, set tls.peerSecret, or tls.peerAuto=false" }}
+{{- fail "only the hook generates a certificate for the peers; without it, set tls.peerSecret, or tls.peerAuto=false; see \"Install without the hook\" in the manual" }}
 {{- end }}
