@@ -60,9 +60,7 @@ private let json = [("Content-Type", "application/json")]
     func foreignRules() throws {
         let fixture = Fixture()
         let auth = fixture.v3.views.auth
-        try auth.addUser(
-            AuthUserAddRequest(
-                name: "root", options: UserAddOptions(noPassword: true)), in: fixture.v3.backend)
+        try auth.addUser(AuthUserAddRequest(name: "root"), in: fixture.v3.backend)
         try auth.addRole("root", in: fixture.v3.backend)
         try auth.grantRole(
             AuthUserGrantRoleRequest(user: "root", role: "root"), in: fixture.v3.backend)
@@ -80,8 +78,10 @@ private let json = [("Content-Type", "application/json")]
             #expect(forged.status == 401, "\(method) \(path)")
         }
         #expect(fixture.send("GET", "/v2/members").status == 401)
+        let login = InternalAuthenticateRequest(name: "root")
+        let token = try auth.authenticate(login, index: 1, now: ManualClock.start.monotonic)
         let allowed = fixture.send(
-            "PUT", "/v2/members/2a", json, body: body, isTLS: true, commonName: "root")
+            "PUT", "/v2/members/2a", json + [("Authorization", token)], body: body)
         fixture.reply(.members([]))
         #expect(allowed.status == 204)
     }

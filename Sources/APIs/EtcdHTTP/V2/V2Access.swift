@@ -3,7 +3,8 @@
 //
 //  While only v3 users are enabled, they protect this API as well: the role root gives all access,
 //  and any user may read members and statistics. Permissions for v3 keys give none for v2 keys,
-//  which are other data even if they have the same names.
+//  which are other data even if they have the same names. A client certificate never stands for a
+//  v3 user here: etcd gives it no rights over HTTP, so reverse proxies present powerful ones.
 //
 //  This member may lag behind a change of users that another one has acknowledged, and apply checks
 //  no v2 request. Writes and quorum reads are therefore checked after a ReadIndex barrier.
@@ -62,7 +63,8 @@ final class V2Access: Sendable {
     func lacksV3Root(_ head: HTTPRequestHead) -> Bool {
         guard requiresV3User else { return false }
         let claimed = BasicCredentials(head.headers.first(name: "authorization") ?? "")
-        let context = claimed.map { CallContext(commonName: $0.name.text) } ?? head.v3Context
+        let context =
+            claimed.map { CallContext(commonName: $0.name.text) } ?? CallContext(token: head.token)
         return handler.access.adminPermissionError(context) != nil
     }
 
@@ -91,7 +93,7 @@ final class V2Access: Sendable {
     }
 
     /// Passes `nil` to `then` if the caller is authenticated, or if there are no users; otherwise
-    /// the API that it must log in to. Ignores certificates, because the JSON gateway does.
+    /// the API that it must log in to. A certificate stands for no v3 user, as in the gateway.
     func checkLogin(_ exchange: Exchange, then: @escaping (String?) -> Void) {
         if handler.v3.auth.isEnabled {
             let context = CallContext(token: exchange.head.headers.first(name: "authorization"))
@@ -146,7 +148,7 @@ final class V2Access: Sendable {
         -> Bool
     {
         guard handler.status.leader == .none, exchange.head.token == nil,
-            exchange.head.connection.commonName?.isEmpty != false
+            certifiedName(exchange.head).isEmpty
         else { return false }
         var isAllowed = true
         check { isAllowed = $0 }
@@ -218,6 +220,13 @@ final class V2Access: Sendable {
         case user(V2User)
     }
 
+    /// The v2 user that the client's certificate names, as in etcd with `--enable-v2`; empty if it
+    /// names none. Without that flag, etcd has no v2 API. A certificate must then be no way around
+    /// v3 users, even if v2 users are left from earlier times.
+    private func certifiedName(_ head: HTTPRequestHead) -> String {
+        isEnabled && !respectsV3Users ? head.connection.commonName ?? "" : ""
+    }
+
     private func identify(_ exchange: Exchange, then: @escaping (Identity) -> Void) {
         let v2State = handler.v2State
         func found(_ name: Bytes, otherwise: Identity) {
@@ -227,7 +236,7 @@ final class V2Access: Sendable {
         }
         let header = exchange.head.headers.first(name: "authorization") ?? ""
         if header.isEmpty {
-            return found(Bytes(exchange.head.connection.commonName ?? ""), otherwise: .guest)
+            return found(Bytes(certifiedName(exchange.head)), otherwise: .guest)
         }
         guard let credentials = BasicCredentials(header) else { return then(.unauthenticated) }
         verify(credentials, exchange) {
@@ -237,8 +246,8 @@ final class V2Access: Sendable {
         }
     }
 
-    /// Passes on the v3 credentials of a request: a token, a certificate, or the name of a user
-    /// whose password it contains. Clients of the v2 API know no tokens.
+    /// Passes on the v3 credentials of a request: a token, or the name of a user whose password it
+    /// contains. Clients of the v2 API know no tokens.
     private func identifyForV3(_ exchange: Exchange, then: @escaping (CallContext) -> Void) {
         let handler = handler
         func found(_ context: CallContext) {
@@ -247,7 +256,7 @@ final class V2Access: Sendable {
         }
         let head = exchange.head
         guard let credentials = BasicCredentials(head.headers.first(name: "authorization") ?? "")
-        else { return found(head.v3Context) }
+        else { return found(CallContext(token: head.token)) }
         let name = credentials.name.text
         guard Bytes(name) == credentials.name, !credentials.password.isEmpty else {
             return then(CallContext())
@@ -332,14 +341,6 @@ private final class BarrierWaiter: ReadIndexWaiter, ReplyReceiver {
         batch.take()?.leave()
         if let timer = timer.take() { dispatcher.cancel(timer) }
         body.take()?(failure)
-    }
-}
-
-extension HTTPRequestHead {
-    /// The token and the certificate. A proxy's certificate does not identify the proxy's clients.
-    fileprivate var v3Context: CallContext {
-        let isRelayed = headers.contains(name: "x-forwarded-for")
-        return CallContext(token: token, commonName: isRelayed ? nil : connection.commonName)
     }
 }
 
