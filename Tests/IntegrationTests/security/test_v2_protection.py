@@ -2,11 +2,14 @@
 
 import base64
 import contextlib
+import http.client
 import json
 import os
 import pathlib
+import re
 import select
 import socket
+import ssl
 
 import pytest
 
@@ -15,6 +18,7 @@ import rawhttp
 import tls_certs
 import tls_member
 from v3_client import Client
+from v3_messages import METHODS
 
 ROOT = pathlib.Path(__file__).parents[3]
 FORM = [("Content-Type", "application/x-www-form-urlencoded")]
@@ -238,24 +242,64 @@ def test_no_shipped_file_gives_the_flag():
             assert b"enable-v2" not in file.read_bytes().lower().replace(b"_", b"-"), file
 
 
-def test_certificates_count_unless_a_proxy_shows_them(start, tmp_path):
+def routes():
+    """Every path that the handlers of HTTP name in their code, except those of the gateway, and one
+    below each of them."""
+    code = "".join(file.read_text() for file in ROOT.glob("Sources/APIs/EtcdHTTP/**/*.swift"))
+    paths = {path.rstrip("/") for path in re.findall(r'"(/(?!v3)[a-z][\w/-]*)"', code)}
+    paths |= {"/v2/auth/enable", "/v2/auth/users", "/v2/auth/roles", "/console/status",
+              "/console/findings"}
+    assert paths >= {"/v2/keys", "/v2/members", "/v2/stats/self", "/config/local/log", "/metrics"}
+    return sorted(paths | {path + "/1" for path in paths})
+
+
+@pytest.mark.parametrize("case", ["v3 users", "--enable-v2", "v2 users as well"])
+def test_a_certificate_gives_no_rights(start, tmp_path, case):
+    """A reverse proxy presents it for every visitor, and may not say that it is a proxy."""
     ca = tls_certs.Authority(tmp_path, "ca")
     server = ca.leaf("server", san="IP:127.0.0.1", usage="serverAuth,clientAuth")
-    root = ca.leaf("root", cn="root")
     member = start(member=tls_member.SecureMember(
-        "v2", client_flags=tls_member.authority_flags(ca, server), flags=["--bcrypt-cost", "4"]))
+        "v2", client_flags=tls_member.authority_flags(ca, server),
+        flags=["--bcrypt-cost", "4", *[case] * case.startswith("--")]))
+    if case == "v2 users as well":
+        member.request("PUT", "/v2/auth/users/root", json_body={"user": "root", "password": "pw"})
+        assert member.request("PUT", "/v2/auth/enable").status == 200
+        assert member.request("DELETE", "/v2/auth/roles/guest", headers=basic("root")).status == 200
     enable_users(member)
-    assert tls_member.curl(member.secure + "/v2/keys/", ca=ca.cert, pair=root)[0] == 200
-    proxy = harness.Member("proxy")
+    context, root = ssl.create_default_context(cafile=ca.cert), ca.leaf("root", cn="root")
+    context.load_cert_chain(root.cert, root.key)
+    proxy = http.client.HTTPSConnection(member.secure.removeprefix("https://"), context=context)
     start.closing(proxy.close)
-    proxy.start(command=[
-        "--proxy", "on", "--data-dir", proxy.data_dir, "--listen-client-urls", proxy.client,
-        "--initial-cluster", member.initial_cluster, "--peer-cert-file", root.cert,
-        "--peer-key-file", root.key, "--peer-trusted-ca-file", ca.cert])
-    harness.eventually(
-        lambda: proxy.request("PUT", "/v2/keys/k?value=1", headers=basic("root")).status == 201,
-        30, "a write through the proxy")
-    assert proxy.put("/k", "2").status == 401
+
+    def relayed(method, path, headers=(), body=None):
+        proxy.request(method, path, body, dict(headers))
+        response = proxy.getresponse()
+        return response.status, response.read()
+    for path in routes():
+        for method in ("GET", "POST", "PUT", "DELETE"):
+            anonymous = member.request(method, path).status
+            # The verdicts on the member's health may change at any time.
+            assert relayed(method, path)[0] == anonymous or path in ("/health", "/readyz"), (method, path)
+    assert relayed("DELETE", "/v2/members/1")[0] == 401
+    assert relayed("DELETE", "/v2/members/1", basic("root"))[0] == 404
+    if case != "v3 users":
+        return
+    for path in {method.gateway for method in METHODS.values()} - {None, "/v3/auth/authenticate"}:
+        assert relayed("POST", path, body="{}")[1].startswith(b"CommonName of client"), path
+        # This field takes a request past the check for common names. A watch would not end.
+        fields = [("X-Etcd-Console", "1")]
+        if path != "/v3/watch":
+            anonymous = member.request("POST", path, headers=fields, body=b"{}").status
+            assert relayed("POST", path, fields, "{}")[0] == anonymous, path
+
+    # The gateway serves a client that logs in, as that user.
+    assert relayed("POST", "/v3/auth/authenticate", body='{"name":"root","password":"x"}')[0] == 400
+    bob = json.loads(relayed("POST", "/v3/auth/authenticate", body='{"name":"bob","password":"pw"}')[1])
+    for field in ("Authorization", "Grpc-Metadata-Token"):
+        for prefix in ("/v3", "/v3beta"):
+            assert relayed("POST", prefix + "/kv/put", [(field, bob["token"])], '{"key":"aw=="}')[0] == 200
+        assert relayed("POST", "/v3/auth/disable", [(field, bob["token"])], "{}")[0] == 403
+        assert relayed("POST", "/v3/kv/put", [(field, "wrong.1")], '{"key":"aw=="}')[0] == 401
 
 
 def test_etcdctl_logs_in_with_a_v3_user(start):

@@ -158,19 +158,26 @@ package final class HTTPRouter: HTTPHandler {
     }
 
     /// The gateway ignores the common name of a client certificate, although gRPC uses it as the
-    /// user name. Since the client may expect the latter, it gets an error. The console expects
-    /// nothing of the certificate, and logs in with a password.
+    /// user name. A client that seems to expect the latter gets etcd's error. etcd also rejects the
+    /// clients that log in.
     private func hasIgnoredCommonName(_ head: HTTPRequestHead) -> Bool {
         gateway != nil && head.connection.commonName?.isEmpty == false
             && (head.target.hasPrefix("/v3/") || head.target.hasPrefix("/v3beta/"))
-            && !mayBeFromConsole(head) && v3AuthIsEnabled()
+            && !usesLogin(head) && v3AuthIsEnabled()
     }
 
-    /// A WebSocket of a page cannot have the console's header field, and carries its token instead.
-    private func mayBeFromConsole(_ head: HTTPRequestHead) -> Bool {
-        head.headers.contains(name: CORSPolicy.consoleField)
-            || head.requestsWebSocket
-                && head.headers.first(name: "sec-websocket-protocol")?.hasPrefix("Bearer,") == true
+    /// Whether the request is a login, comes from the console, or has a field in which the gateway
+    /// looks for a token. This grants nothing: the gateway checks the password or the token.
+    private func usesLogin(_ head: HTTPRequestHead) -> Bool {
+        let fields =
+            head.requestsWebSocket
+            ? ["sec-websocket-protocol", "cookie"]
+            : [
+                "authorization", "grpc-metadata-authorization", "grpc-metadata-token",
+                CORSPolicy.consoleField,
+            ]
+        return fields.contains(where: head.headers.contains(name:))
+            || head.target.prefix { $0 != "?" }.hasSuffix("/auth/authenticate")
     }
 
     private static let uselessNameText =
