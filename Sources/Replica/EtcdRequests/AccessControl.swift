@@ -21,8 +21,8 @@ package struct CallContext: Sendable {
 }
 
 /// The caller of a stream, as it was when the stream began to read. The permit outlasts the expiry
-/// of the caller's token, but not its revocation. (etcd checks permissions only when a watch
-/// begins.)
+/// of the caller's token, but not its password or its permissions. (etcd checks them only when a
+/// watch begins.) Nothing else ends it, because many clients lose their watches with the stream.
 package struct StreamPermit: Sendable {
     /// Empty if auth was disabled.
     fileprivate let caller: AuthInfo
@@ -59,11 +59,7 @@ package final class AccessControl: Sendable {
             }
             // As in etcd, a future revision is valid: an outside issuer does not know the current
             // one. Such a token is revoked only if its user does not exist.
-            guard !auth.isRevoked(info) else {
-                let isOld = info.revision < auth.revision
-                return .failure(.auth(isOld ? .revisionOld : .invalidToken))
-            }
-            return .success(info)
+            return auth.isRevoked(info) ? .failure(.auth(.invalidToken)) : .success(info)
         }
         if let name = context.commonName {
             return .success(AuthInfo(username: name, revision: auth.revision))
@@ -124,12 +120,18 @@ package final class AccessControl: Sendable {
         rejection(context) { $0.info.username.isEmpty ? .userEmpty : nil }
     }
 
-    /// Returns an error if the caller may not watch these keys.
+    /// Returns an error if the caller may not watch these keys. Unlike etcd, accepts a JWT from
+    /// before a change of other users or of roles: a client that resumes its watches has no other.
     package func watchPermissionError(_ request: WatchCreateRequest, _ context: CallContext)
         -> ServerError?
     {
-        let key = request.key.isEmpty ? Bytes([0]) : request.key
-        return rejection(context) { $0.auth.rejection($0.info, .read, key, request.rangeEnd) }
+        rejection(context) { readRejection($0.info, request.key, request.rangeEnd) }
+    }
+
+    /// Checks the present permissions of the caller, whatever the revision of its login.
+    private func readRejection(_ caller: AuthInfo, _ key: Bytes, _ end: Bytes) -> AuthError? {
+        let user = AuthInfo(username: caller.username, revision: caller.revision == 0 ? 0 : .max)
+        return auth.rejection(user, .read, key.isEmpty ? Bytes([0]) : key, end)
     }
 
     /// Returns the first comparisons and operations of a transaction that the caller may not
@@ -151,8 +153,8 @@ package final class AccessControl: Sendable {
             caller: (try? authInfo(context).get()) ?? AuthInfo(), hasToken: context.token != nil)
     }
 
-    /// Returns an error if the stream must end: its login is revoked, or its user may no longer
-    /// read all of its keys. Call it after taking events and before sending them.
+    /// Returns an error if the stream must end: its password is revoked, or its user may no
+    /// longer read all of its keys. Call it after taking events and before sending them.
     ///
     /// - Parameter keys: evaluated only if users or roles have changed since the last call.
     package func revocation(
@@ -160,16 +162,11 @@ package final class AccessControl: Sendable {
     ) -> ServerError? {
         let revision = auth.revision
         guard auth.isEnabled, revision != permit.checkedRevision else { return nil }
-        if !permit.hasUser || permit.hasToken && auth.isRevoked(permit.caller) {
+        if !permit.hasUser || permit.hasToken && auth.isPasswordRevoked(permit.caller) {
             return .auth(.invalidToken)
         }
-        // With the highest revision, a concurrent change of users or roles does not make the
-        // caller's revision too old.
-        let user = AuthInfo(username: permit.caller.username, revision: .max)
         for (key, end) in keys() {
-            if let error = auth.rejection(user, .read, key.isEmpty ? Bytes([0]) : key, end) {
-                return .auth(error)
-            }
+            if let error = readRejection(permit.caller, key, end) { return .auth(error) }
         }
         permit.checkedRevision = revision
         return nil

@@ -48,7 +48,8 @@ package final class RequestHandler: Sendable {
         leases = LeaseRequests(replica, proposer: proposer, access: access, quota: quota)
         versions = VersionRequests(replica, proposer: proposer, reads: reads, peers: peers)
         auth = AuthRequests(
-            replica, proposer: proposer, passwords: passwords, versions: versions, peers: peers)
+            replica, proposer: proposer, access: access, passwords: passwords, versions: versions,
+            peers: peers)
         cluster = ClusterRequests(replica, proposer: proposer, versions: versions, peers: peers)
         maintenance = MaintenanceRequests(
             replica, proposer: proposer, apply: apply, pool: pools.scans, peers: peers)

@@ -107,7 +107,11 @@ package final class AuthStore: Sendable {
             state = recovered
             if previous.revision == recovered.revision {
                 state.loginsValidFrom = previous.loginsValidFrom
-                state.loginsOfUserValidFrom = previous.loginsOfUserValidFrom
+            }
+            for (name, user) in recovered.users {
+                let isSame = previous.users[name]?.password == user.password
+                let earlier = isSame ? previous.loginsOfUserValidFrom[name] ?? 0 : .max
+                state.loginsOfUserValidFrom[name] = min(earlier, recovered.revision)
             }
             publish(state)
         }
@@ -209,18 +213,22 @@ package final class AuthStore: Sendable {
         }
     }
 
-    /// Whether a login at the auth revision of `info` is no longer valid: since then, its user was
-    /// deleted or has got a password, or auth was disabled.
+    /// Whether a token with the auth revision of `info` is no longer valid: its password is
+    /// revoked, or auth was disabled since.
     ///
-    /// After `recover`, this member does not know the earlier changes, and all logins before the
+    /// After `recover`, this member does not know the earlier changes, and all tokens before the
     /// last of them count as revoked.
     package func isRevoked(_ info: AuthInfo) -> Bool {
         guard info.revision != revision else { return false }
-        return state.withLock { state in
+        return isPasswordRevoked(info) || state.withLock { info.revision < $0.loginsValidFrom }
+    }
+
+    /// Whether the user was deleted or has got another password since the auth revision of `info`.
+    package func isPasswordRevoked(_ info: AuthInfo) -> Bool {
+        state.withLock { state in
             let name = Bytes(info.username)
             return state.users[name] == nil
-                || info.revision
-                    < max(state.loginsValidFrom, state.loginsOfUserValidFrom[name] ?? 0)
+                || info.revision < state.loginsOfUserValidFrom[name] ?? 0
         }
     }
 
@@ -251,8 +259,18 @@ package final class AuthStore: Sendable {
     package static func makeUnknownPassword() -> String { SimpleTokens.makePrefix() }
 
     /// The hash that is stored in the log instead of a password; `nil` if bcrypt cannot hash it.
-    package func hash(_ password: String) -> Bytes? {
-        PasswordHash.make(password, cost: bcryptCost)
+    ///
+    /// - Parameter present: is returned if it is a hash of this password, and of no lower cost than
+    ///   the configured one.
+    package func hash(_ password: String, reusing present: Bytes = .empty) -> Bytes? {
+        guard let hash = PasswordHash.make(password, cost: bcryptCost) else { return nil }
+        let isStrong = PasswordHash.cost(of: present) ?? 0 >= bcryptCost
+        return isStrong && PasswordHash.matches(password, present) ? present : hash
+    }
+
+    /// The stored hash of a user's password; `nil` if there is no such user.
+    package func passwordHash(of name: String) -> Bytes? {
+        state.withLock { $0.users[Bytes(name)]?.password }
     }
 
     /// Applies a login. A simple token is valid on every member from then on. A signed token is not

@@ -26,6 +26,11 @@ package enum PasswordHash {
         return hash(password, setting: setting(cost: cost, salt: Array(digest.prefix(16))))
     }
 
+    /// Returns the cost of a hash, such as 10 for `$2a$10$…`; `nil` if it has none.
+    static func cost(of hash: Bytes) -> Int? {
+        hash.text.split(separator: "$").dropFirst().first.flatMap { Int($0) }
+    }
+
     /// The error message for a password that cannot be hashed.
     package static func rejection(_ password: String) -> String {
         password.utf8.count > passwordBytesMax

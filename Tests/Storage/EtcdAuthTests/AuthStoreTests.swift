@@ -52,6 +52,25 @@ private final class Fixture {
 
 @Suite("Auth store", .oneAtATime)
 struct AuthStoreTests {
+    @Test("a snapshot revokes the passwords that it changes, and no others")
+    func passwordsAfterSnapshot() throws {
+        let (leader, follower) = (try Fixture(), try Fixture())
+        let hash = "YQ=="
+        for name in ["kept", "changed", "deleted"] {
+            let request = AuthUserAddRequest(name: name, hashedPassword: hash)
+            for each in [leader, follower] { try each.auth.addUser(request, in: each.backend) }
+        }
+        let revision = follower.auth.revision
+        try leader.auth.changePassword(
+            AuthUserChangePasswordRequest(name: "changed"), in: leader.backend)
+        try leader.auth.deleteUser("deleted", in: leader.backend)
+        try follower.auth.recover(from: leader.backend)
+        let revoked = ["kept", "changed", "deleted"].filter {
+            follower.auth.isPasswordRevoked(AuthInfo(username: $0, revision: revision))
+        }
+        #expect(revoked == ["changed", "deleted"])
+    }
+
     @Test("starts at revision 1 and disabled, and then permits everything")
     func beginning() throws {
         let fixture = try Fixture()

@@ -85,11 +85,14 @@ package enum AuthService {
                     request: AuthUserChangePasswordRequest,
                     call: ServerCall<AuthUserChangePasswordResponse>
                 ) in
-                wait(call, handler) {
-                    handler.auth.changePassword(
-                        request, context: call.context, for: $0, address: $1)
-                } message: {
-                    if case .userChangePassword(let message) = $0 { message } else { nil }
+                // The password is compared with the present one, which may just have changed.
+                call.waitToRead(on: handler, handler.reads.startLinearizableRead()) {
+                    wait(call, handler) {
+                        handler.auth.changePassword(
+                            request, context: call.context, for: $0, address: $1)
+                    } message: {
+                        if case .userChangePassword(let message) = $0 { message } else { nil }
+                    }
                 }
             },
             .unary(service, "UserGrantRole", gateway: "/v3/auth/user/grant") {

@@ -12,17 +12,19 @@ import RuntimeCore
 package final class AuthRequests: Sendable {
     private let replica: Replica
     private let proposer: Proposer
+    private let access: AccessControl
     private let passwords: PasswordWork
     private let versions: VersionRequests
     private let peers: any PeerConnectivity
 
     init(
-        _ replica: Replica, proposer: Proposer, passwords: PasswordWork, versions: VersionRequests,
-        peers: any PeerConnectivity
+        _ replica: Replica, proposer: Proposer, access: AccessControl, passwords: PasswordWork,
+        versions: VersionRequests, peers: any PeerConnectivity
     ) {
         self.peers = peers
         self.replica = replica
         self.proposer = proposer
+        self.access = access
         self.passwords = passwords
         self.versions = versions
     }
@@ -69,21 +71,32 @@ package final class AuthRequests: Sendable {
     }
 
     /// Like `addUser`. Without a password, the user gets the hash of the request; if that is empty
-    /// as well, no password is valid.
+    /// as well, no password is valid. Call it when a linearizable read is permitted.
+    ///
+    /// If the user has this password already, nothing is proposed, and its logins stay valid: many
+    /// clients would lose their watches each time that a provisioning script runs.
     package func changePassword(
         _ request: AuthUserChangePasswordRequest, context: CallContext,
         for requester: PasswordRequester, address: ReplyAddress
     ) {
-        if request.password.isEmpty {
+        let present = v3.auth.passwordHash(of: request.name) ?? .empty
+        @Sendable func change(to hash: String, _ password: String?) {
+            // Apply does not check the caller of a request that is not proposed.
+            if !present.isEmpty, hash == PasswordWork.base64(present),
+                access.adminPermissionError(context) == nil
+            {
+                var response = AuthUserChangePasswordResponse()
+                response.header = replica.currentHeader
+                return address.deliver(.v3(.success(.auth(.userChangePassword(response)))))
+            }
             var request = request
-            request.password = passwordForLog(nil)
-            return proposeOrReply(.authUserChangePassword(request), context, address)
-        }
-        passwords.hash(request.password, for: requester, address: address) { [self] hash in
-            var request = request
-            request.password = passwordForLog(request.password)
+            request.password = passwordForLog(password)
             request.hashedPassword = hash
             proposeOrReply(.authUserChangePassword(request), context, address)
+        }
+        if request.password.isEmpty { return change(to: request.hashedPassword, nil) }
+        passwords.hash(request.password, reusing: present, for: requester, address: address) {
+            change(to: $0, request.password)
         }
     }
 

@@ -68,18 +68,25 @@ package final class PasswordWork: Sendable {
 
     /// Hashes a password for the v3 API, and calls `next` on the background thread with the hash in
     /// Base64. An error is delivered to `address` instead.
+    ///
+    /// - Parameter present: is the result if it is a hash of this password that is strong enough.
     func hash(
-        _ password: String, for requester: PasswordRequester, address: ReplyAddress,
-        then next: @escaping @Sendable (String) -> Void
+        _ password: String, reusing present: Bytes = .empty, for requester: PasswordRequester,
+        address: ReplyAddress, then next: @escaping @Sendable (String) -> Void
     ) {
         queue.submit(for: requester, address: address) { [auth] in
-            guard let hash = auth.hash(password) else {
+            guard let hash = auth.hash(password, reusing: present) else {
                 return address.deliver(.v3(.failure(.other(PasswordHash.rejection(password)))))
             }
-            var quoted: [UInt8] = []
-            ProtobufJSON.writeBase64(hash, into: &quoted)
-            next(String(decoding: quoted.dropFirst().dropLast(), as: UTF8.self))
+            next(PasswordWork.base64(hash))
         }
+    }
+
+    /// Returns a hash in the form that log entries have.
+    static func base64(_ hash: Bytes) -> String {
+        var quoted: [UInt8] = []
+        ProtobufJSON.writeBase64(hash, into: &quoted)
+        return String(decoding: quoted.dropFirst().dropLast(), as: UTF8.self)
     }
 
     private func matches(_ password: Bytes, _ hash: Bytes) -> Bool {
