@@ -26,6 +26,7 @@ package final class RequestHandler: Sendable {
     package let proposer: Proposer
     package let reads: LocalReads
     package let access: AccessControl
+    package let authLog: AuthLog
     package let passwords: PasswordWork
     package let settings: ReplicaConfiguration
     let peers: any PeerConnectivity
@@ -39,6 +40,7 @@ package final class RequestHandler: Sendable {
         self.peers = peers
         settings = replica.configuration
         access = AccessControl(replica)
+        authLog = AuthLog(replica)
         proposer = Proposer(replica, access: access, consensus: consensus, peers: peers)
         reads = LocalReads(replica, proposer: proposer, apply: apply, pools: pools)
         passwords = PasswordWork(auth: replica.v3.auth, pool: pools.passwords)

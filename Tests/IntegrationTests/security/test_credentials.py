@@ -22,7 +22,6 @@ from v3_messages import METHODS, build
 
 # The bcrypt hash of "abc".
 HASH = b"$2a$06$If6bvum7DFjUnE9p2uDeDu0YHzrHM6tf.iqN8.yx.jNN1ILEf7h0i"
-OLD = "etcdserver: revision of auth store is old"
 INVALID = "etcdserver: invalid auth token"
 DENIED = "etcdserver: permission denied"
 
@@ -247,11 +246,20 @@ def test_follower_that_lags(kind, tmp_path, closing):
 
             old = login(late, "root")
             follower.pause()
-            as_root(client, "UserChangePassword", name="root", password="p")
+            change_password(client, "root")
             for answer in on_resume(lambda: late.call("RoleAdd", name=key, metadata=old),
                                     lambda: late.call("LeaseRevoke", ID=7, metadata=old),
                                     lambda: first("Snapshot", {}, old)):
-                assert isinstance(answer, Answer) and answer.message in (OLD, INVALID), answer
+                assert isinstance(answer, Answer) and answer.message == INVALID, answer
+
+        # A password is not taken for unchanged because the follower has missed its change.
+        as_root(client, "AuthDisable")
+        done(late.call("AuthStatus"))
+        follower.pause()
+        done(client.call("UserChangePassword", name="u", password="q"))
+        assert on_resume(lambda: late.call("UserChangePassword", name="u", password="p"))[0].ok
+        done(client.call("AuthEnable"))
+        assert accepts(client, "u", "p")
 
 
 def test_local_methods_need_no_quorum(closing):
@@ -274,8 +282,11 @@ def test_local_methods_need_no_quorum(closing):
 # MARK: revocation
 
 
-def change_password(client):
-    as_root(client, "UserChangePassword", name="u", password="p")
+def change_password(client, name="u"):
+    """Changes it twice, so that it is "p" again."""
+    as_root(client, "UserChangePassword", name=name, password="q")
+    root = login(client, "root", "q" if name == "root" else "p")
+    done(client.call("UserChangePassword", name=name, password="p", metadata=root))
 
 
 def create_again(client):
@@ -291,7 +302,8 @@ def disable_and_enable(client):
     done(client.call("AuthEnable"))
 
 
-ENDS_OF_LOGINS = [change_password, create_again, disable_and_enable]
+ENDS_OF_PASSWORDS = [change_password, create_again]
+ENDS_OF_LOGINS = [*ENDS_OF_PASSWORDS, disable_and_enable]
 
 
 @pytest.mark.parametrize("kind", ["simple", "jwt"])
@@ -303,12 +315,11 @@ def test_revoked_token_has_no_use(guarded, kind, tmp_path):
              ("LeaseGrant", {"TTL": 60}), ("LeaseTimeToLive", {"ID": 7}), ("UserGet", {"name": "u"})]
 
     def check(old):
-        text = OLD if kind == "jwt" else INVALID
         for method, fields in calls:
-            assert client.call(method, fields, metadata=old).message == text, method
+            assert client.call(method, fields, metadata=old).message == INVALID, method
         for method, fields in (("Snapshot", {}), ("LeaseKeepAlive", {"ID": 7})):
             with client.stream(method, fields, metadata=old) as stream:
-                assert getattr(stream.next(), "message", "") == text, method
+                assert getattr(stream.next(), "message", "") == INVALID, method
         assert member.request("PUT", "/v2/auth/enable",
                               headers=[("Authorization", old[0][1])]).status == 401
 
@@ -323,6 +334,30 @@ def test_revoked_token_has_no_use(guarded, kind, tmp_path):
     member.start()
     harness.eventually(lambda: accepts(client, "u", "p"), harness.READY_SECONDS, "a login")
     check(old)
+
+
+@pytest.mark.parametrize("kind", ["simple", "jwt"])
+def test_unchanged_password_revokes_nothing(guarded, kind, tmp_path):
+    """Provisioning scripts set it each time that they run."""
+    member, client = guarded([*CHEAP, *token_flags(kind, tmp_path)])
+    hashed = {"hashedPassword": base64.b64encode(HASH).decode()}
+    as_root(client, "UserChangePassword", name="u", **hashed)
+    user = login(client, "u", "abc")
+    with watch(client, user, key="k") as stream:
+        for fields in ({"password": "abc"}, hashed):
+            assert as_root(client, "UserChangePassword", name="u", **fields).header.member_id
+            done(client.call("Put", key="k", metadata=user))
+            assert stream.next().events
+    # It is no way to try passwords, and it still raises the cost of a hash.
+    assert client.call("UserChangePassword", name="u", password="abc", metadata=user).message == DENIED
+    member.terminate()
+    member.flags += ["--bcrypt-cost", "7"]
+    member.start()
+    harness.eventually(lambda: accepts(client, "u", "abc"), harness.READY_SECONDS, "a login")
+    for growth in (1, 0):
+        before = done(client.call("AuthStatus")).authRevision
+        as_root(client, "UserChangePassword", name="u", password="abc")
+        assert done(client.call("AuthStatus")).authRevision == before + growth
 
 
 @pytest.mark.parametrize("revision", [1000, 2**63 - 1, 2**64 - 1])
@@ -399,7 +434,7 @@ def test_streams_end_with_their_permission(guarded, front, kind, tmp_path):
                           perm={"permType": "WRITE", **ELECTION}),
         lambda c: as_root(c, "RoleDelete", role="reader")]
     as_root(direct, "Put", key="e/1")
-    for revoke in ENDS_OF_LOGINS + losses:
+    for revoke in ENDS_OF_PASSWORDS + losses:
         permit_reading(direct)
         user = login(client, "u")
         with contextlib.ExitStack() as streams:
@@ -411,6 +446,8 @@ def test_streams_end_with_their_permission(guarded, front, kind, tmp_path):
             assert observing.next().kv.key == b"e/1"
             as_root(direct, "RoleAdd", name="other")
             as_root(direct, "RoleDelete", role="other")
+            if revoke is create_again:
+                disable_and_enable(direct)
             as_root(direct, "Put", key="e/1", value="before")
             assert roots.next().events and watching.next().events
             assert observing.next().kv.value == b"before"
@@ -422,11 +459,12 @@ def test_streams_end_with_their_permission(guarded, front, kind, tmp_path):
                 assert isinstance(end, Answer), (revoke, end)
                 assert (end.code, end.message) == (
                     "UNAVAILABLE", DENIED if revoke in losses else INVALID)
-            if revoke is not disable_and_enable:
-                assert roots.next().events
+            assert roots.next().events
             if revoke in losses:
                 as_root(direct, "Put", key="k")
                 assert unrelated.next().events
+                # Many clients resume their other watches with the token that they have.
+                streams.enter_context(watch(client, user, key="k"))
         direct.call("RoleDelete", role="reader", metadata=login(direct, "root"))
 
 
@@ -503,3 +541,57 @@ def test_v2_watch_ends_with_its_permission(start, change):
         put("users/u", root, user="u", **change)
         member.request("PUT", "/v2/keys/k?value=after", headers=root)
         assert b"after" not in received(b"after", b"0\r\n\r\n")
+
+
+# MARK: the log
+
+
+def test_log_has_changes_and_denials_without_secrets(guarded):
+    member, client = guarded()
+    user = login(client, "u")
+    assert not accepts(client, "root", "hush") and not accepts(client, "x" * 100_000, "hush")
+    client.call("Put", key="z", value="hush", metadata=user)
+    client.call("Lock", name="z", metadata=user)
+    client.call("Range", key="anonymous")
+    client.call("Range", key="k", metadata=(("token", "hush.1"),))
+    with client.stream("Watch", {"create_request": {"key": "watched"}}, metadata=user) as stream:
+        assert stream.next().canceled
+    member.gateway("auth/authenticate", name="u", password="hush")
+    member.request("DELETE", "/v2/members/1", headers=basic("root", "hush"))
+    member.request("PUT", "/v2/keys/k?value=hush", headers=basic("u", "p"))
+    member.request("PUT", "/v2/auth/users/v", headers=basic("root", "p"),
+                   json_body={"user": "v", "password": "hush"})
+    member.request("DELETE", "/v2/auth/users/v", headers=basic("root", "p"))
+    as_root(client, "UserChangePassword", name="u", password="hush")
+    as_root(client, "RoleRevokePermission", role="r", key="k")
+    as_root(client, "UserRevokeRole", name="u", role="r")
+    as_root(client, "RoleDelete", role="r")
+    as_root(client, "UserDelete", name="u")
+    as_root(client, "AuthDisable")
+    harness.eventually(lambda: "disabled authentication" in member.log(), 20, "the last line")
+    log = member.log()
+    assert "hush" not in log and user[0][1] not in log and "x" * 1000 not in log
+    lines = [json.loads(line) for line in log.splitlines() if line.startswith("{")]
+    failed = "auth: authentication failed, invalid user ID or password"
+    denied = {"user": "u", "error": "auth: permission denied"}
+    for message, fields in [
+            ("added a user", {"user-name": "u"}), ("created a role", {"role-name": "r"}),
+            ("granted a role to a user", {"user-name": "u", "added-role-name": "r"}),
+            ("granted/updated a permission to a user", {"permission-name": "READWRITE", "key": "k"}),
+            ("enabled authentication", {}), ("invalid password", {"user-name": "root"}),
+            ("invalid authentication was requested", {"level": "warn", "user": "root", "error": failed}),
+            ("invalid authentication was requested", {"user": "u"}),
+            ("failed to apply request", {**denied, "request": 'Put key:"z" value_size:4 '}),
+            ("failed to apply request", {**denied, "request": "Lock "}),
+            ("failed to apply request", {**denied, "request": 'Watch key:"watched" '}),
+            ("failed to apply request", {"user": "", "request": 'Range key:"anonymous" '}),
+            ("invalid auth token", {}), ("incorrect password", {"user-name": "root"}),
+            ("a user does not have root role for resource", {"resource-path": "/v2/members/1"}),
+            ("invalid access for user on key", {"user-name": "u", "key": "/k"}),
+            ("created a user", {"user-name": "v"}), ("deleted a user", {"user-name": "v"}),
+            ("changed a password of a user", {"user-name": "u"}),
+            ("revoked a permission on range", {"role-name": "r", "key": "k"}),
+            ("revoked a role from a user", {"revoked-role-name": "r"}),
+            ("deleted a role", {"role-name": "r"}), ("deleted a user", {"user-name": "u"})]:
+        wanted = {"msg": message, **fields}.items()
+        assert sum(wanted <= line.items() for line in lines) == 1, (message, fields)

@@ -33,8 +33,8 @@ package final class ServerCall<Response: ProtobufMessage>: CallTransportDelegate
     /// `nil` unless the call is traced.
     let trace: CallTrace?
     private let start = NIODeadline.now()
-    /// The request of a unary call, for the log of slow calls. Stays encoded, since few calls are
-    /// slow.
+    /// The request of a unary call, for the log of slow and of denied calls. Stays encoded, since
+    /// these are few.
     var request: (payload: RequestPayload, type: any ProtobufMessage.Type)?
     /// Set for a transaction without writes, which the metrics separate from others.
     var changesNothing = false
@@ -146,10 +146,26 @@ package final class ServerCall<Response: ProtobufMessage>: CallTransportDelegate
             let request,
             let request = try? request.payload.decoded(as: request.type)
         else { return }
-        self.request = nil
         slowCalls.note(
             endpoint.method, spent: spent, from: remoteAddress,
             request: request, response: response())
+    }
+
+    /// Logs an error that the client receives, if it concerns its credentials or permissions.
+    ///
+    /// - Parameter keys: describes the keys of a streamed request.
+    func logIfDenied(_ status: GRPCStatus, keys: @autoclosure () -> String? = nil) {
+        guard let handler = endpoint.interceptor.memberStatus.permissionGate?.handler else {
+            return
+        }
+        var decoded: (any ProtobufMessage)? {
+            request.flatMap { try? $0.payload.decoded(as: $0.type) }
+        }
+        handler.authLog.callFailed(
+            status.message, from: remoteAddress,
+            user: (decoded as? AuthenticateRequest)?.name ?? handler.access.userName(context),
+            request: endpoint.method.name + " " + (keys() ?? decoded.map(SlowCallLog.content) ?? "")
+        )
     }
 
     /// Ends the call with the status that this member's release of etcd has for `error`.
@@ -237,6 +253,7 @@ package final class ServerCall<Response: ProtobufMessage>: CallTransportDelegate
         isFinished = true
         invitesRetry = status.code == .unavailable
         endpoint.counters.callEnded(status.code, startedAt: start)
+        if status.code != .ok { logIfDenied(status) }
         audit?.note(status)
         trace?.end(status)
         if let deadline { dispatcher.cancel(deadline) }

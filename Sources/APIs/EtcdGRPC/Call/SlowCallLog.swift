@@ -75,7 +75,8 @@ package final class SlowCallLog: Sendable {
         }
     }
 
-    private static func content(_ message: any ProtobufMessage) -> String {
+    /// The keys of a request, without its values; empty for a request without keys.
+    static func content(_ message: any ProtobufMessage) -> String {
         switch message {
         case let range as RangeRequest: RequestText.range(range)
         case let put as PutRequest: RequestText.put(put)

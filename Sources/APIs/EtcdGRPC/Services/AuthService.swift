@@ -39,7 +39,7 @@ package enum AuthService {
             .unary(service, "Authenticate", gateway: "/v3/auth/authenticate") {
                 (request: AuthenticateRequest, call: ServerCall<AuthenticateResponse>) in
                 let login = Login(request)
-                // Many logins may wait, so they retain only the name for the log of slow calls.
+                // Many logins may wait, so they retain only the name for the log.
                 var short: [UInt8] = []
                 AuthenticateRequest(name: request.name, password: "").encode(into: &short)
                 call.request?.payload = .protobuf(Bytes(short))

@@ -68,6 +68,8 @@ struct Exchange {
             extra: [("X-Content-Type-Options", "nosniff")] + extra)
     }
 
+    var remoteAddress: String { head.connection.remoteAddress }
+
     func respondNotFound() { respondPlain(status: 404, text: "404 page not found") }
 
     /// Returns true if `method` is one of `allowed`; otherwise responds with 405.

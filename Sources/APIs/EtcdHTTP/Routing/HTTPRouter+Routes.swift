@@ -52,7 +52,7 @@ extension HTTPRouter {
             members.access.checkRoot(exchange) { isRoot in
                 isRoot
                     ? self.operations.changeLogLevel(exchange, body: content)
-                    : V2AuthHandler.reject(exchange)
+                    : self.members.access.reject(exchange)
             }
             return
         }

@@ -255,7 +255,7 @@ package final class HTTPRouter: HTTPHandler {
         if exchange.path.prefix(HTTPRouter.keysPath.count) == HTTPRouter.keysPath {
             keys.rejectCredentials(exchange)
         } else {
-            V2AuthHandler.reject(exchange)
+            members.access.reject(exchange)
         }
     }
 

@@ -74,7 +74,7 @@ final class V2Access: Sendable {
         guard requiresV3User else { return body() }
         identifyForV3(exchange) { context in
             self.handler.access.authenticationError(context) == nil
-                ? body() : V2AuthHandler.reject(exchange)
+                ? body() : self.reject(exchange)
         }
     }
 
@@ -137,6 +137,24 @@ final class V2Access: Sendable {
                     })
             }
         }
+    }
+
+    // MARK: rejections
+
+    /// Responds to an unauthorized request for a path other than that of a key, and logs it.
+    func reject(_ exchange: Exchange) {
+        handler.authLog.v2PathDenied(
+            exchange.path, user: claimedName(exchange.head), from: exchange.remoteAddress)
+        exchange.respond(
+            status: 401, contentType: ContentType.json,
+            body: messageJSON("Insufficient credentials"))
+    }
+
+    /// The user that a request names by any of its credentials; empty if it names none.
+    func claimedName(_ head: HTTPRequestHead) -> String {
+        guard let token = head.token else { return certifiedName(head) }
+        return BasicCredentials(token)?.name.text
+            ?? handler.access.userName(CallContext(token: token))
     }
 
     // MARK: barriers
@@ -275,13 +293,18 @@ final class V2Access: Sendable {
         then: @escaping (Bool) -> Void
     ) {
         let password = credentials.password
-        guard let stored = hash() else { return then(false) }
+        func fail() {
+            handler.authLog.v2PasswordRejected(
+                user: credentials.name.text, from: exchange.remoteAddress)
+            then(false)
+        }
+        guard let stored = hash() else { return fail() }
         if handler.passwords.isVerified(password, stored) { return then(true) }
         // A password is valid UTF-8.
-        guard Bytes(password.text) == password else { return then(false) }
+        guard Bytes(password.text) == password else { return fail() }
         ReplyWait.forWork(exchange, handler, dispatchers) { address in
             let requester = PasswordRequester(
-                remoteAddress: exchange.head.connection.remoteAddress, user: credentials.name.text)
+                remoteAddress: exchange.remoteAddress, user: credentials.name.text)
             handler.passwords.compare(password, with: stored, for: requester, address: address)
         } then: { reply in
             if case .failed(let error) = reply {
@@ -290,7 +313,7 @@ final class V2Access: Sendable {
                     status: 503, contentType: ContentType.json, body: messageJSON(error.text),
                     extra: [("Retry-After", "1")])
             }
-            guard case .passwordMatches(true) = reply else { return then(false) }
+            guard case .passwordMatches(true) = reply else { return fail() }
             then(hash() == stored)
         }
     }

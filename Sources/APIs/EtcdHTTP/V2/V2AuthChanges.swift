@@ -188,7 +188,7 @@ struct V2AuthChanges: Sendable {
         if user.password.isEmpty { return then(.success(nil)) }
         let password = user.password.text
         ReplyWait.forWork(exchange, handler, dispatchers) { address in
-            let requester = PasswordRequester(remoteAddress: exchange.head.connection.remoteAddress)
+            let requester = PasswordRequester(remoteAddress: exchange.remoteAddress)
             handler.passwords.hashForV2(password, for: requester, address: address)
         } then: { reply in
             switch reply {

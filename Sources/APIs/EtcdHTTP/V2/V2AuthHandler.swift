@@ -66,9 +66,9 @@ struct V2AuthHandler: Sendable {
         }
         whenRoot(exchange) {
             if exchange.method == "PUT" {
-                changes.enable(exchange) { respond(exchange, $0) }
+                changes.enable(exchange) { respond(exchange, $0, logging: "enabled auth") }
             } else {
-                changes.disable(exchange) { respond(exchange, $0) }
+                changes.disable(exchange) { respond(exchange, $0, logging: "disabled auth") }
             }
         }
     }
@@ -82,7 +82,7 @@ struct V2AuthHandler: Sendable {
             do throws(V2AuthError) {
                 respond(exchange, 200, isUsers ? try usersJSON() : try rolesJSON())
             } catch {
-                respond(exchange, .failure(error))
+                respond(exchange, error.status, error.message)
             }
         }
     }
@@ -151,8 +151,14 @@ struct V2AuthHandler: Sendable {
                 respond(exchange, 413, "The request body exceeds 1 MiB.")
             case "PUT" where isUsers: putUser(exchange, name, body)
             case "PUT": putRole(exchange, name, body)
-            case _ where isUsers: changes.deleteUser(name, exchange) { respond(exchange, $0) }
-            default: changes.deleteRole(name, exchange) { respond(exchange, $0) }
+            case _ where isUsers:
+                changes.deleteUser(name, exchange) {
+                    respond(exchange, $0, logging: "deleted a user", ["user-name": name.text])
+                }
+            default:
+                changes.deleteRole(name, exchange) {
+                    respond(exchange, $0, logging: "delete a new role", ["role-name": name.text])
+                }
             }
         }
     }
@@ -177,12 +183,16 @@ struct V2AuthHandler: Sendable {
             return respond(exchange, 400, "User JSON contains both roles and grant/revoke")
         }
         exchange.client.audit?.record.set("change", Bytes(user.json(withPassword: false)))
+        let existed = V2AuthRecords.user(name, in: handler.v2State) != nil
         changes.put(user, exchange) { outcome in
             switch outcome {
             case .success(let (user, isNew)):
+                let message = existed ? "updated a user" : "created a user"
+                handler.authLog.v2Changed(
+                    message, ["user-name": name.text], from: exchange.remoteAddress)
                 respond(
                     exchange, isNew ? 201 : 200, user.json(withPassword: false) + [0x0A])
-            case .failure(let error): respond(exchange, .failure(error))
+            case .failure(let error): respond(exchange, error.status, error.message)
             }
         }
     }
@@ -201,8 +211,11 @@ struct V2AuthHandler: Sendable {
         changes.put(role, exchange) { outcome in
             switch outcome {
             case .success(let (role, isNew)):
+                let message = isNew ? "created a new role" : "updated a new role"
+                handler.authLog.v2Changed(
+                    message, ["role-name": name.text], from: exchange.remoteAddress)
                 respond(exchange, isNew ? 201 : 200, role.json() + [0x0A])
-            case .failure(let error): respond(exchange, .failure(error))
+            case .failure(let error): respond(exchange, error.status, error.message)
             }
         }
     }
@@ -213,18 +226,11 @@ struct V2AuthHandler: Sendable {
         func check(_ failure: ServerError?) {
             if failure != nil { return respond(exchange, 500, "Internal Server Error") }
             access.checkRoot(exchange) { isRoot in
-                isRoot ? body() : V2AuthHandler.reject(exchange)
+                isRoot ? body() : access.reject(exchange)
             }
         }
-        if access.lacksRootWithoutLeader(exchange) { return V2AuthHandler.reject(exchange) }
+        if access.lacksRootWithoutLeader(exchange) { return access.reject(exchange) }
         exchange.method == "GET" ? check(nil) : access.catchUp(exchange, then: check)
-    }
-
-    /// Responds to an unauthorized request for a path below /v2, except for keys.
-    static func reject(_ exchange: Exchange) {
-        exchange.respond(
-            status: 401, contentType: ContentType.json,
-            body: messageJSON("Insufficient credentials"))
     }
 
     /// etcd parses the query, although it uses no parameter, and fails if it is malformed.
@@ -238,13 +244,19 @@ struct V2AuthHandler: Sendable {
         do throws(V2AuthError) {
             respond(exchange, 200, try body() + [0x0A])
         } catch {
-            respond(exchange, .failure(error))
+            respond(exchange, error.status, error.message)
         }
     }
 
-    private func respond(_ exchange: Exchange, _ outcome: Result<Void, V2AuthError>) {
+    /// Responds to a change. If it has succeeded, logs etcd's `message` for it.
+    private func respond(
+        _ exchange: Exchange, _ outcome: Result<Void, V2AuthError>, logging message: String,
+        _ fields: [String: String] = [:]
+    ) {
         switch outcome {
-        case .success: respond(exchange, 200, [])
+        case .success:
+            handler.authLog.v2Changed(message, fields, from: exchange.remoteAddress)
+            respond(exchange, 200, [])
         case .failure(let error): respond(exchange, error.status, error.message)
         }
     }

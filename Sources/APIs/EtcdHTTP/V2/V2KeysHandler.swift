@@ -95,6 +95,9 @@ final class V2KeysHandler: Sendable {
     }
 
     func rejectCredentials(_ exchange: Exchange) {
+        handler.authLog.v2KeyDenied(
+            exchange.path.dropFirst(HTTPRouter.keysPath.count),
+            user: access.claimedName(exchange.head), from: exchange.remoteAddress)
         responses.respond(
             exchange.client, error: V2Error(.unauthorized, cause: "Insufficient credentials"))
     }

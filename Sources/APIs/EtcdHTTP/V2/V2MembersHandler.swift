@@ -30,11 +30,11 @@ struct V2MembersHandler: Sendable {
         if exchange.method == "GET" {
             return access.whenReader(exchange) { read(exchange, name: name) }
         }
-        if access.lacksRootWithoutLeader(exchange) { return V2AuthHandler.reject(exchange) }
+        if access.lacksRootWithoutLeader(exchange) { return access.reject(exchange) }
         access.catchUp(exchange) { failure in
             if let failure { return respond(exchange, failure, about: .none) }
             access.checkRoot(exchange) { isRoot in
-                isRoot ? change(exchange, name: name, body: body) : V2AuthHandler.reject(exchange)
+                isRoot ? change(exchange, name: name, body: body) : access.reject(exchange)
             }
         }
     }

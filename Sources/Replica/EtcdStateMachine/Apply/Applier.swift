@@ -153,7 +153,7 @@ package struct Applier {
                 note(request, error)
             } else {
                 note(request, nil)
-                if case .authEnable = request.kind { v3.auth.warnAboutSimpleTokens(logger) }
+                if case .success(.auth) = result { v3.auth.logChange(request.kind, logger) }
             }
             if let address { replies.add(address, .v3(result)) }
             if case .downgradeInfoSet = request.kind { return .downgrade }

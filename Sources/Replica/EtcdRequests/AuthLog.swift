@@ -1,0 +1,95 @@
+//  etcd's log messages about rejected clients, and about changes of v2 users.
+
+import EtcdAuth
+import EtcdServer
+import EtcdStateMachine
+import Logging
+package import RuntimeCore
+
+/// Logs what the member that serves a request alone knows; apply logs the changes of v3 users. No
+/// line has a password, a token or a value. Any client can cause them, so their fields are short,
+/// and their messages are constant, by which the log samples them. Thread-safe.
+package struct AuthLog: Sendable {
+    private static let fieldBytesMax = 512
+    private static let denials: [AuthError] = [
+        .authFailed, .noPasswordUser, .invalidToken, .revisionOld, .permissionDenied, .userEmpty,
+    ]
+
+    private let logger: Logger
+    private let auth: AuthStore
+
+    init(_ replica: Replica) {
+        logger = replica.logger
+        auth = replica.v3.auth
+    }
+
+    /// Logs the error of a v3 call if it concerns the caller's credentials or permissions.
+    ///
+    /// - Parameters:
+    ///   - message: the text of the error that the client receives.
+    ///   - user: the name of the caller, or the name in its login.
+    ///   - request: the method, and the keys of the request.
+    package func callFailed(
+        _ message: String, from remote: String, user: @autoclosure () -> String,
+        request: @autoclosure () -> String
+    ) {
+        guard let error = AuthLog.denials.first(where: { $0.text == message }) else { return }
+        let user = user()
+        // etcd logs the errors of its auth store, which have another prefix.
+        var fields = ["user": user, "error": message.replacing("etcdserver:", with: "auth:")]
+        if error == .authFailed || error == .noPasswordUser {
+            if error == .authFailed, auth.passwordHash(of: user) != nil {
+                log(.info, "invalid password", ["user-name": user], remote)
+            }
+            return log(.warning, "invalid authentication was requested", fields, remote)
+        }
+        fields["request"] = request()
+        let text: Logger.Message =
+            switch error {
+            case .invalidToken: "invalid auth token"
+            case .revisionOld: "request auth revision is less than current node auth revision"
+            default: "failed to apply request"
+            }
+        log(.warning, text, fields, remote)
+    }
+
+    /// Logs that a request of the v2 API had the wrong password, or named an unknown user.
+    package func v2PasswordRejected(user: String, from remote: String) {
+        log(.warning, "incorrect password", ["user-name": user], remote)
+    }
+
+    /// Logs that a request of the v2 API for a key was denied.
+    ///
+    /// - Parameter user: the name that the request claims; empty for a guest.
+    package func v2KeyDenied(_ key: Bytes, user: String, from remote: String) {
+        let key = key.prefix(AuthLog.fieldBytesMax).text
+        if user.isEmpty {
+            let fields = ["role-name": "guest", "key": key]
+            return log(.warning, "invalid access for a guest role on key", fields, remote)
+        }
+        log(.warning, "invalid access for user on key", ["user-name": user, "key": key], remote)
+    }
+
+    /// Like `v2KeyDenied`, for all other paths.
+    package func v2PathDenied(_ path: Bytes, user: String, from remote: String) {
+        let path = path.prefix(AuthLog.fieldBytesMax).text
+        let fields = ["root-user": user, "resource-path": path]
+        log(.warning, "a user does not have root role for resource", fields, remote)
+    }
+
+    /// Logs a change of the v2 users or roles, such as "created a user".
+    package func v2Changed(_ message: String, _ fields: [String: String], from remote: String) {
+        log(.info, "\(message)", fields, remote)
+    }
+
+    private func log(
+        _ level: Logger.Level, _ message: Logger.Message, _ fields: [String: String],
+        _ remote: String
+    ) {
+        var metadata: Logger.Metadata = fields.mapValues {
+            .string(String(decoding: $0.utf8.prefix(AuthLog.fieldBytesMax), as: UTF8.self))
+        }
+        metadata["remote"] = .string(remote)
+        logger.log(level: level, message, metadata: metadata)
+    }
+}
