@@ -51,8 +51,8 @@ package final class LocalReads: Sendable {
     package func linearizableBarrier(address: ReplyAddress) -> Result<RequestID, ServerError> {
         let id = proposer.makeID()
         // A read adds no entry, so a backlog of entries is no reason to reject it.
-        return proposer.submit(id, backlogMax: .max, address: address) { expires in
-            .readBarrier(id: id.rawValue, expires: expires)
+        return proposer.submit(id, isProposal: false, backlogMax: .max, address: address) {
+            .readBarrier(id: id.rawValue, expires: $0)
         }
     }
 
@@ -62,7 +62,7 @@ package final class LocalReads: Sendable {
         RequestID, ServerError
     > {
         let id = proposer.makeID()
-        replica.registry.register(id.rawValue, address)
+        replica.registry.register(id.rawValue, address, isProposal: false)
         if apply.post(.readConfirmed(index: index, ids: [id.rawValue])) { return .success(id) }
         proposer.unregister(id)
         return .failure(.tooManyRequests)

@@ -108,13 +108,13 @@ package final class Proposer: Sendable {
     ///
     /// - Parameter input: receives the time after which the caller no longer waits.
     func submit(
-        _ id: RequestID, backlogMax: Int = Limits.unappliedEntriesMax, address: ReplyAddress?,
-        input: (Instant) -> ConsensusInput
+        _ id: RequestID, isProposal: Bool = true, backlogMax: Int = Limits.unappliedEntriesMax,
+        address: ReplyAddress?, input: (Instant) -> ConsensusInput
     ) -> Result<RequestID, ServerError> {
         if status.isStopping { return .failure(.stopped) }
         if status.committed - status.applied > backlogMax { return .failure(.tooManyRequests) }
         // Register first: the reply may arrive before `post` returns.
-        if let address { replica.registry.register(id.rawValue, address) }
+        if let address { replica.registry.register(id.rawValue, address, isProposal: isProposal) }
         guard consensus.post(input(expiry)) else {
             _ = replica.registry.take(id.rawValue)
             return .failure(.tooManyRequests)
@@ -146,9 +146,14 @@ package final class Proposer: Sendable {
     // MARK: Timeouts
 
     /// Stops waiting for `id`; a late result is dropped. Returns false if the reply is already in
-    /// flight.
+    /// flight. As in etcd, a proposal that times out or is cancelled counts as failed.
     @discardableResult
-    package func unregister(_ id: RequestID) -> Bool { replica.registry.take(id.rawValue) != nil }
+    package func unregister(_ id: RequestID) -> Bool {
+        let isProposal = replica.registry.containsProposal(id.rawValue)
+        guard replica.registry.take(id.rawValue) != nil else { return false }
+        if isProposal { replica.metrics.proposalsFailed.add() }
+        return true
+    }
 
     /// The error for a request that has just timed out.
     package func errorAfterFullTimeout() -> ServerError {

@@ -66,7 +66,7 @@ struct RoleWiringTests {
             router.route([ConsensusOutput.readConfirmed(index: LogIndex(id), ids: [id])])
         }
         #expect(port.replies.map(\.token) == [4, 5])
-        #expect(mailboxes.apply.count == 1 && replica.registry.contains(6))
+        #expect(mailboxes.apply.count == 1 && replica.registry.containsProposal(6))
     }
 
     @Test("results of entries wait for their commit index, and other replies do not")

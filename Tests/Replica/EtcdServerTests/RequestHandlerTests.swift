@@ -79,6 +79,22 @@ struct RequestHandlerTests {
         #expect(open.replica.registry.count == 1 && open.consensus.proposals.count == 1)
     }
 
+    @Test("the metrics of pending and failed proposals count no reads")
+    func proposalMetrics() throws {
+        let fixture = ReplicaFixture()
+        let (handler, replica) = (fixture.handler, fixture.replica)
+        let put = V2Request(method: .put, path: Bytes("/1/a"), value: Bytes("v"))
+        let requests = try [
+            handler.reads.linearizableBarrier(address: fixture.address()),
+            handler.reads.awaitApplied(9, address: fixture.address()),
+            handler.v2.propose(put, address: fixture.address()),
+        ].map { try $0.get() }
+        #expect(replica.registry.count == 3 && replica.registry.proposalCount == 1)
+        for id in requests + requests { handler.proposer.unregister(id) }
+        #expect(replica.registry.proposalCount == 0)
+        #expect(replica.metrics.proposalsFailed.total == 1)
+    }
+
     @Test("a proposal without a reply address is not registered")
     func unheard() throws {
         let fixture = ReplicaFixture()

@@ -206,7 +206,7 @@ struct MemberComponents: Sendable {
             { text in
                 replica.metrics.write(
                     into: &text, status: replica.status, members: replica.members,
-                    pending: replica.registry.count,
+                    pending: replica.registry.proposalCount,
                     serverVersion: replica.configuration.serverVersion)
                 text.family(
                     "etcd_swift_version", "Which etcd-swift is running.", type: "gauge",

@@ -260,7 +260,8 @@ package struct ApplyRole: Role {
             }
         case .failed(let ids, let error):
             // The id 0 stands for the member's own proposals, for which no client waits.
-            metrics.proposalsFailed.add(UInt64(ids.count { $0 == 0 || registry.contains($0) }))
+            let proposals = ids.count { $0 == 0 || registry.containsProposal($0) }
+            metrics.proposalsFailed.add(UInt64(proposals))
             v2Content.failed(ids)
             for id in ids { reply(id, .failed(error)) }
         case .watch(let command):

@@ -5,29 +5,35 @@ import Synchronization
 /// Reply addresses by request id. Event loops register them; the role that first knows the result
 /// takes them. Later results for the same id are dropped.
 package final class ProposalRegistry: Sendable {
-    private let waiting = Mutex<[UInt64: ReplyAddress]>([:])
+    private let waiting = Mutex<[UInt64: (address: ReplyAddress, isProposal: Bool)]>([:])
 
     package init() {}
 
     package var count: Int { waiting.withLock { $0.count } }
 
-    package func register(_ id: UInt64, _ address: ReplyAddress) {
+    /// The number of requests that wait for a log entry. Visits all requests.
+    package var proposalCount: Int { waiting.withLock { $0.values.count { $0.isProposal } } }
+
+    /// - Parameter isProposal: false for a read, which adds no entry to the log.
+    package func register(_ id: UInt64, _ address: ReplyAddress, isProposal: Bool = true) {
         waiting.withLock { waiting in
-            let previous = waiting.updateValue(address, forKey: id)
+            let previous = waiting.updateValue((address, isProposal), forKey: id)
             precondition(previous == nil, "request id used twice")
         }
     }
 
-    package func contains(_ id: UInt64) -> Bool { waiting.withLock { $0[id] != nil } }
+    package func containsProposal(_ id: UInt64) -> Bool {
+        waiting.withLock { $0[id]?.isProposal == true }
+    }
 
     package func take(_ id: UInt64) -> ReplyAddress? {
-        waiting.withLock { $0.removeValue(forKey: id) }
+        waiting.withLock { $0.removeValue(forKey: id)?.address }
     }
 
     /// Removes all addresses, for a stopping replica.
     package func takeAll() -> [ReplyAddress] {
         waiting.withLock { waiting in
-            let all = waiting.sorted { $0.key < $1.key }.map(\.value)
+            let all = waiting.sorted { $0.key < $1.key }.map(\.value.address)
             waiting.removeAll()
             return all
         }
