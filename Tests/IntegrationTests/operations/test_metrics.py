@@ -226,7 +226,7 @@ def test_same_as_etcd(cluster):
 
 def test_counters_count_the_load(start):
     """N of each kind of request change exactly their counters, by N."""
-    member = start(flags=["--metrics", "extensive"])
+    member = start(flags=["--metrics", "extensive", "--quota-backend-bytes", "-1"])
     with Client(member.client) as client:
         before = Page(member)
         for n in range(7):
@@ -240,6 +240,7 @@ def test_counters_count_the_load(start):
                 {"request_put": {"key": b"t", "value": b"1"}},
                 {"request_range": {"key": b"t"}}]).ok
         leases = [client.call("LeaseGrant", TTL=100).ID for _ in range(6)]
+        assert client.call("Put", key=b"leased", lease=leases[0]).ok
         for lease in leases[:2]:
             assert client.call("LeaseRevoke", ID=lease).ok
         assert client.call("Put", key=b"").code == "INVALID_ARGUMENT"
@@ -274,8 +275,8 @@ def test_counters_count_the_load(start):
     def grpc(name, method, service="KV", kind="unary", **more):
         return grown(f"grpc_server_{name}", grpc_method=method, grpc_type=kind,
                      grpc_service=f"etcdserverpb.{service}", **more)
-    assert grpc("started_total", "Put") == 9
-    assert grpc("handled_total", "Put", grpc_code="OK") == 8
+    assert grpc("started_total", "Put") == 10
+    assert grpc("handled_total", "Put", grpc_code="OK") == 9
     assert grpc("handled_total", "Put", grpc_code="InvalidArgument") == 1
     assert grpc("handled_total", "Range", grpc_code="OK") == 5
     assert grpc("msg_received_total", "Txn") == 4 and grpc("msg_sent_total", "Txn") == 4
@@ -285,31 +286,32 @@ def test_counters_count_the_load(start):
     assert grpc("msg_sent_total", "Watch", "Watch", "bidi_stream") == 8
     assert grpc("msg_received_total", "LeaseKeepAlive", "Lease", "bidi_stream") == 3
     # Of transactions each operation counts, as in etcd.
-    assert grown("etcd_mvcc_put_total") == 8 + 4
+    assert grown("etcd_mvcc_put_total") == 9 + 4
     assert grown("etcd_mvcc_range_total") == 5 + 4
-    assert grown("etcd_mvcc_delete_total") == 3
+    assert grown("etcd_mvcc_delete_total") == 3 + 1, "with the key of a revoked lease"
     assert grown("etcd_mvcc_txn_total") == 4
     assert grown("etcd_debugging_mvcc_events_total") == 4
     assert grown("etcd_debugging_lease_granted_total") == 6
     assert grown("etcd_debugging_lease_revoked_total") == 2
     assert grown("etcd_debugging_lease_renewed_total") == 3
     assert grown("etcd_debugging_lease_ttl_total_count") == 6
-    for operation, count in (("Put", 8), ("Txn", 4), ("DeleteRange", 3), ("LeaseGrant", 6)):
+    for operation, count in (("Put", 9), ("Txn", 4), ("DeleteRange", 3), ("LeaseGrant", 6)):
         assert grown("etcd_server_apply_duration_seconds_count", version="v3", op=operation,
                      success="true") == count, operation
     assert grown("etcd_server_range_duration_seconds_count", success="true") == 5
     assert grown("etcd_server_apply_duration_seconds_count", version="v3", op="LeaseRevoke",
                  success="false") == 1
+    assert after("etcd_server_quota_backend_bytes") == -1, "alerts divide by it"
     syncs = "etcd_disk_wal_fsync_duration_seconds_count"
     assert after("etcd_disk_wal_write_duration_seconds_count") >= after(syncs) and grown(syncs) > 0
 
     def store(name, action):
         return grown(f"etcd_debugging_store_{name}_total", action=action)
     assert store("writes", "set") == 8
-    assert store("writes", "create") == 1 and store("writes_failed", "create") == 1
+    assert store("writes", "create") == 2 and store("writes_failed", "create") == 1
     assert store("writes_failed", "compareAndSwap") == 1
     assert store("writes", "delete") == 1
-    assert store("reads", "get") == 3 and store("reads_failed", "get") == 1
+    assert store("reads", "get") == 4 and store("reads_failed", "get") == 1
     assert store("reads", "getRecursive") == 1
     assert grown("etcd_debugging_store_watch_requests_total") == 1
     assert grown("etcd_server_apply_duration_seconds_count", version="v2", op="PUT",

@@ -175,6 +175,7 @@ package final class ServerCall<Response: ProtobufMessage>: CallTransportDelegate
 
     /// Ends the call from outside its service, which is notified through `onClose`.
     package func interrupt(_ status: GRPCStatus) {
+        noteDuration(succeeded: false, nil)
         let callback = onClose
         guard end(status) else { return }
         transport.fail(status)
@@ -208,6 +209,7 @@ package final class ServerCall<Response: ProtobufMessage>: CallTransportDelegate
     // MARK: CallTransportDelegate
 
     package func transportClosed() {
+        noteDuration(succeeded: false, nil)
         let callback = onClose
         guard end(.canceled) else { return }
         callback?()

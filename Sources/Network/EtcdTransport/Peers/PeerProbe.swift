@@ -19,6 +19,8 @@ final class PeerProbe {
     private var task: RepeatedTask?
     private var driftingProbes = 0
     private var failedProbes = 0
+    /// In nanoseconds. As in etcd, the metric has this, so that one slow probe raises no alert.
+    private var smoothedRoundTrip: UInt64?
 
     init(context: PeerContext, urls: PeerURLs) {
         self.context = context
@@ -78,7 +80,10 @@ final class PeerProbe {
             return
         }
         failedProbes = 0
-        context.counters.roundTrips.observe(nanoseconds: roundTrip)
+        // The weight is that of TCP (RFC 6298).
+        let smoothed = smoothedRoundTrip.map { (7 * $0 + roundTrip) / 8 } ?? roundTrip
+        smoothedRoundTrip = smoothed
+        context.counters.roundTrips.observe(nanoseconds: smoothed)
         let expected = now.wall.unixNanoseconds - Int64(clamping: roundTrip / 2)
         let drift = time.unixNanoseconds.subtractingReportingOverflow(expected).partialValue
         guard drift.magnitude > Self.driftMaxNanoseconds else {

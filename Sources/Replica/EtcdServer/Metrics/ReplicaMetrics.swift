@@ -154,13 +154,15 @@ package final class ReplicaMetrics: Sendable {
             v2State.isWritable && !v2State.rejectsBareRequests ? 1 : 0)
         let store = v2State.statistics
         let prefix = "etcd_debugging_store_"
+        // As in etcd, the totals include the failures.
+        let recursiveGets = store.recursiveGetsSuccess + store.recursiveGetsFail
         text.family(
             prefix + "reads_total",
             "Total number of reads action by (get/getRecursive), local to this member.",
             type: "counter",
             [
-                ("action=\"get\"", Double(store.getsSuccess - store.recursiveGetsSuccess)),
-                ("action=\"getRecursive\"", Double(store.recursiveGetsSuccess)),
+                ("action=\"get\"", Double(store.getsSuccess + store.getsFail - recursiveGets)),
+                ("action=\"getRecursive\"", Double(recursiveGets)),
             ])
         text.family(
             prefix + "reads_failed_total",
@@ -174,12 +176,18 @@ package final class ReplicaMetrics: Sendable {
             "Total number of writes (e.g. set/compareAndDelete) seen by this member.",
             type: "counter",
             [
-                ("action=\"set\"", Double(store.setsSuccess)),
-                ("action=\"create\"", Double(store.createSuccess)),
-                ("action=\"update\"", Double(store.updateSuccess)),
-                ("action=\"delete\"", Double(store.deleteSuccess)),
-                ("action=\"compareAndSwap\"", Double(store.compareAndSwapSuccess)),
-                ("action=\"compareAndDelete\"", Double(store.compareAndDeleteSuccess)),
+                ("action=\"set\"", Double(store.setsSuccess + store.setsFail)),
+                ("action=\"create\"", Double(store.createSuccess + store.createFail)),
+                ("action=\"update\"", Double(store.updateSuccess + store.updateFail)),
+                ("action=\"delete\"", Double(store.deleteSuccess + store.deleteFail)),
+                (
+                    "action=\"compareAndSwap\"",
+                    Double(store.compareAndSwapSuccess + store.compareAndSwapFail)
+                ),
+                (
+                    "action=\"compareAndDelete\"",
+                    Double(store.compareAndDeleteSuccess + store.compareAndDeleteFail)
+                ),
             ])
         text.family(
             prefix + "writes_failed_total",

@@ -148,6 +148,7 @@ struct V3Applier {
         try v3State.store.deleteKeys(keys, leases: v3State.attachments)
         v3State.lessor.remove(request.id, from: v3State.backend)
         v3State.views.metrics.leasesRevoked.add()
+        v3State.views.metrics.deletes.add(UInt64(keys.count))
         var response = LeaseRevokeResponse()
         complete(&response.header)
         return .leaseRevoke(response)

@@ -131,7 +131,7 @@ extension V3ReadState {
             Double(auth.revision))
         text.gauge(
             "etcd_server_quota_backend_bytes", "Current backend storage quota size in bytes.",
-            Double(quota.bytes ?? 0))
+            Double(quota.setting))
     }
 
     private func writeStore(into text: inout MetricsText) {
