@@ -264,7 +264,6 @@ def test_a_certificate_gives_no_rights(start, tmp_path, case):
     if case == "v2 users as well":
         member.request("PUT", "/v2/auth/users/root", json_body={"user": "root", "password": "pw"})
         assert member.request("PUT", "/v2/auth/enable").status == 200
-        assert member.request("DELETE", "/v2/auth/roles/guest", headers=basic("root")).status == 200
     enable_users(member)
     context, root = ssl.create_default_context(cafile=ca.cert), ca.leaf("root", cn="root")
     context.load_cert_chain(root.cert, root.key)
@@ -275,6 +274,9 @@ def test_a_certificate_gives_no_rights(start, tmp_path, case):
         proxy.request(method, path, body, dict(headers))
         response = proxy.getresponse()
         return response.status, response.read()
+    if case == "v2 users as well":
+        assert relayed("GET", "/v2/keys")[0] == 401, "a v2 user does not get the rights of guests"
+        assert member.request("DELETE", "/v2/auth/roles/guest", headers=basic("root")).status == 200
     for path in routes():
         for method in ("GET", "POST", "PUT", "DELETE"):
             anonymous = member.request(method, path).status

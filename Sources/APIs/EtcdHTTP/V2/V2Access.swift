@@ -238,11 +238,9 @@ final class V2Access: Sendable {
         case user(V2User)
     }
 
-    /// The v2 user that the client's certificate names, as in etcd with `--enable-v2`; empty if it
-    /// names none. Without that flag, etcd has no v2 API. A certificate must then be no way around
-    /// v3 users, even if v2 users are left from earlier times.
+    /// The name in the client's certificate while there are v2 users; otherwise empty.
     private func certifiedName(_ head: HTTPRequestHead) -> String {
-        isEnabled && !respectsV3Users ? head.connection.commonName ?? "" : ""
+        isEnabled ? head.connection.commonName ?? "" : ""
     }
 
     private func identify(_ exchange: Exchange, then: @escaping (Identity) -> Void) {
@@ -254,7 +252,13 @@ final class V2Access: Sendable {
         }
         let header = exchange.head.headers.first(name: "authorization") ?? ""
         if header.isEmpty {
-            return found(Bytes(certifiedName(exchange.head)), otherwise: .guest)
+            let name = Bytes(certifiedName(exchange.head))
+            // Without --enable-v2, etcd has no v2 API, so a certificate must be no way around v3
+            // users. Nor is its user a guest, who may have more rights.
+            if respectsV3Users, V2AuthRecords.user(name, in: v2State) != nil {
+                return then(.unauthenticated)
+            }
+            return found(name, otherwise: .guest)
         }
         guard let credentials = BasicCredentials(header) else { return then(.unauthenticated) }
         verify(credentials, exchange) {
