@@ -1,6 +1,6 @@
 //  etcd's log messages about rejected clients, and about changes of v2 users.
 
-import EtcdAuth
+package import EtcdAuth
 import EtcdServer
 import EtcdStateMachine
 import Logging
@@ -11,7 +11,8 @@ package import RuntimeCore
 /// and their messages are constant, by which the log samples them. Thread-safe.
 package struct AuthLog: Sendable {
     private static let fieldBytesMax = 512
-    private static let denials: [AuthError] = [
+    /// The errors of credentials and permissions.
+    package static let denials: [AuthError] = [
         .authFailed, .noPasswordUser, .invalidToken, .revisionOld, .permissionDenied, .userEmpty,
     ]
 

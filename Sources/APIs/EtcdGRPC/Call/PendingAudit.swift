@@ -14,10 +14,7 @@ final class PendingAudit: ReplyReceiver, EndlessResponse {
     /// Errors of credentials, permissions and limits. Their codes are not specific: a failed login
     /// has InvalidArgument, and all errors of locks and elections have Unknown.
     private static let denials = Set(
-        [
-            AuthError.authFailed, .noPasswordUser, .userEmpty, .revisionOld, .permissionDenied,
-            .invalidToken,
-        ].map(\.text) + [ServerError.tooManyRequests.text])
+        AuthLog.denials.map(\.text) + [ServerError.tooManyRequests.text])
 
     private let pending: PendingRecord
     private let deniedOperations: (TxnRequest) -> [RequestOp]

@@ -158,13 +158,14 @@ package final class ServerCall<Response: ProtobufMessage>: CallTransportDelegate
         guard let handler = endpoint.interceptor.memberStatus.permissionGate?.handler else {
             return
         }
-        var decoded: (any ProtobufMessage)? {
+        func decoded() -> (any ProtobufMessage)? {
             request.flatMap { try? $0.payload.decoded(as: $0.type) }
         }
+        let login = request?.type == AuthenticateRequest.self ? decoded() : nil
         handler.authLog.callFailed(
             status.message, from: remoteAddress,
-            user: (decoded as? AuthenticateRequest)?.name ?? handler.access.userName(context),
-            request: endpoint.method.name + " " + (keys() ?? decoded.map(SlowCallLog.content) ?? "")
+            user: (login as? AuthenticateRequest)?.name ?? handler.access.userName(context),
+            request: "\(endpoint.method.name) \(keys() ?? decoded().map(SlowCallLog.content) ?? "")"
         )
     }
 

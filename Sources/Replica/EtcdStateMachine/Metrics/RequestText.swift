@@ -42,7 +42,8 @@ package enum RequestText {
             case .range(let range): "request_range:<\(Self.range(range))> "
             case .put(let put): "request_put:<\(Self.put(put))> "
             case .deleteRange(let delete): "request_delete_range:<\(deleteRange(delete))> "
-            case .txn(let txn): "request_txn:<\(Self.txn(txn))> "
+            // Any client can have a denied request logged, so the text must stay short.
+            case .txn: "request_txn:<…> "
             case nil: ""
             }
         }
