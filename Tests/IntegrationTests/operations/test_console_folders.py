@@ -262,6 +262,23 @@ def test_undo_of_a_range(visit, member):
     assert stored(member, "/app/routes/") == {key.encode(): b"v" for key in keys}
 
 
+def test_later_changes_are_no_part_of_a_script(visit, member):
+    routes = [f"/later/routes/{number:02}" for number in range(52)]
+    fill(member, [*routes, "/later/db/password"])
+    written = [put(member, key, "wrong") for key in routes]
+    rotation = put(member, "/later/db/password", "new")
+    deleted = [delete(member, key) for key in routes]
+    page = visit(member, "#v3:/later/")
+    # All revisions have the same time, except that the last one is a minute later.
+    intercept(page, '"entries"', f"""return Response.json({{ entries: JSON.parse(options.body).entries.map(
+        (each) => ({{ time: each.revision == {deleted[-1]} ? 61000 : 1000 }})) }});""")
+    page.click("Recent changes")
+    page.wait("document.querySelectorAll('.revisions b').length >= 4")
+    assert texts(page, ".revisions b")[:4] == [
+        f"Revision: {deleted[-1]:,}", f"Revisions: {deleted[0]:,} to {deleted[-2]:,}",
+        f"Revision: {rotation:,}", f"Revisions: {written[0]:,} to {written[-1]:,}"]
+
+
 @pytest.mark.long
 @pytest.mark.parametrize("count, others", [(300, 0), (600, 1)])
 def test_undo_of_a_script(visit, member, count, others):

@@ -1,7 +1,7 @@
 // The recent changes below a folder, with the buttons that take them back.
 
 import { button, h, moment, number, readable } from './dom.js';
-import { changesOf, Compacted, namesMax, newestRevision, Past, times, unconfirmed } from './history.js';
+import { changesOf, Compacted, namesMax, newestRevision, Past, unconfirmed } from './history.js';
 import { paged, preview } from './preview.js';
 import { t } from './texts.js';
 import { restoration, undo } from './undo.js';
@@ -117,19 +117,10 @@ export class RecentChanges {
             ? t('Revision: {0}', number(to))
             : t('Revisions: {0} to {1}', number(from), number(to));
         const action = this.#tool.isWritable() && button(t('Undo'), () => this.#undo(from, to));
-        const header = h('header', {}, h('b', {}, title), h('time'), action);
+        const time = h('time', {}, entry.time ? moment(entry.time) : t('time unknown'));
+        const header = h('header', {}, h('b', {}, title), time, action);
         if (entry.count > namesMax) return h('li', {}, header, this.#folded(entry));
         return h('li', {}, header, h('ul', { class: 'rows' }, entry.first.map((each) => this.#row(each))));
-    }
-
-    async #append(entries) {
-        if (!entries.length) return;
-        const items = entries.map((each) => this.#item(each));
-        this.#list.append(...items);
-        const all = await times(entries.map((each) => each.to)).catch(() => []);
-        items.forEach((item, index) => {
-            item.querySelector('time').textContent = all[index] ? moment(all[index]) : t('time unknown');
-        });
     }
 
     #showState() {
@@ -163,7 +154,7 @@ export class RecentChanges {
         for (let count = 0; !past.isAtEnd && past.next > floor && count < pageMax;) {
             const entries = await past.older(pageMax - count, floor, stop);
             count += entries.length;
-            this.#append(entries);
+            this.#list.append(...entries.map((each) => this.#item(each)));
             this.#showState();
         }
         this.#showState();

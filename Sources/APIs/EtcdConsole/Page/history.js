@@ -11,6 +11,8 @@ const revisionsMax = 1000;
 export const namesMax = 3;
 /** The similar revisions in a row that become one entry, and the number after which the next entry may begin. */
 const runMin = 51, runMax = 10_000;
+/** A longer pause ends such a run: within a folder, and between two. */
+const pauseMillisecondsMax = 10_000, scriptPauseMillisecondsMax = 750;
 /** The revisions of the smallest window, and the changes after which a larger one is made smaller. */
 const spanMin = 1000, denseMin = 5000;
 const askMilliseconds = 100, silenceMilliseconds = 3000;
@@ -132,11 +134,24 @@ async function summarize(prefix, from, to, signal) {
 const kindOf = ({ count, created, deleted }) =>
     deleted === count ? 'deleted' : created === count ? 'created' : 'written';
 
+const folderOf = ({ first: [{ key }] }) => key.slice(0, key.lastIndexOf('/') + 1);
+
+/**
+ * Whether two revisions in a row may be the work of one script. Values count only within one folder, because
+ * most of them are intended.
+ */
+function belongTogether(newer, older) {
+    if (kindOf(newer) !== kindOf(older)) return false;
+    const pause = newer.time && older.time ? newer.time - older.time : 0;
+    if (folderOf(newer) === folderOf(older)) return pause <= pauseMillisecondsMax;
+    return kindOf(newer) === 'deleted' && pause <= scriptPauseMillisecondsMax;
+}
+
 /** Returns how many revisions at the start of a list do the same to different keys, as those of a script do. */
 function runLength(found) {
     const keys = new Set();
-    for (const each of found) {
-        if (kindOf(each) !== kindOf(found[0]) || keys.has(each.first[0].key)) break;
+    for (const [index, each] of found.entries()) {
+        if (index && !belongTogether(found[index - 1], each) || keys.has(each.first[0].key)) break;
         keys.add(each.first[0].key);
     }
     return keys.size;
@@ -145,8 +160,8 @@ function runLength(found) {
 /** Returns the entry for revisions in a row, which are given the newest first. */
 function entryOf(run) {
     const sum = (name) => run.reduce((total, each) => total + each[name], 0);
-    const [{ revision: to, first }] = run;
-    return { from: run.at(-1).revision, to, count: sum('count'), deleted: sum('deleted'), first };
+    const [{ revision: to, time, first }] = run;
+    return { from: run.at(-1).revision, to, time, count: sum('count'), deleted: sum('deleted'), first };
 }
 
 /** A reader of the changes below a prefix, backwards from a revision. */
@@ -175,7 +190,7 @@ export class Past {
     }
 
     /**
-     * Returns up to `most` further entries, perhaps none, as `{from, to, count, deleted, first}`. An entry is one revision
+     * Returns up to `most` further entries, perhaps none, as `{from, to, time, count, deleted, first}`. An entry is one revision
      * or a long run of similar ones. Reads one window at most, and none once it has passed revision `floor`.
      * It may be called again after a failure.
      */
@@ -200,6 +215,9 @@ export class Past {
                 this.span = Math.ceil((this.to - reached) / 2);
                 return [];
             }
+            const known = found.length ? await times(found.map((each) => each.revision)).catch(() => []) : [];
+            signal.throwIfAborted();
+            found.forEach((each, index) => each.time = known[index]);
             const isFull = found.length === revisionsMax;
             const first = isFull ? found.at(-1).revision : from;
             this.span = isFull ? Math.max(spanMin, 2 * (this.to - first)) : 8 * this.span;
@@ -237,7 +255,7 @@ export async function changesOf(prefix, from, to, signal) {
 }
 
 /** When revisions were written, in milliseconds; 0 where the member does not know. */
-export async function times(revisions) {
+async function times(revisions) {
     const entries = revisions.map((revision) => ({ revision: String(revision) }));
     return (await call('history/times', { entries })).entries.map((each) => Number(each.time ?? 0));
 }
