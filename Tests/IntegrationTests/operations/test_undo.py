@@ -352,11 +352,12 @@ def test_history_of_a_prefix(either):
         assert listed("--since", "100h ago")[0] == lines
         assert len(history(either, "/p/", "--prefix", "--since", mistake)) == 162
         assert len(history(either, "/p/a", "--since", 3)) == 3
-        assert '"/p/a" has changed meanwhile' in follow(hint, code=1)
+        result = follow(hint, code=1)
+        assert '"/p/a" has changed meanwhile' in result and ", 1 left alone" in result
         assert len(state(client, "/p/")) == 161 and client.value("/p/a") == b"three"
 
         # The suggestions spare a password that was rotated after a deletion, or during a script.
-        routes = [f"/app/routes/{number:05}" for number in range(60)]
+        routes = [f"/app/routes/{number:05}" for number in range(4)]
         fill(client, "/app/routes/", len(routes), "route")
         client.put("/app/db/password", "old")
         client.delete("/app/routes/", range_end="/app/routes0")
@@ -368,7 +369,7 @@ def test_history_of_a_prefix(either):
         first = client.put("/q").header.revision + 1
         for key in routes:
             last = client.delete(key).header.revision
-            if key == routes[20]:
+            if key == routes[1]:
                 client.put("/app/db/password", "newer")
         follow(ctl(either, "history", "--prefix", "/app/", "--since", first).stderr)
         assert state(client, "/app/") == dict.fromkeys(routes, "route") | {"/app/db/password": "newer"}

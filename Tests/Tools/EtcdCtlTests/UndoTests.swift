@@ -89,6 +89,27 @@ struct UndoTests {
         #expect(suggestion(script) == "10..309")
     }
 
+    @Test("the suggested undo names all that it touches, and what it leaves")
+    func suggestionIsHonest() throws {
+        func loss(_ events: [Event]) throws -> Loss {
+            // One second for each revision.
+            let times = (1...9).map { ($0, RevisionTime(revision: $0, time: $0 * 1_000)) }
+            return try #require(
+                Loss.largest(in: events, times: .init(uniqueKeysWithValues: times), mayNarrow: true)
+            )
+        }
+        let routes = ["a", "b", "c", "d"].map { deletion("/r/\($0)", at: 6) }
+        let password = Event(kv: KeyValue(key: Bytes("/p"), modRevision: 6, version: 1))
+        let few = try loss([deletion("/tokens/leaked", at: 5)] + routes + [password])
+        #expect(few.revisions == 6...6 && few.isOneOfSeveral)
+        #expect(
+            Bytes(few.text.bytes).text
+                == #"4 keys deleted: "/r/a", "/r/b", "/r/c", "/r/d"; 1 created: "/p""#)
+        let many = try loss((0..<20).map { deletion("/\($0 % 2)/\($0)", at: 5) })
+        #expect(Bytes(many.text.bytes).text == #"20 keys deleted in "/0/", "/1/""#)
+        #expect(!many.isOneOfSeveral)
+    }
+
     @Test("a reversal takes back only its revisions, also from its file")
     func reversal() throws {
         // The steps of each key in revisions 4 to 8: a value, `-` for a deletion, `L` for a value

@@ -141,6 +141,10 @@ enum HistoryCommand {
             key.text.hasPrefix("-") || ["true", "false"].contains(key.text.lowercased())
             ? invocation.suggestion("undo\(flags) \(options)") + " -- \(key.shellText)"
             : invocation.suggestion("undo\(flags) \(key.shellText) \(options)")
+        if loss.isOneOfSeveral {
+            ToolOutput.writeError(
+                "Other revisions have also deleted or changed keys; undo each mistake by itself.\n")
+        }
         ToolOutput.writeError(
             "To take back \(Reversal.name(of: loss.revisions)) "
                 + "(\(Bytes(loss.text.bytes).text)), for example:\n  \(command)\n")

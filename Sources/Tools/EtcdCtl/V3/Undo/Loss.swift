@@ -10,12 +10,19 @@ import RuntimeCore
 struct Loss: Sendable {
     /// Without times, a longer pause ends a burst of deletions.
     private static let pauseRevisionsMax: Int64 = 10
+    /// The longest pause of a burst that spans directories: a script's, but not a person's.
+    private static let scriptPauseMillisecondsMax: Int64 = 750
+    private static let namesMax = 10
 
     private let kind: ChangeSummary.Kind
     private(set) var revisions: ClosedRange<Int64>
     /// A prefix that excludes the keys of the other revisions; `nil` if none lie between.
     private(set) var prefix: Bytes?
+    /// Whether there are other bursts, which the undo leaves alone.
+    private(set) var isOneOfSeveral = false
     private var keys: Set<Bytes> = []
+    /// The keys that the same revisions have created.
+    private var created: Set<Bytes> = []
     private let firstKey: Bytes
     /// How many leading bytes all keys of the burst's revisions share with `firstKey`.
     private var shared = Int.max
@@ -26,13 +33,28 @@ struct Loss: Sendable {
         (self.kind, revisions, self.firstKey) = (kind, revision...revision, firstKey)
     }
 
-    /// Such as `2 keys deleted: "a", "b"`.
+    /// Names all that an undo would touch, such as `2 keys deleted: "a", "b"; 1 created: "c"`.
     var text: OutputText {
-        ChangeSummary(
-            kind: kind, hasLeases: false,
-            first: RevisionTime(revision: revisions.lowerBound, time: 0),
-            lastRevision: revisions.upperBound, keys: keys.sorted()
-        ).text
+        let noun: String = keys.count == 1 ? "key" : "keys"
+        let verb: String = kind == .deleted ? "deleted" : "changed"
+        let lost: OutputText = "\(keys.count) \(noun) \(verb)\(Self.names(of: keys))"
+        return created.isEmpty
+            ? lost : "\(lost); \(created.count) created\(Self.names(of: created))"
+    }
+
+    /// Lists few keys by their names, and many by their directories.
+    private static func names(of keys: Set<Bytes>) -> OutputText {
+        let isFew = keys.count <= namesMax
+        let names = isFew ? keys : Set(keys.map(directory))
+        if names.count > namesMax { return " in \(names.count) directories" }
+        let lead: String = isFew ? ": " : " in "
+        let quoted = names.sorted().map { name -> OutputText in "\(quoted: name)" }
+        return "\(lead)\(quoted, separator: ", ")"
+    }
+
+    /// The key up to its last slash.
+    private static func directory(of key: Bytes) -> Bytes {
+        key.prefix(key.array.lastIndex(of: UInt8(ascii: "/")).map { $0 + 1 } ?? 0)
     }
 
     /// Returns the burst with the most keys. Among equals it is the last one, except that a
@@ -77,12 +99,14 @@ struct Loss: Sendable {
                 bursts[bursts.count - 1].add(revision, lost, touched)
             }
         }
-        return bursts.reduce(nil) { (best: Loss?, next: Loss) -> Loss? in
+        var largest = bursts.reduce(nil) { (best: Loss?, next: Loss) -> Loss? in
             guard let best, best.keys.count >= next.keys.count else { return next }
             let isLikelier =
                 best.kind == .deleted && next.kind == .changed && best.keys != next.keys
             return best.keys.count > next.keys.count || isLikelier ? best : next
         }
+        largest?.isOneOfSeveral = bursts.count > 1
+        return largest
     }
 
     /// New values continue a burst only in the same directory and with times, because most of them
@@ -92,19 +116,23 @@ struct Loss: Sendable {
     ) -> Bool {
         let last = revisions.upperBound
         let (before, now) = (times[last]?.time ?? 0, times[revision]?.time ?? 0)
+        let length = shared(with: touched)
+        let staysInDirectory = length >= Self.directory(of: firstKey).count
+        let pauseMax =
+            staysInDirectory ? ChangeSummary.pauseMillisecondsMax : Self.scriptPauseMillisecondsMax
         let isSoon =
             before > 0 && now > 0
-            ? now - before <= ChangeSummary.pauseMillisecondsMax
+            ? now - before <= pauseMax
             : kind == .deleted && revision - last <= Self.pauseRevisionsMax
-        let directory = firstKey.array.lastIndex(of: UInt8(ascii: "/")).map { $0 + 1 } ?? 0
-        let length = shared(with: touched)
-        return isSoon && length > foreign && (kind == .deleted || length >= directory)
+        return isSoon && length > foreign && (kind == .deleted || staysInDirectory)
             && !lost.contains(where: keys.contains)
     }
 
     private mutating func add(_ revision: Int64, _ lost: [Bytes], _ touched: [Bytes]) {
         revisions = revisions.lowerBound...revision
         keys.formUnion(lost)
+        created.formUnion(touched.filter { !keys.contains($0) })
+        created.subtract(lost)
         shared = shared(with: touched)
         if foreign >= 0 { prefix = firstKey.prefix(shared) }
     }

@@ -270,8 +270,11 @@ struct Restoration {
             ), ("that still differ", differing.count),
         ].filter { $0.1 > 0 }.map { "keys \($0): \($1)" }
         if problems.isEmpty { return }
-        throw ToolError(
-            problems.joined(separator: "; ") + (saved.map { "\nThe old keys stay in \($0)." } ?? "")
-        )
+        var text = problems.joined(separator: "; ")
+        if wanted.absent != nil, !plan.conflicts.isEmpty {
+            text += "\nTo take back the later changes of a key as well, undo that key with "
+            text += "--to \(wanted.revision)."
+        }
+        throw ToolError(text + (saved.map { "\nThe old keys stay in \($0)." } ?? ""))
     }
 }

@@ -98,7 +98,8 @@ struct UndoPlan: Sendable {
         if isCut { ToolOutput.write("... (--dry-run shows all)\n") }
         ToolOutput.write(
             "\(created.count) to create, \(changed.count) to change, "
-                + "\(deleted.count) to delete, \(leased.count) skipped\n")
+                + "\(deleted.count) to delete, \(leased.count) skipped"
+                + (conflicts.isEmpty ? "\n" : ", \(conflicts.count) left alone\n"))
     }
 
     static func showLeased(_ key: Bytes) {
