@@ -176,6 +176,13 @@ def test_clusters_of_one_release_share_nothing(tmp_path):
         "app.kubernetes.io/name": "etcd-swift", "app.kubernetes.io/instance": RELEASE}}
 
 
+def test_two_clusters_with_one_name_are_refused(tmp_path):
+    parent = parent_chart(tmp_path, "config", "locks")
+    for release, values in (("config-and-locks", []), (RELEASE, ["locks.nameOverride=config"])):
+        done = helm("template", release, parent, values=values)
+        assert done.returncode != 0 and "would both name their cluster" in done.stderr, done
+
+
 def test_size_restarts_no_pod():
     [one], [three] = (of_kind(render(f"replicaCount={size}"), "StatefulSet") for size in (1, 3))
     assert one["spec"]["template"] == three["spec"]["template"]

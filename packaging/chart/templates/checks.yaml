@@ -3,6 +3,11 @@
 {{- if not (regexMatch "^[a-z]([-a-z0-9]{0,50}[a-z0-9])?$" $name) }}
 {{- fail (printf "%s cannot name the pods; set fullnameOverride to at most 52 lower-case letters, digits and dashes, with a letter first" $name) }}
 {{- end }}
+{{- /* Helm would merge two clusters with one name. All charts of a release share the dictionary .Release. */}}
+{{- with get .Release (print "etcd-swift/" $name) }}
+{{- fail (printf "the charts %s and %s would both name their cluster %s; set fullnameOverride for the new one" . $.Chart.Name $name) }}
+{{- end }}
+{{- $_ := set .Release (print "etcd-swift/" $name) .Chart.Name }}
 {{- /* Helm would change the services before the StatefulSet fails, and they would lead to no pod. */}}
 {{- $label := dig "spec" "selector" "matchLabels" "app.kubernetes.io/name" "" (lookup "apps/v1" "StatefulSet" .Release.Namespace $name) }}
 {{- if and (eq $label "etcd-swift") (include "etcd-swift.labelSuffix" .) }}
