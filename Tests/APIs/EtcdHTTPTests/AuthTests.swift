@@ -192,9 +192,14 @@ struct AuthTests {
         #expect(try status("GET", "/v2/keys/x", nil) == 404)
     }
 
-    @Test("the name in a client certificate identifies a user without credentials")
+    @Test("the name in a client certificate identifies a user, but only with --enable-v2")
     func certificates() throws {
-        let fixture = Fixture()
+        let implicit = Fixture()
+        try implicit.enableAuth()
+        for target in ["/v2/keys/k/a", "/v2/auth/users"] {
+            #expect(implicit.send("GET", target, isTLS: true, commonName: "root").status == 401)
+        }
+        let fixture = Fixture(settings: HTTPRouter.Settings(isV2Open: true))
         try fixture.enableAuth()
         func status(_ name: String?, _ target: String) -> Int? {
             let response = fixture.send("GET", target, isTLS: true, commonName: name)

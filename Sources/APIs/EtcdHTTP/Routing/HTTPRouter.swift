@@ -62,7 +62,7 @@ package final class HTTPRouter: HTTPHandler {
         package var crossOrigins: [String]
         /// Whether the v2 API is enabled.
         package var servesV2: Bool
-        /// Whether the v2 API requires no credentials while only v3 users are enabled.
+        /// Whether `--enable-v2` is given, so that the v2 API checks what etcd checks.
         package var isV2Open: Bool
 
         package init(
@@ -115,7 +115,7 @@ package final class HTTPRouter: HTTPHandler {
         v3AuthIsEnabled = { handler.v3.auth.isEnabled }
         let responses = V2Responses(clusterID: handler.members.clusterID, status: handler.status)
         let access = V2Access(
-            handler: handler, dispatchers: services.dispatchers, ignoresV3Users: settings.isV2Open)
+            handler: handler, dispatchers: services.dispatchers, isExplicit: settings.isV2Open)
         keys = V2KeysHandler(
             handler: handler, dispatchers: services.dispatchers, responses: responses,
             access: access, admission: admission)

@@ -39,13 +39,14 @@ final class V2Access: Sendable {
     private let openUntil = Atomic<UInt64>(0)
     private let waitingBytes = Atomic<Int>(0)
 
-    /// Whether keys, members and statistics can be read, and keys written, without a v3 user.
-    private let ignoresV3Users: Bool
+    /// Whether `--enable-v2` is given. As in etcd, keys, members and statistics can then be read,
+    /// and keys written, without a v3 user, and a certificate stands for a v2 user.
+    private let isExplicit: Bool
 
-    init(handler: RequestHandler, dispatchers: ReplyDispatchers, ignoresV3Users: Bool) {
+    init(handler: RequestHandler, dispatchers: ReplyDispatchers, isExplicit: Bool) {
         self.handler = handler
         self.dispatchers = dispatchers
-        self.ignoresV3Users = ignoresV3Users
+        self.isExplicit = isExplicit
     }
 
     var isEnabled: Bool { handler.v2State.isAuthEnabled }
@@ -56,7 +57,7 @@ final class V2Access: Sendable {
     /// Whether every request needs the credentials of a v3 user.
     var requiresV3User: Bool { !isEnabled && respectsV3Users }
 
-    private var respectsV3Users: Bool { !ignoresV3Users && handler.v3.auth.isEnabled }
+    private var respectsV3Users: Bool { !isExplicit && handler.v3.auth.isEnabled }
 
     /// Whether a write needs a v3 user with the role root, and its head shows that it has none. A
     /// password is not compared.
@@ -117,7 +118,7 @@ final class V2Access: Sendable {
         _ exchange: Exchange, key: Bytes, recursive: Bool, then: @escaping (Bool) -> Void
     ) {
         guard isEnabled else {
-            return ignoresV3Users ? then(true) : checkV3Root(exchange, then: then)
+            return isExplicit ? then(true) : checkV3Root(exchange, then: then)
         }
         let isWrite = exchange.method != "GET" && exchange.method != "HEAD"
         identify(exchange) { identity in
@@ -141,10 +142,13 @@ final class V2Access: Sendable {
 
     // MARK: rejections
 
-    /// Responds to an unauthorized request for a path other than that of a key, and logs it.
+    /// Responds to an unauthorized request for a path other than that of a key. Logs a change.
     func reject(_ exchange: Exchange) {
-        handler.authLog.v2PathDenied(
-            exchange.path, user: claimedName(exchange.head), from: exchange.remoteAddress)
+        // Monitors read statistics all the time.
+        if exchange.method != "GET" {
+            handler.authLog.v2PathDenied(
+                exchange.path, user: claimedName(exchange.head), from: exchange.remoteAddress)
+        }
         exchange.respond(
             status: 401, contentType: ContentType.json,
             body: messageJSON("Insufficient credentials"))
@@ -226,7 +230,7 @@ final class V2Access: Sendable {
     /// Whether one request could end the open access to keys.
     private var hasRoot: Bool {
         V2AuthRecords.user(Bytes("root"), in: handler.v2State) != nil
-            || !ignoresV3Users && handler.v3.auth.userNames.contains("root")
+            || !isExplicit && handler.v3.auth.userNames.contains("root")
     }
 
     // MARK: identity
@@ -253,9 +257,9 @@ final class V2Access: Sendable {
         let header = exchange.head.headers.first(name: "authorization") ?? ""
         if header.isEmpty {
             let name = Bytes(certifiedName(exchange.head))
-            // Without --enable-v2, etcd has no v2 API, so a certificate must be no way around v3
-            // users. Nor is its user a guest, who may have more rights.
-            if respectsV3Users, V2AuthRecords.user(name, in: v2State) != nil {
+            // Without --enable-v2, etcd has no v2 API, and so gives the certificate no rights. Nor
+            // is its user a guest, who may have more.
+            if !isExplicit, V2AuthRecords.user(name, in: v2State) != nil {
                 return then(.unauthenticated)
             }
             return found(name, otherwise: .guest)

@@ -100,7 +100,11 @@ struct V2UndoKeys: UndoKeys {
             }
         }
         let reply = try await send("GET", key, query: [("quorum", "true"), ("recursive", "true")])
-        if reply.isDenied { throw ToolError("permission denied: the user may not read the prefix") }
+        if reply.isDenied {
+            throw ToolError(
+                "permission denied: the user may not read the prefix. For v2 keys, give --user "
+                    + "with a password; a certificate stands for no v3 user there.")
+        }
         if let node = reply.node { _ = Self.add(node, expires: expires, to: &pairs, old) }
         return Int64(clamping: reply.index)
     }
