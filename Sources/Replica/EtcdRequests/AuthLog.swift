@@ -29,10 +29,11 @@ package struct AuthLog: Sendable {
     /// - Parameters:
     ///   - message: the text of the error that the client receives.
     ///   - user: the name of the caller, or the name in its login.
-    ///   - request: the method, and the keys of the request.
+    ///   - write: the method and the keys of the request; `nil` for a read. As in etcd, a read
+    ///     without permission is not logged: health checks and proxies send them all the time.
     package func callFailed(
         _ message: String, from remote: String, user: @autoclosure () -> String,
-        request: @autoclosure () -> String
+        write: @autoclosure () -> String?
     ) {
         guard let error = AuthLog.denials.first(where: { $0.text == message }) else { return }
         let user = user()
@@ -44,14 +45,16 @@ package struct AuthLog: Sendable {
             }
             return log(.warning, "invalid authentication was requested", fields, remote)
         }
-        fields["request"] = request()
-        let text: Logger.Message =
-            switch error {
-            case .invalidToken: "invalid auth token"
-            case .revisionOld: "request auth revision is less than current node auth revision"
-            default: "failed to apply request"
-            }
-        log(.warning, text, fields, remote)
+        fields["request"] = write()
+        if error == .invalidToken {
+            log(.warning, "invalid auth token", fields, remote)
+        } else if error == .revisionOld {
+            let text: Logger.Message =
+                "request auth revision is less than current node auth revision"
+            log(.warning, text, fields, remote)
+        } else if fields["request"] != nil {
+            log(.warning, "failed to apply request", fields, remote)
+        }
     }
 
     /// Logs that a request of the v2 API had the wrong password, or named an unknown user.

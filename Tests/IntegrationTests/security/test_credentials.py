@@ -552,7 +552,10 @@ def test_log_has_changes_and_denials_without_secrets(guarded):
     assert not accepts(client, "root", "hush") and not accepts(client, "x" * 100_000, "hush")
     client.call("Put", key="z", value="hush", metadata=user)
     client.call("Lock", name="z", metadata=user)
-    client.call("Range", key="anonymous")
+    client.call("DeleteRange", key="anonymous")
+    # Health checks and proxies send such reads all the time.
+    client.call("Range", key="health", metadata=user)
+    member.request("GET", "/v2/stats/self")
     client.call("Range", key="k", metadata=(("token", "hush.1"),))
     with client.stream("Watch", {"create_request": {"key": "watched"}}, metadata=user) as stream:
         assert stream.next().canceled
@@ -562,7 +565,8 @@ def test_log_has_changes_and_denials_without_secrets(guarded):
     member.request("PUT", "/v2/auth/users/v", headers=basic("root", "p"),
                    json_body={"user": "v", "password": "hush"})
     member.request("DELETE", "/v2/auth/users/v", headers=basic("root", "p"))
-    as_root(client, "UserChangePassword", name="u", password="hush")
+    for _ in range(2):
+        as_root(client, "UserChangePassword", name="u", password="hush")
     as_root(client, "RoleRevokePermission", role="r", key="k")
     as_root(client, "UserRevokeRole", name="u", role="r")
     as_root(client, "RoleDelete", role="r")
@@ -571,6 +575,7 @@ def test_log_has_changes_and_denials_without_secrets(guarded):
     harness.eventually(lambda: "disabled authentication" in member.log(), 20, "the last line")
     log = member.log()
     assert "hush" not in log and user[0][1] not in log and "x" * 1000 not in log
+    assert log.count("failed to apply request") == 3 and "/v2/stats" not in log
     lines = [json.loads(line) for line in log.splitlines() if line.startswith("{")]
     failed = "auth: authentication failed, invalid user ID or password"
     denied = {"user": "u", "error": "auth: permission denied"}
@@ -583,8 +588,8 @@ def test_log_has_changes_and_denials_without_secrets(guarded):
             ("invalid authentication was requested", {"user": "u"}),
             ("failed to apply request", {**denied, "request": 'Put key:"z" value_size:4 '}),
             ("failed to apply request", {**denied, "request": "Lock "}),
-            ("failed to apply request", {**denied, "request": 'Watch key:"watched" '}),
-            ("failed to apply request", {"user": "", "request": 'Range key:"anonymous" '}),
+            ("failed to apply request", {"user": "", "request": 'DeleteRange key:"anonymous" '}),
+            ("kept an unchanged password", {"user-name": "u"}),
             ("invalid auth token", {}), ("incorrect password", {"user-name": "root"}),
             ("a user does not have root role for resource", {"resource-path": "/v2/members/1"}),
             ("invalid access for user on key", {"user-name": "u", "key": "/k"}),

@@ -152,21 +152,20 @@ package final class ServerCall<Response: ProtobufMessage>: CallTransportDelegate
     }
 
     /// Logs an error that the client receives, if it concerns its credentials or permissions.
-    ///
-    /// - Parameter keys: describes the keys of a streamed request.
-    func logIfDenied(_ status: GRPCStatus, keys: @autoclosure () -> String? = nil) {
+    func logIfDenied(_ status: GRPCStatus) {
         guard let handler = endpoint.interceptor.memberStatus.permissionGate?.handler else {
             return
         }
         func decoded() -> (any ProtobufMessage)? {
             request.flatMap { try? $0.payload.decoded(as: $0.type) }
         }
+        let method = endpoint.method.name
         let login = request?.type == AuthenticateRequest.self ? decoded() : nil
         handler.authLog.callFailed(
             status.message, from: remoteAddress,
             user: (login as? AuthenticateRequest)?.name ?? handler.access.userName(context),
-            request: "\(endpoint.method.name) \(keys() ?? decoded().map(SlowCallLog.content) ?? "")"
-        )
+            write: MethodDescriptor.reads.contains(method)
+                ? nil : "\(method) \(decoded().map(SlowCallLog.content) ?? "")")
     }
 
     /// Ends the call with the status that this member's release of etcd has for `error`.

@@ -150,9 +150,7 @@ private final class ServerWatchStream: RequestStreamHandler, ReplyReceiver {
         let keys = NamedKeys(request.key, rangeEnd: request.rangeEnd)
         permissions.requested(rejection == nil ? keys : nil, handler, call.context)
         guard let rejection else { return handle.create(request) }
-        call.logIfDenied(
-            GRPCStatus(rejection),
-            keys: RequestText.range(RangeRequest(key: request.key, rangeEnd: request.rangeEnd)))
+        call.logIfDenied(GRPCStatus(rejection))
         return handle.reject(reason: ServerWatchStream.reason(of: rejection))
     }
 

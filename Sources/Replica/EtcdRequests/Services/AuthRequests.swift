@@ -5,6 +5,7 @@ import EtcdMembership
 package import EtcdProto
 import EtcdServer
 package import EtcdStateMachine
+import Logging
 import Raft
 import RuntimeCore
 
@@ -85,6 +86,8 @@ package final class AuthRequests: Sendable {
             if !present.isEmpty, hash == PasswordWork.base64(present),
                 access.adminPermissionError(context) == nil
             {
+                replica.logger.info(
+                    "kept an unchanged password", metadata: ["user-name": "\(request.name)"])
                 var response = AuthUserChangePasswordResponse()
                 response.header = replica.currentHeader
                 return address.deliver(.v3(.success(.auth(.userChangePassword(response)))))
