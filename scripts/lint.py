@@ -21,10 +21,11 @@ ANYWHERE = [
     (r"\b(TODO|FIXME|XXX)\b", "left open"),
     (r"\bfatalError\(", "use precondition for our bugs, errors for the world's"),
     (r"^\s*public\b", "nothing is public: we ship a program"),
+    (r"\bMutex\b", "slow with many threads: use Locked"),
     (r"\btry!", "a failure that nobody sees"),
     (r"@Suite\b(?!.*\.oneAtATime)", "a suite needs the trait .oneAtATime"),
 ]
-UNCHECKED_LIMIT = 5
+UNCHECKED_LIMIT = 6
 LINES_MAX, LINES_WITHOUT_REASON = 1000, 500
 COLUMNS = 100
 

@@ -9,9 +9,6 @@ concurrent='EtcdBackendTests.(Concurrency|Defragment|Replacement)|StoreConcurren
 concurrent+='|EtcdClientTests|EtcdDaemonTests|EtcdFrontEndTests|EtcdProxyTests|EtcdTransportTests'
 concurrent+='|EtcdAuditTests|EtcdLoggingTests|EtcdPeerServicesTests|EtcdServiceTests|EtcdStartupTests'
 concurrent+='|ReadTransactionTests|ListenerTests|HTTPClient|GatewaySocketTests'
-mutex=$PWD/.build/threads/mutex.o
-mkdir -p .build/threads
-"$(dirname "$(readlink -f "$(command -v swift)")")/clang" -O1 -c Tests/Support/ThreadSanitizer/mutex.c -o "$mutex"
 # One test at a time: side by side, the sanitizer makes them too slow for their time limits.
 TSAN_OPTIONS="suppressions=$PWD/Tests/Support/ThreadSanitizer/suppressions.txt" swift test --no-parallel \
-    --sanitize thread --scratch-path .build/threads -Xlinker "$mutex" --filter "$concurrent"
+    --sanitize thread --scratch-path .build/threads --filter "$concurrent"

@@ -2,7 +2,6 @@
 //  with a prefix. Off by default; etcd has no such limits.
 
 package import RuntimeCore
-import Synchronization
 
 /// Token buckets with the capacity of one second. Usable from any thread.
 package final class RequestLimits: Sendable {
@@ -38,7 +37,7 @@ package final class RequestLimits: Sendable {
 
     private let perUser: UInt64
     private let prefixes: [PrefixLimit]
-    private let state: Mutex<State>
+    private let state: Locked<State>
 
     /// - Parameters:
     ///   - perUser: requests a second; 0 for no limit.
@@ -46,7 +45,7 @@ package final class RequestLimits: Sendable {
     package init(perUser: UInt64, prefixes: [PrefixLimit], now: Instant) {
         self.perUser = perUser
         self.prefixes = prefixes
-        state = Mutex(
+        state = Locked(
             State(
                 lastSweep: now,
                 prefixes: prefixes.map {

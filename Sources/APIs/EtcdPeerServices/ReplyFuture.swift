@@ -2,7 +2,7 @@
 
 import EtcdStateMachine
 import NIOCore
-import Synchronization
+import RuntimeCore
 
 /// Receives one reply, or `nil` after a timeout. Callable from any thread.
 final class ReplyFuture: ReplyPort {
@@ -15,7 +15,7 @@ final class ReplyFuture: ReplyPort {
     }
 
     let number = -1
-    private let state = Mutex(State.waiting)
+    private let state = Locked(State.waiting)
 
     /// - Parameter limit: the timeout, after which the reply is `nil`; `nil` for no timeout.
     init(_ loop: any EventLoop, limit: TimeAmount?) {

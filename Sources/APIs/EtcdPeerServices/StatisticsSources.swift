@@ -6,7 +6,6 @@ package import EtcdServer
 package import EtcdTransport
 import Raft
 package import RuntimeCore
-import Synchronization
 
 /// `/v2/stats/self` and `/v2/stats/leader`.
 package final class TransportStatistics: SelfStatisticsSource, LeaderStatisticsSource {
@@ -19,14 +18,14 @@ package final class TransportStatistics: SelfStatisticsSource, LeaderStatisticsS
     private let status: ReplicaStatus
     private let clock: any Clock
     private let startTime: WallTime
-    private let seen: Mutex<SeenLeader>
+    private let seen: Locked<SeenLeader>
 
     package init(transport: PeerTransport, status: ReplicaStatus, clock: any Clock) {
         self.transport = transport
         self.status = status
         self.clock = clock
         startTime = clock.now().wall
-        seen = Mutex(SeenLeader(since: startTime))
+        seen = Locked(SeenLeader(since: startTime))
     }
 
     /// Records since when the current leader leads. Called at the start of every term.

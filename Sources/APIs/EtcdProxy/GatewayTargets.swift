@@ -1,7 +1,5 @@
 //  The targets of a TCP gateway, and the selection of the next one.
 
-import Synchronization
-
 /// A target with the fields of an SRV record (RFC 2782).
 package struct GatewayTarget: Sendable, Hashable {
     package let host: String

@@ -2,7 +2,7 @@
 
 package import Logging
 package import NIOCore
-import Synchronization
+import RuntimeCore
 
 /// The endpoints of a proxy, in random order. Failed ones are not used for some time. Safe to use
 /// from any thread.
@@ -21,7 +21,7 @@ package final class ProxyDirector: Sendable {
         var nextID = 0
     }
 
-    private let state = Mutex(State())
+    private let state = Locked(State())
     private let failureWait: TimeAmount
     private let timers: any EventLoop
     private let logger: Logger

@@ -45,7 +45,7 @@ package final class ProxyHandler: HTTPHandler {
     private let crossOrigins: CORSPolicy
     private let metricsPage: @Sendable () -> [UInt8]
     private let exchanges = Atomic<Int>(0)
-    private let lastWarningAt = Mutex<NIODeadline?>(nil)
+    private let lastWarningAt = Locked<NIODeadline?>(nil)
 
     /// - Parameter metricsPage: the complete page, including `metrics`.
     package init(

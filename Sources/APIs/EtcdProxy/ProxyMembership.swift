@@ -4,7 +4,6 @@ import EtcdHTTPClient
 package import EtcdMembership
 package import Logging
 import RuntimeCore
-import Synchronization
 
 /// Requests the member list at the start and periodically. Safe to use from any thread.
 package final class ProxyMembership: Sendable {
@@ -23,7 +22,7 @@ package final class ProxyMembership: Sendable {
     private let intervalMilliseconds: UInt64
     private let servesTLS: Bool
     private let logger: Logger
-    private let state: Mutex<State>
+    private let state: Locked<State>
 
     private struct State {
         var peerURLs: [String]
@@ -50,7 +49,7 @@ package final class ProxyMembership: Sendable {
         self.logger = logger
         self.fetch = fetch
         self.remember = remember
-        state = Mutex(State(peerURLs: peerURLs))
+        state = Locked(State(peerURLs: peerURLs))
     }
 
     /// Requests the member list once. Without a response, the proxy has no endpoints.

@@ -1,7 +1,6 @@
 //  Metrics of a proxy (Protocol/operations.md 1.6).
 
 package import RuntimeCore
-import Synchronization
 
 /// Updated on event loops.
 package final class ProxyMetrics: Sendable {
@@ -37,7 +36,7 @@ package final class ProxyMetrics: Sendable {
         }
     }
 
-    private let counts = Mutex(Counts())
+    private let counts = Locked(Counts())
 
     package init() {}
 

@@ -6,21 +6,21 @@ package import EtcdNet
 package import Logging
 import NIOCore
 import NIOPosix
-import Synchronization
+import RuntimeCore
 
 /// Safe to use from any thread.
 package final class TCPGateway: Sendable {
     /// Timeout for connecting to a target.
     private static let dialSeconds: Int64 = 10
 
-    private let targets: Mutex<GatewayTargets>
+    private let targets: Locked<GatewayTargets>
     private let retryDelay: TimeAmount
     private let logger: Logger
 
     /// - Parameter retryMilliseconds: time after which a failed target is tried again; 0 for etcd's
     ///   five minutes.
     package init(_ targets: [GatewayTarget], retryMilliseconds: UInt64, logger: Logger) {
-        self.targets = Mutex(GatewayTargets(targets))
+        self.targets = Locked(GatewayTargets(targets))
         retryDelay =
             retryMilliseconds == 0
             ? .minutes(5) : .milliseconds(Int64(clamping: min(retryMilliseconds, 1 << 50)))

@@ -27,7 +27,7 @@ package final class ClientMemory: Sendable {
     private let waitingRequests = Atomic<Int>(0)
     /// Only the first excess is reported, because a client at the limit causes one per request.
     private let isReported = Atomic<Bool>(false)
-    private let onRoomForRequests = Mutex<(@Sendable () -> Void)?>(nil)
+    private let onRoomForRequests = Locked<(@Sendable () -> Void)?>(nil)
 
     /// - Parameter client: the address to report.
     package init(client: String, monitor: ClientMemoryMonitor? = nil) {
@@ -94,7 +94,7 @@ package final class ClientMemoryMonitor: Sendable {
         package var exceeded: UInt64 = 0
     }
 
-    private let figures = Mutex<[ClientMemory.Kind: Figures]>([:])
+    private let figures = Locked<[ClientMemory.Kind: Figures]>([:])
     fileprivate let report: @Sendable (_ client: String, ClientMemory.Kind) -> Void
 
     /// Smaller amounts are normal. They are not recorded, so that most requests take no lock.

@@ -18,7 +18,7 @@ package final class Histogram: Sendable {
     }
 
     package let bounds: [Double]
-    private let content: Mutex<Content>
+    private let content: Locked<Content>
 
     /// Creates `count` bounds from `first` on, each twice the previous one.
     package convenience init(first: Double, count: Int) {
@@ -29,7 +29,7 @@ package final class Histogram: Sendable {
     /// `bounds` must ascend.
     package init(bounds: [Double]) {
         self.bounds = bounds
-        content = Mutex(Content(counts: Array(repeating: 0, count: bounds.count)))
+        content = Locked(Content(counts: Array(repeating: 0, count: bounds.count)))
     }
 
     package func observe(_ value: Double) {

@@ -38,8 +38,8 @@ package final class RoleThread: Sendable {
     private let name: String
     private let clock: any Clock
     private let waker = ThreadWaker()
-    private let content = Mutex(Content())
-    private let turn = Mutex(Turn())
+    private let content = Locked(Content())
+    private let turn = Locked(Turn())
     private let isStopping = Atomic<Bool>(false)
 
     /// - Parameter name: shown by `ps -L` and `perf`; cut to 15 bytes.

@@ -1,11 +1,11 @@
 //  Passes a value that is not Sendable to the thread that will own it.
 
-import Synchronization
+import RuntimeCore
 
 package final class TransferBox<Value>: Sendable {
-    private let content: Mutex<Value?>
+    private let content: Locked<Value?>
 
-    package init(_ value: sending Value) { content = Mutex(value) }
+    package init(_ value: sending Value) { content = Locked(value) }
 
     /// Returns the value. A second call traps.
     package func take() -> sending Value { content.withLock { $0.take()! } }

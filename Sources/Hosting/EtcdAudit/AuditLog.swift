@@ -9,7 +9,6 @@ import Glibc
 package import Logging
 package import RuntimeCore
 import RuntimePosix
-import Synchronization
 
 package final class AuditLog: AuditTrail {
     /// The period of the budget and the summary of anonymous requests.
@@ -89,7 +88,7 @@ package final class AuditLog: AuditTrail {
     private let clock: any Clock
     private let background: any BackgroundPool
     private let logger: Logger
-    private let state: Mutex<State>
+    private let state: Locked<State>
 
     /// Opens the file for appending; creates it if it is missing.
     package init(
@@ -101,7 +100,7 @@ package final class AuditLog: AuditTrail {
         self.clock = clock
         self.background = background
         self.logger = logger
-        state = Mutex(State(descriptor: try FileDescriptors.openForAppending(settings.path)))
+        state = Locked(State(descriptor: try FileDescriptors.openForAppending(settings.path)))
     }
 
     deinit { state.withLock { _ = close($0.descriptor) } }

@@ -3,7 +3,6 @@
 import Glibc
 import Logging
 import RuntimePosix
-import Synchronization
 
 /// Takes complete lines, from any thread.
 protocol LogDestination: Sendable {

@@ -3,7 +3,6 @@
 
 import Logging
 import RuntimeCore
-import Synchronization
 
 /// Counts the lines of each second by level and text. Callable from any thread.
 final class LogSampler: Sendable {
@@ -30,7 +29,7 @@ final class LogSampler: Sendable {
         }
     }
 
-    private let second = Mutex(Second())
+    private let second = Locked(Second())
 
     /// Returns whether to write a line. Always true for critical ones, which end the process.
     func admits(_ level: Logger.Level, _ text: String, at now: Instant) -> Bool {

@@ -6,6 +6,7 @@ import EtcdConfig
 import Glibc
 import Logging
 import NIOPosix
+import RuntimeCore
 import RuntimePosix
 import Synchronization
 
@@ -29,7 +30,7 @@ package final class QueuedLog: LogDestination {
         return DispatchGroup()
     }()
     /// Retains every queue, because its thread runs until the process ends.
-    private static let all = Mutex<[QueuedLog]>([])
+    private static let all = Locked<[QueuedLog]>([])
     private static let droppedLines = Atomic<UInt64>(0)
 
     private let destination: any LogDestination
@@ -37,7 +38,7 @@ package final class QueuedLog: LogDestination {
     /// Bypasses the queue, so only `thread` may use it.
     private let reporter: Logger
     private let thread = NIOThreadPool(numberOfThreads: 1)
-    private let state = Mutex(State())
+    private let state = Locked(State())
 
     /// - Parameter isJSON: the format of the line that reports dropped ones.
     init(_ destination: any LogDestination, isJSON: Bool = true) {

@@ -7,7 +7,6 @@ import Logging
 import NIOPosix
 import RuntimeCore
 import RuntimePosix
-import Synchronization
 
 /// Old files are kept in the same directory as `NAME-2026-01-02T03-04-05.678.EXT`, as in etcd.
 final class RotatingLog: LogDestination {
@@ -21,7 +20,7 @@ final class RotatingLog: LogDestination {
     private let path: String
     private let rotation: ServerConfig.LogRotation
     private let clock: any Clock
-    private let state: Mutex<State>
+    private let state: Locked<State>
 
     init(path: String, rotation: ServerConfig.LogRotation, clock: any Clock) throws(FileError) {
         self.path = path
@@ -30,7 +29,7 @@ final class RotatingLog: LogDestination {
         let descriptor = try FileDescriptors.openForAppending(path)
         var info = stat()
         let bytes = fstat(descriptor, &info) == 0 ? UInt64(max(0, info.st_size)) : 0
-        state = Mutex(State(descriptor: descriptor, bytes: bytes))
+        state = Locked(State(descriptor: descriptor, bytes: bytes))
     }
 
     var isRegularFile: Bool {

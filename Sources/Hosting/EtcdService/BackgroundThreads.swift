@@ -3,20 +3,19 @@
 package import NIOPosix
 import RuntimeCore
 import RuntimePosix
-import Synchronization
 
 /// Adapts NIO's thread pool to the replica's protocol.
 package final class BackgroundThreads: BackgroundPool {
     package let pool: NIOThreadPool
     /// Whether the pool may still have to be started, which is an error after `shutdown`.
-    private let mayStart: Mutex<Bool>
+    private let mayStart: Locked<Bool>
 
     /// - Parameters:
     ///   - count: with two threads, a long task does not block the others.
     ///   - startsLater: whether the threads start with the first work, because there may be none.
     package init(count: Int = 2, startsLater: Bool = false) {
         pool = NIOThreadPool(numberOfThreads: count)
-        mayStart = Mutex(startsLater)
+        mayStart = Locked(startsLater)
         if !startsLater { pool.start() }
     }
 

@@ -3,6 +3,7 @@
 import EtcdLogging
 import Glibc
 package import Logging
+import RuntimeCore
 import Synchronization
 
 /// The kernel ignores signals to process 1 of a container without a handler. Without this, a start
@@ -10,7 +11,7 @@ import Synchronization
 package enum StartSignals {
     /// The signal handler writes the signal number to this pipe, because it may do little else.
     private static let pipeEnd = Atomic<Int32>(-1)
-    private static let logger = Mutex<Logger?>(nil)
+    private static let logger = Locked<Logger?>(nil)
     /// A separate thread, because all others may be waiting for a name server.
     private static let watcher = BackgroundThreads(count: 1)
 

@@ -3,7 +3,7 @@
 package import EtcdHTTPServer
 import EtcdNet
 package import Logging
-import Synchronization
+import RuntimeCore
 
 package final class TLSRejectionLog: Sendable {
     /// The maximum number of lines per period; further ones are counted.
@@ -17,7 +17,7 @@ package final class TLSRejectionLog: Sendable {
     }
 
     private let logger: Logger
-    private let state = Mutex(State(begin: .now))
+    private let state = Locked(State(begin: .now))
 
     package init(logger: Logger) { self.logger = logger }
 

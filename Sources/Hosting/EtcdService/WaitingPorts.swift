@@ -1,13 +1,13 @@
 //  The client ports of a member that does not serve yet.
 
 package import EtcdHTTPServer
-import Synchronization
+import RuntimeCore
 
 /// Holds the ports until their listeners open. Callable from any thread.
 package final class WaitingPorts: Sendable {
-    private let ports: Mutex<[ReservedPorts.Port]>
+    private let ports: Locked<[ReservedPorts.Port]>
 
-    package init(_ ports: [ReservedPorts.Port]) { self.ports = Mutex(ports) }
+    package init(_ ports: [ReservedPorts.Port]) { self.ports = Locked(ports) }
 
     /// Lets connections wait in the kernel's accept queue, as they do while etcd starts.
     package func queueConnections() throws(ListenError) {

@@ -16,7 +16,6 @@ import NIOHTTP1
 import Raft
 import RuntimeCore
 import RuntimePosix
-import Synchronization
 
 /// Adds the paths of the admission to a handler of the peer port. etcd responds to them with 404.
 package struct AdmissionHandler: HTTPHandler {
@@ -89,7 +88,7 @@ package struct AdmissionHandler: HTTPHandler {
 
 /// The token with which a peer may deliver its database, once.
 package final class ExpectedDelivery: Sendable {
-    private let token = Mutex<String?>(nil)
+    private let token = Locked<String?>(nil)
 
     func begin() -> String {
         let new = String(UInt64.random(in: .min ... .max), radix: 16)

@@ -23,7 +23,6 @@ package import EtcdMembership
 package import EtcdProto
 package import Logging
 package import RuntimeCore
-import Synchronization
 
 /// Takes a process from its start to the end of its roles. The daemon and the simulator drive it.
 ///

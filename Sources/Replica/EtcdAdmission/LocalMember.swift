@@ -9,7 +9,6 @@ import EtcdStateMachine
 package import Logging
 package import Raft
 package import RuntimeCore
-import Synchronization
 
 /// A member whose files are open, and whose replica exists. Its roles may not run yet.
 package struct OpenedMember: Sendable {
@@ -97,12 +96,12 @@ package final class LocalMember: Sendable {
     let fileSystem: any FileSystem & Sendable
     /// A random number for this start, which is not 0.
     let process: UInt64
-    let status = Mutex(Status())
+    let status = Locked(Status())
     private let clock: any Clock
     /// For reading. Changes go through `change` and `update`.
     package let files: RepairFiles
     /// Keeps the changes of the record apart.
-    private let fileLock = Mutex(())
+    private let fileLock = Locked(())
 
     /// Reads no file yet.
     ///

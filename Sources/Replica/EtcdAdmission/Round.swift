@@ -6,7 +6,6 @@ import EtcdProto
 import Logging
 import Raft
 import RuntimeCore
-import Synchronization
 
 /// Lets a decision be written as straight code, although it cannot wait.
 ///

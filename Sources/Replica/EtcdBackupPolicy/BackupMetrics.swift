@@ -1,7 +1,6 @@
 //  Metrics of scheduled backups.
 
 package import RuntimeCore
-import Synchronization
 
 /// Usable from any thread.
 package final class BackupMetrics: Sendable {
@@ -20,7 +19,7 @@ package final class BackupMetrics: Sendable {
     }
 
     private let intervalSeconds: Double
-    private let values = Mutex(Values())
+    private let values = Locked(Values())
 
     package init(intervalNanoseconds: Int64) {
         intervalSeconds = Double(intervalNanoseconds) / 1e9

@@ -8,7 +8,7 @@ import Synchronization
 package final class MemberDirectory: Sendable {
     package let localID: MemberID
     package let clusterID: UInt64
-    private let cluster: Mutex<Cluster>
+    private let cluster: Locked<Cluster>
     // Cached from `cluster`, because every request reads them.
     private let localLearns: Atomic<Bool>
     /// Major and minor version; 0 until it is decided.
@@ -21,7 +21,7 @@ package final class MemberDirectory: Sendable {
         localLearns = Atomic(Self.isLearner(localID, in: cluster))
         version = Atomic(Self.versionNumber(of: cluster))
         highestVersion = Atomic(Self.versionNumber(of: cluster))
-        self.cluster = Mutex(cluster)
+        self.cluster = Locked(cluster)
     }
 
     /// Sorted by id.

@@ -2,13 +2,13 @@
 
 import EtcdProto
 import Raft
-import Synchronization
+import RuntimeCore
 
 /// Tells a leader whose disk lags which leases its followers may have revoked already, so that only
 /// the renewals of those have to wait for it. The consensus role writes, and any thread may read.
 final class PendingRevocations: Sendable {
     /// By lease, the indexes of its first and its last revocation.
-    private let indexes = Mutex<[Int64: (first: LogIndex, last: LogIndex)]>([:])
+    private let indexes = Locked<[Int64: (first: LogIndex, last: LogIndex)]>([:])
 
     /// Whether the entries after `applied` and up to `committed` may revoke the lease.
     func contain(_ lease: Int64, after applied: LogIndex, upTo committed: LogIndex) -> Bool {

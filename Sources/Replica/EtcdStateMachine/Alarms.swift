@@ -6,16 +6,15 @@ package import EtcdMembership
 package import EtcdProto
 package import Raft
 import RuntimeCore
-import Synchronization
 
 /// The set of active alarms. Only the apply role changes it; any thread may read it.
 package final class Alarms: Sendable {
     static let bucket = Bucket(name: Bytes("alarm"), number: 3, isSequential: false)
 
     /// Sorted by kind, then member.
-    private let active = Mutex<[AlarmMember]>([])
+    private let active = Locked<[AlarmMember]>([])
     /// Alarms that clients or other members have raised since the start.
-    private let raisedByClients = Mutex<[AlarmMember]>([])
+    private let raisedByClients = Locked<[AlarmMember]>([])
 
     package init() {}
 

@@ -8,7 +8,6 @@ package import EtcdProto
 import EtcdV2Store
 package import Raft
 import RuntimeCore
-import Synchronization
 
 /// The state of a member right after one such entry.
 package struct ComparisonPoint: Sendable {
@@ -62,7 +61,7 @@ package final class ComparisonPoints: Sendable {
     /// Several members may begin a comparison at the same time.
     private static let keptCount = 8
 
-    private let points = Mutex<[ComparisonPoint]>([])
+    private let points = Locked<[ComparisonPoint]>([])
 
     package var latest: ComparisonPoint? { points.withLock { $0.last } }
 

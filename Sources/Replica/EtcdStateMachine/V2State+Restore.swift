@@ -6,7 +6,6 @@ package import EtcdMembership
 import EtcdV2Store
 package import Raft
 package import RuntimeCore
-import Synchronization
 
 /// A saved store cannot be read.
 package struct RestoreError: Error, Sendable, CustomStringConvertible {

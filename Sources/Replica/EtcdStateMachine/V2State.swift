@@ -17,7 +17,7 @@ package final class V2State: Sendable {
 
     private static let authSwitch = Bytes("/2/enabled")
 
-    let content: Mutex<Content>
+    let content: Locked<Content>
     // Copies of values in `content`, which are read without its lock. Every request reads
     // `requiresAuth`, and the apply role must not wait for readers to learn `expiration`.
     private let requiresAuth = Atomic<Bool>(false)
@@ -34,7 +34,7 @@ package final class V2State: Sendable {
     private let sizeInDatabase = Atomic<Int>(0)
 
     package init() {
-        content = Mutex(Content(store: V2Store()))
+        content = Locked(Content(store: V2Store()))
     }
 
     /// What the store contains, and whether it accepts requests.

@@ -8,7 +8,6 @@ package import EtcdMVCC
 package import EtcdMembership
 package import Raft
 package import RuntimeCore
-import Synchronization
 
 /// The part of the v3 state that event loops and background threads may read.
 package final class V3ReadState: Sendable {
@@ -21,11 +20,11 @@ package final class V3ReadState: Sendable {
     package let quota: BackendQuota
     package let metrics = V3Metrics()
     package let comparisons = ComparisonPoints()
-    private let downgradeState = Mutex(DowngradeState())
-    private let schema = Mutex<SemanticVersion?>(nil)
-    fileprivate let historyRecord = Mutex(HistoryRecord())
+    private let downgradeState = Locked(DowngradeState())
+    private let schema = Locked<SemanticVersion?>(nil)
+    fileprivate let historyRecord = Locked(HistoryRecord())
     /// Closed watch streams whose `.close` found the queue of the apply role full.
-    private let lostCloses = Mutex<[UInt64]>([])
+    private let lostCloses = Locked<[UInt64]>([])
 
     init(
         reader: StoreReader, backend: BackendViews, lessor: Lessor, alarms: Alarms,

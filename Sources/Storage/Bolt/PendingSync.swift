@@ -1,7 +1,6 @@
 //  The second phase of a commit, which makes the written pages durable.
 
 import RuntimeCore
-import Synchronization
 
 /// The syncs of one commit, with the write of its meta page between them, and the end of the file
 /// that the commit no longer needs.
@@ -15,7 +14,7 @@ package final class PendingSync: Sendable {
         case cancelled
     }
 
-    private let phase = Mutex(Phase.waiting)
+    private let phase = Locked(Phase.waiting)
     /// Only used under the lock.
     nonisolated(unsafe) private let file: any File
     private let meta: [UInt8]

@@ -1,6 +1,6 @@
 //  Tracks which committed states are in use. The only state shared by the writer and all readers.
 
-import Synchronization
+import RuntimeCore
 
 /// The committed states that are still in use, by transaction.
 ///
@@ -14,7 +14,7 @@ final class OpenReadTransactions: Sendable {
         var storedMetas: [Meta?] = [nil, nil]
     }
 
-    private let state = Mutex(State())
+    private let state = Locked(State())
 
     func add(_ meta: Meta) {
         state.withLock { $0.transactions.append((meta.transactionID, meta.highWater)) }
@@ -52,11 +52,11 @@ final class OpenReadTransactions: Sendable {
 /// Returns the latest committed state to readers on any thread.
 package final class ReadTransactions: Sendable {
     let live: OpenReadTransactions
-    private let newest: Mutex<ReadTransaction>
+    private let newest: Locked<ReadTransaction>
 
     init(newest: ReadTransaction, live: OpenReadTransactions) {
         self.live = live
-        self.newest = Mutex(newest)
+        self.newest = Locked(newest)
     }
 
     /// Returns the latest committed state. Its pages are not reused while a reference to the read

@@ -1,7 +1,6 @@
 //  The file image of a state, verified in the order in which it is read.
 
 import RuntimeCore
-import Synchronization
 
 /// A file image whose reads fail instead of returning a damaged page. Usable on any thread.
 package final class VerifiedImage: Sendable {
@@ -9,7 +8,7 @@ package final class VerifiedImage: Sendable {
 
     private let state: ReadTransaction
     /// The pages in use, ascending; nil until the first read.
-    private let pages = Mutex<[PageReference]?>(nil)
+    private let pages = Locked<[PageReference]?>(nil)
 
     package init(_ state: ReadTransaction) { self.state = state }
 

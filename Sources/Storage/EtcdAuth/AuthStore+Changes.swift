@@ -6,7 +6,6 @@ package import EtcdBackend
 package import EtcdProto
 import Protobuf
 import RuntimeCore
-import Synchronization
 
 extension AuthStore {
     // MARK: on and off

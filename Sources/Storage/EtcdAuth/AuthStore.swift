@@ -61,7 +61,7 @@ package final class AuthStore: Sendable {
         var loginsOfUserValidFrom: [Bytes: UInt64] = [:]
     }
 
-    let state = Mutex(State())
+    let state = Locked(State())
     // Copies of the values in `state`, because every request reads them and must not wait for the
     // lock.
     private let publishedEnabled = Atomic<Bool>(false)

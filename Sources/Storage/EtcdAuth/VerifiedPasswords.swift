@@ -3,7 +3,6 @@
 
 import Crypto
 package import RuntimeCore
-import Synchronization
 
 /// Stores digests of a password and its stored hash, salted for this process. A changed password
 /// has a new hash, so that old digests no longer match. Failures are not stored.
@@ -16,7 +15,7 @@ package final class VerifiedPasswords: Sendable {
     }
 
     private let salt = SymmetricKey(size: .bits256)
-    private let content = Mutex(Content())
+    private let content = Locked(Content())
 
     package init() {}
 

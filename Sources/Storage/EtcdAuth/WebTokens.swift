@@ -5,7 +5,6 @@ import Crypto
 import JSON
 import Protobuf
 package import RuntimeCore
-import Synchronization
 
 package final class WebTokens: Sendable {
     /// Caches tokens with a verified signature, so that each is verified only once.
@@ -22,7 +21,7 @@ package final class WebTokens: Sendable {
 
     private let key: WebTokenKey
     private let ttlSeconds: Int64
-    private let known = Mutex<[SHA256.Digest: Claims]>([:])
+    private let known = Locked<[SHA256.Digest: Claims]>([:])
 
     package init(key: WebTokenKey, ttlSeconds: Int64) {
         self.key = key

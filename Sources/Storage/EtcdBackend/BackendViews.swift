@@ -1,6 +1,7 @@
 //  The current state for readers on any thread.
 
 package import Bolt
+import RuntimeCore
 import Synchronization
 
 /// Returns views of the current state.
@@ -19,7 +20,7 @@ package final class BackendViews: Sendable {
     /// The part of the file that one step of `preload` reads. Syncs of the log may wait for it.
     private static let preloadBytes = 2 << 20
 
-    private let state: Mutex<State>
+    private let state: Locked<State>
     private let memoryBytes: Int
     private let isLarge: Atomic<Bool>
     private let isPreloading = Atomic(false)
@@ -29,7 +30,7 @@ package final class BackendViews: Sendable {
         let state = BackendViews.state(view, database)
         self.memoryBytes = memoryBytes
         isLarge = Atomic(state.inUseBytes > memoryBytes / 4 * 3)
-        self.state = Mutex(state)
+        self.state = Locked(state)
     }
 
     /// Whether any read may have to wait for the disk: the database takes more than three quarters

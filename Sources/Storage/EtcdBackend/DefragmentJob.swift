@@ -3,7 +3,6 @@
 
 import Bolt
 import RuntimeCore
-import Synchronization
 
 /// One defragmentation. Created by `beginDefragment`, run once on any thread, and completed by
 /// `finishDefragment` on the owner's thread.
@@ -37,7 +36,7 @@ package final class DefragmentJob: Sendable {
     private let registry: ReadTransactions
     private let fileSystem: any FileSystem & Sendable
     private let declared: [Bucket]
-    private let phase: Mutex<Phase>
+    private let phase: Locked<Phase>
 
     init(
         _ snapshot: ReadTransaction, registry: ReadTransactions, to temporaryPath: String,
@@ -48,7 +47,7 @@ package final class DefragmentJob: Sendable {
         self.fileSystem = fileSystem
         self.declared = declared
         journal = DefragmentJournal(bytesMax: journalBytesMax)
-        phase = Mutex(.waiting(snapshot))
+        phase = Locked(.waiting(snapshot))
     }
 
     /// Creates the copy; slow. A second call has no effect. `finishDefragment` reports errors.
@@ -197,9 +196,9 @@ package final class DefragmentJob: Sendable {
 
 /// Transfers a database from the thread that created it to the owner.
 final class DatabaseBox: Sendable {
-    private let content: Mutex<Database?>
+    private let content: Locked<Database?>
 
-    init(_ database: consuming sending Database) { content = Mutex(database) }
+    init(_ database: consuming sending Database) { content = Locked(database) }
 
     func take() -> sending Database? {
         content.withLock { content in

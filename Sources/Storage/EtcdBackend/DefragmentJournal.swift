@@ -1,6 +1,6 @@
 //  Records commits during a defragmentation.
 
-import Synchronization
+import RuntimeCore
 
 /// The committed writes in order. The owner adds them; the thread that updates the copy removes
 /// them.
@@ -20,7 +20,7 @@ final class DefragmentJournal: Sendable {
     }
 
     private let bytesMax: Int
-    private let state = Mutex(State())
+    private let state = Locked(State())
 
     init(bytesMax: Int) { self.bytesMax = bytesMax }
 

@@ -25,7 +25,7 @@ final class WriteBuffer: Sendable {
         /// No written key has a smaller prefix, so lookups of smaller keys, the usual ones, need no
         /// lock.
         let lowestPrefix = Atomic<UInt64>(UInt64.max)
-        let writes = Mutex(OrderedWrites())
+        let writes = Locked(OrderedWrites())
     }
 
     init(_ declared: [Bucket]) {

@@ -2,7 +2,6 @@
 
 package import EtcdProto
 package import RuntimeCore
-import Synchronization
 
 extension Lessor {
     /// Makes this member the primary after it became leader.

@@ -2,7 +2,6 @@
 
 package import EtcdProto
 package import RuntimeCore
-import Synchronization
 
 extension Lessor {
     /// How long after its last check for expired leases a primary is taken to have served.

@@ -3,7 +3,6 @@
 package import EtcdBackend
 import EtcdProto
 package import RuntimeCore
-import Synchronization
 
 /// All leases of this member.
 ///
@@ -48,7 +47,7 @@ package final class Lessor: Sendable {
     package static let buckets = [bucket]
 
     let settings: Settings
-    let state = Mutex(State())
+    let state = Locked(State())
 
     struct State {
         var leases: [Int64: Lease] = [:]

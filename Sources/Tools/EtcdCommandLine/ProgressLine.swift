@@ -5,7 +5,6 @@ import NIOCore
 import NIOPosix
 import RuntimeCore
 import RuntimePosix
-import Synchronization
 
 /// One line on standard error, which is rewritten until the operation ends. It appears two seconds
 /// after the first operation of the process began, and only on a terminal. Other output replaces it
@@ -30,8 +29,8 @@ package final class ProgressLine: Sendable {
     private let unit: String
     private let clock: any Clock
     private let began: Instant
-    private let state: Mutex<State>
-    private let updates = Mutex<RepeatedTask?>(nil)
+    private let state: Locked<State>
+    private let updates = Locked<RepeatedTask?>(nil)
 
     /// - Parameters:
     ///   - total: the amount at the end; 0 if it is not known.
@@ -60,7 +59,7 @@ package final class ProgressLine: Sendable {
         self.unit = unit
         self.clock = clock
         began = clock.monotonic()
-        state = Mutex(State(total: total))
+        state = Locked(State(total: total))
     }
 
     /// - Parameters:

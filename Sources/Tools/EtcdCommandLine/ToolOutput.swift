@@ -5,13 +5,12 @@ import Glibc
 import JSON
 import RuntimeCore
 import RuntimePosix
-import Synchronization
 
 package enum ToolOutput {
     /// Returns to the start of the line and clears it.
     private static let clear = "\r\u{1B}[K"
     /// Whether the terminal shows the line of an operation in progress.
-    private static let showsProgress = Mutex(false)
+    private static let showsProgress = Locked(false)
 
     package static func write(_ text: String) { write(Array(text.utf8)) }
 

@@ -10,7 +10,6 @@ import EtcdTLS
 import HTTPTestSupport
 import NIOCore
 import RuntimeCore
-import Synchronization
 import TestSupport
 
 let watchPath = RemoteMethod.watch.path
@@ -97,9 +96,9 @@ final class ScriptedWatches: Sendable {
         var droppedProgressRequests = 0
     }
 
-    private let state: Mutex<State>
+    private let state: Locked<State>
 
-    init(revision: Int64) { state = Mutex(State(revision: revision)) }
+    init(revision: Int64) { state = Locked(State(revision: revision)) }
 
     var created: [Created] { state.withLock { $0.created } }
 

@@ -427,7 +427,7 @@ struct GRPCServerTests {
 
 /// Set when the connection has created its event loop.
 private final class HeldBox: Sendable {
-    private let content = Mutex<NIOLoopBound<Held>?>(nil)
+    private let content = Locked<NIOLoopBound<Held>?>(nil)
 
     func fill(_ bound: NIOLoopBound<Held>) { content.withLock { $0 = bound } }
     var held: Held { content.withLock { $0! }.value }

@@ -10,7 +10,6 @@ import NIOCore
 import NIOEmbedded
 import Raft
 import RuntimeCore
-import Synchronization
 import TestSupport
 import Testing
 
@@ -22,7 +21,7 @@ import struct NIOHTTP1.HTTPHeaders
 
 /// Member b responds, member c does not.
 private final class FakePeerStatus: PeerStatusSource {
-    private let requests = Mutex(0)
+    private let requests = Locked(0)
     var requestCount: Int { requests.withLock { $0 } }
 
     func status(of member: Member, on loop: any EventLoop) -> EventLoopFuture<StatusResponse> {
@@ -38,7 +37,7 @@ private final class FakePeerStatus: PeerStatusSource {
 }
 
 private final class FakeFindings: FindingsSource {
-    private let requests = Mutex(0)
+    private let requests = Locked(0)
     var requestCount: Int { requests.withLock { $0 } }
 
     func json(on loop: any EventLoop) -> EventLoopFuture<[UInt8]> {

@@ -9,7 +9,6 @@ import HTTPTestSupport
 import NIOCore
 import NIOEmbedded
 import RuntimeCore
-import Synchronization
 import TestSupport
 import Testing
 

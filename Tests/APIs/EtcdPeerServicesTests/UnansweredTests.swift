@@ -11,7 +11,6 @@ import NIOEmbedded
 import Raft
 import RuntimeCore
 import Simulator
-import Synchronization
 import TestSupport
 import Testing
 
@@ -50,7 +49,7 @@ struct UnansweredTests {
         let services = ReplicaPeerServices(
             handler: handler, dispatcher: ReplyDispatcher(number: 0, eventLoop: loop),
             relay: NoRelay())
-        let renewals = Mutex<[Result<Int64, PeerServiceError>]>([])
+        let renewals = Locked<[Result<Int64, PeerServiceError>]>([])
         services.promote(2, token: nil) { _ in }
         services.downgradeEnabled { _ in }
         services.renewLease(5) { result in renewals.withLock { $0.append(result) } }

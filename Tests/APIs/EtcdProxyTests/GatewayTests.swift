@@ -5,7 +5,7 @@ import EtcdHTTPServer
 import EtcdNet
 import NIOCore
 import NIOPosix
-import Synchronization
+import RuntimeCore
 import TestSupport
 import Testing
 
@@ -149,7 +149,7 @@ struct GatewayTests {
 
     @Test("one side is not read faster than the other receives")
     func backPressure() async throws {
-        let accepted = Mutex<(any Channel)?>(nil)
+        let accepted = Locked<(any Channel)?>(nil)
         let counted = loops.next().makePromise(of: Int.self)
         let deaf = try await Listener.bind(
             .tcp(host: "127.0.0.1", port: 0), loops: loops, maxConnections: 100
@@ -162,7 +162,7 @@ struct GatewayTests {
         let channel = try await ClientBootstrap(group: loops.next())
             .connect(to: SocketAddress(ipAddress: "127.0.0.1", port: gateway.port!)).get()
         let part = ByteBuffer(repeating: 1, count: 1 << 20)
-        let taken = Mutex(0)
+        let taken = Locked(0)
         for _ in 0..<256 {
             channel.writeAndFlush(part).whenSuccess { taken.withLock { $0 += 1 } }
         }

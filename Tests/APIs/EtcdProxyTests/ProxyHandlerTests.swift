@@ -6,7 +6,7 @@ import EtcdNet
 import NIOCore
 import NIOHTTP1
 import NIOPosix
-import Synchronization
+import RuntimeCore
 import TestSupport
 import Testing
 
@@ -229,7 +229,7 @@ struct ProxyHandlerTests {
 private final class Response: ChannelInboundHandler, Sendable {
     typealias InboundIn = ByteBuffer
 
-    let text = Mutex("")
+    let text = Locked("")
 
     func channelRead(context: ChannelHandlerContext, data: NIOAny) {
         let part = String(buffer: unwrapInboundIn(data))

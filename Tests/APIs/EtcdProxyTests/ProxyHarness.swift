@@ -6,17 +6,17 @@ import EtcdNet
 import NIOCore
 import NIOHTTP1
 import NIOPosix
-import Synchronization
+import RuntimeCore
 import TestSupport
 
 @testable import EtcdProxy
 
 /// A member that records its requests and the clients that disconnected.
 final class PretendMember: EtcdHTTPServer.HTTPHandler {
-    let seen = Mutex<[String]>([])
-    let left = Mutex(0)
+    let seen = Locked<[String]>([])
+    let left = Locked(0)
     /// Bytes written of an endless response.
-    let poured = Mutex(0)
+    let poured = Locked(0)
     var grpcHandler: (any GRPCServerHandler)? { nil }
 
     func plan(for head: EtcdHTTPServer.HTTPRequestHead, responder: any HTTPResponder)

@@ -6,7 +6,6 @@ import NIOEmbedded
 import Raft
 import RuntimeCore
 import RuntimePosix
-import Synchronization
 import TestSupport
 import Testing
 
@@ -42,9 +41,9 @@ struct ProxyDirectorTests {
 @Suite("Proxy membership", .oneAtATime)
 struct ProxyMembershipTests {
     private final class World: Sendable {
-        let response = Mutex<[Member]?>(nil)
-        let requested = Mutex<[[String]]>([])
-        let stored = Mutex<[[String]]>([])
+        let response = Locked<[Member]?>(nil)
+        let requested = Locked<[[String]]>([])
+        let stored = Locked<[[String]]>([])
     }
 
     private struct Rejected: Error {}

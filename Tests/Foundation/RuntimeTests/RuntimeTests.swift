@@ -3,7 +3,6 @@
 import Glibc
 import RuntimeCore
 import RuntimePosix
-import Synchronization
 import TestSupport
 import Testing
 

@@ -2,14 +2,13 @@
 
 import Logging
 import RuntimeCore
-import Synchronization
 import TestSupport
 import Testing
 
 @testable import EtcdLogging
 
 final class KeptLines: LogDestination {
-    private let lines = Mutex<[String]>([])
+    private let lines = Locked<[String]>([])
 
     func write(_ line: [UInt8], level: Logger.Level) {
         lines.withLock { $0.append(String(decoding: line, as: UTF8.self)) }

@@ -5,7 +5,6 @@ import Logging
 import Raft
 import RuntimeCore
 import RuntimePosix
-import Synchronization
 import TestSupport
 import Testing
 
@@ -14,7 +13,7 @@ import Testing
 
 private final class WrongClock: Clock {
     let right: ManualClock
-    let hours = Mutex<Int64>(0)
+    let hours = Locked<Int64>(0)
 
     init(_ right: ManualClock) { self.right = right }
 
@@ -28,9 +27,9 @@ private final class WrongClock: Clock {
 
 /// A single member whose log applies each request at once.
 private final class LoneHistory: Sendable {
-    let state: Mutex<(index: UInt64, branch: UInt32)>
+    let state: Locked<(index: UInt64, branch: UInt32)>
 
-    init(index: UInt64, branch: UInt32) { state = Mutex((index, branch)) }
+    init(index: UInt64, branch: UInt32) { state = Locked((index, branch)) }
 
     var history: BackupHistory {
         state.withLock {

@@ -7,7 +7,6 @@ import EtcdProto
 import HTTPTestSupport
 import NIOCore
 import RuntimeCore
-import Synchronization
 
 @testable import EtcdClient
 
@@ -64,9 +63,9 @@ func failure(_ body: () async throws(GRPCStatus) -> Void) async -> GRPCStatus? {
 
 /// A value that scripts and their test share.
 final class Shared<Value: Sendable>: Sendable {
-    private let state: Mutex<Value>
+    private let state: Locked<Value>
 
-    init(_ value: Value) { state = Mutex(value) }
+    init(_ value: Value) { state = Locked(value) }
 
     var value: Value {
         get { state.withLock { $0 } }

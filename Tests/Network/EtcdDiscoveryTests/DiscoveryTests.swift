@@ -2,7 +2,7 @@
 
 import EtcdConfig
 import Logging
-import Synchronization
+import RuntimeCore
 import TestSupport
 import Testing
 

@@ -1,7 +1,7 @@
 //  A discovery service in memory with scripted responses.
 
 import EtcdConfig
-import Synchronization
+import RuntimeCore
 
 @testable import EtcdDiscovery
 
@@ -19,10 +19,10 @@ final class FakeRegistry: DiscoveryRegistry {
         var waits = 0
     }
 
-    let state: Mutex<State>
+    let state: Locked<State>
 
     init(size: String?, members: [RegisteredMember] = []) {
-        state = Mutex(State(size: size, members: members))
+        state = Locked(State(size: size, members: members))
     }
 
     func size() async throws(RegistryFailure) -> String? {
@@ -60,7 +60,7 @@ final class FakeRegistry: DiscoveryRegistry {
 
 /// Records the waits between attempts.
 final class Naps: Sendable {
-    private let taken = Mutex<[Int]>([])
+    private let taken = Locked<[Int]>([])
     var all: [Int] { taken.withLock { $0 } }
     func take(_ seconds: Int) { taken.withLock { $0.append(seconds) } }
 }

@@ -5,7 +5,7 @@ import EtcdHTTPClient
 import EtcdHTTPServer
 import EtcdNet
 import NIOCore
-import Synchronization
+import RuntimeCore
 import TestSupport
 import Testing
 
@@ -18,8 +18,8 @@ import struct NIOHTTP1.HTTPHeaders
 private final class ForgetfulService: HTTPHandler {
     /// The value of `X-Etcd-Index`.
     let index: UInt64
-    let requested = Mutex<[String]>([])
-    private let stored = Mutex<String?>(nil)
+    let requested = Locked<[String]>([])
+    private let stored = Locked<String?>(nil)
 
     init(index: UInt64 = 3) { self.index = index }
 

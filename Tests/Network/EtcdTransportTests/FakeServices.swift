@@ -5,7 +5,6 @@ import EtcdProto
 import EtcdTransport
 import Raft
 import RuntimeCore
-import Synchronization
 
 /// Lease, member or revision 1 succeeds. Numbers from 100 on return the errors, in order.
 final class FakeServices: PeerServices {
@@ -14,7 +13,7 @@ final class FakeServices: PeerServices {
         .learnerNotReady, .timeout, .revisionCompacted, .revisionInFuture, .failed("oops"),
     ]
 
-    private let tokens = Mutex<[String?]>([])
+    private let tokens = Locked<[String?]>([])
     private let downgrade: Result<Bool, PeerServiceError>
     /// Called for every renewal; can delay the response.
     private let onRenew: @Sendable (@escaping @Sendable () -> Void) -> Void

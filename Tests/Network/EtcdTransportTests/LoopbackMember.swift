@@ -9,12 +9,11 @@ import Logging
 import NIOCore
 import Raft
 import RuntimeCore
-import Synchronization
 import TestSupport
 
 /// Passes requests to a handler that is created when the port is known.
 final class LateHandler: HTTPHandler {
-    private let content = Mutex<(any HTTPHandler)?>(nil)
+    private let content = Locked<(any HTTPHandler)?>(nil)
 
     func set(_ handler: any HTTPHandler) { content.withLock { $0 = handler } }
 

@@ -2,7 +2,7 @@
 
 import EtcdTransport
 import NIOCore
-import Synchronization
+import RuntimeCore
 
 /// Stores received databases by index. Can stall and fail like a disk.
 final class MemorySnapshots: SnapshotFiles {
@@ -20,7 +20,7 @@ final class MemorySnapshots: SnapshotFiles {
     let capacity: Int
     /// Called on a background thread for every part; may block.
     let onAppend: @Sendable () -> Void
-    private let content = Mutex(Content())
+    private let content = Locked(Content())
 
     init(capacity: Int = .max, onAppend: @escaping @Sendable () -> Void = {}) {
         self.capacity = capacity
@@ -36,7 +36,7 @@ final class MemorySnapshots: SnapshotFiles {
 
     private final class MemorySnapshot: SnapshotFile {
         let owner: MemorySnapshots
-        let bytes = Mutex<[UInt8]>([])
+        let bytes = Locked<[UInt8]>([])
 
         init(owner: MemorySnapshots) { self.owner = owner }
 

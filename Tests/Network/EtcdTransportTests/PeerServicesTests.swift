@@ -422,7 +422,7 @@ private func peerFailure<Value: Sendable>(_ future: EventLoopFuture<Value>) asyn
 
 /// Delays responses until they are released.
 private final class HeldResponses: Sendable {
-    private let held = Mutex<[@Sendable () -> Void]?>([])
+    private let held = Locked<[@Sendable () -> Void]?>([])
 
     var count: Int { held.withLock { $0?.count ?? 0 } }
 

@@ -19,7 +19,7 @@ struct SnapshotDirectoryTests {
 
     @Test("a database is synced, checked, renamed, and its directory synced, in this order")
     func commit() throws {
-        let notes = Mutex<[String]>([])
+        let notes = Locked<[String]>([])
         disk.intercept = { operation in
             notes.withLock { $0.append("\(operation.kind) \(operation.path)") }
             return nil

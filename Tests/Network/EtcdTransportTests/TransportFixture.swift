@@ -9,7 +9,6 @@ import NIOPosix
 import Raft
 import RuntimeCore
 import RuntimePosix
-import Synchronization
 import TestSupport
 
 @testable import EtcdTransport
@@ -31,7 +30,7 @@ final class RecordingDelegate: PeerTransportDelegate {
         var removals = 0
     }
 
-    private let state = Mutex(Record())
+    private let state = Locked(Record())
     var record: Record { state.withLock { $0 } }
 
     func receive(_ messages: [Message]) { state.withLock { $0.messages += messages } }

@@ -6,7 +6,6 @@ import Glibc
 import NIOCore
 import RuntimeCore
 import RuntimePosix
-import Synchronization
 import TestSupport
 import Testing
 
@@ -32,7 +31,7 @@ private struct ClosureRole: Role {
 private final class Host: Sendable {
     let thread = RoleThread(name: "role", clock: SystemClock())
     let mailbox = Mailbox<ClosureRole.Input>(capacity: 1 << 20)
-    private let runs = Mutex<[(output: Int, thread: pthread_t)]>([])
+    private let runs = Locked<[(output: Int, thread: pthread_t)]>([])
 
     init() {
         thread.host(mailbox, clock: SystemClock()) {

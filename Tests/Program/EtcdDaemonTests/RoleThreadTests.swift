@@ -3,7 +3,6 @@
 import EtcdServer
 import RuntimeCore
 import RuntimePosix
-import Synchronization
 import TestSupport
 import Testing
 
@@ -37,7 +36,7 @@ struct ThreadTests {
     @Test("all messages arrive once and in order, and none is left", arguments: 1...4)
     func delivers(posters: Int) async {
         let each = 5_000
-        let seen = Mutex<[Int]>([])
+        let seen = Locked<[Int]>([])
         let done = Latch()
         let mailbox = Mailbox<Int>(capacity: posters * each)
         let thread = makeThread(for: mailbox) {
@@ -70,7 +69,7 @@ struct ThreadTests {
 
     @Test("a thread that is stopped processes the earlier messages, and no later ones")
     func stops() {
-        let seen = Mutex<[Int]>([])
+        let seen = Locked<[Int]>([])
         let mailbox = Mailbox<Int>(capacity: 10)
         let thread = makeThread(for: mailbox) {
             Echo()

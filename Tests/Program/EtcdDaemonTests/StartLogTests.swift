@@ -2,7 +2,7 @@
 
 import EtcdConfig
 import Logging
-import Synchronization
+import RuntimeCore
 import TestSupport
 import Testing
 
@@ -10,7 +10,7 @@ import Testing
 @testable import EtcdLogging
 
 private final class LastLine: LogDestination {
-    let text = Mutex("")
+    let text = Locked("")
 
     func write(_ line: [UInt8], level: Logger.Level) {
         text.withLock { $0 = String(decoding: line, as: UTF8.self) }

@@ -6,7 +6,6 @@ import EtcdStateMachine
 import Logging
 import Raft
 import RuntimeCore
-import Synchronization
 import TestSupport
 import Testing
 

@@ -1,7 +1,7 @@
 //  A limited number of background tasks.
 
 import EtcdRequests
-import Synchronization
+import RuntimeCore
 import TestSupport
 import Testing
 
@@ -20,7 +20,7 @@ struct BoundedExecutorTests {
     func turns() {
         let pool = ManualPool()
         let work = BoundedExecutor(on: pool, limit: 100)
-        let done = Mutex<[String]>([])
+        let done = Locked<[String]>([])
         for client in ["a", "a", "a", "b", "b", "c"] {
             #expect(work.submit(for: client) { done.withLock { $0.append(client) } })
         }

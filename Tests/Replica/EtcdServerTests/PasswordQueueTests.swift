@@ -1,7 +1,7 @@
 //  The order of password work, and which of it a full queue rejects.
 
+import RuntimeCore
 import Simulator
-import Synchronization
 import TestSupport
 import Testing
 
@@ -12,7 +12,7 @@ import Testing
 @Suite("Password queue", .oneAtATime)
 struct PasswordQueueTests {
     private final class Order: Sendable {
-        let numbers = Mutex<[Int]>([])
+        let numbers = Locked<[Int]>([])
     }
 
     /// Submits numbered jobs to a queue of four, and then runs them.

@@ -8,7 +8,6 @@ package import EtcdStateMachine
 import Logging
 import Raft
 import RuntimeCore
-import Synchronization
 package import TestSupport
 
 /// Returns the v3 state of a member's first start.
@@ -68,7 +67,7 @@ package struct ReplicaFixture {
 
 package final class RecordingReplyPort: ReplyPort {
     package let number = 0
-    private let received = Mutex<[AddressedReply]>([])
+    private let received = Locked<[AddressedReply]>([])
 
     package init() {}
 

@@ -11,7 +11,6 @@ import EtcdWAL
 import Logging
 package import Raft
 package import RuntimeCore
-import Synchronization
 import TestSupport
 
 /// The way of clients into a mailbox, which counts what does not fit.
@@ -28,7 +27,7 @@ struct CountingPort<Message: Sendable>: Port {
 
 /// Background work, which the scheduler runs at a random time.
 final class SimulatedBackground: BackgroundPool {
-    private let waiting = Mutex<[@Sendable () -> Void]>([])
+    private let waiting = Locked<[@Sendable () -> Void]>([])
 
     func submit(_ work: @escaping @Sendable () -> Void) { waiting.withLock { $0.append(work) } }
 
@@ -43,12 +42,12 @@ final class SimulatedBackground: BackgroundPool {
 
 /// What the transport knows about other members.
 package final class SimulatedConnectivity: PeerConnectivity {
-    private let since: Mutex<[MemberID: Instant]>
+    private let since: Locked<[MemberID: Instant]>
     /// By member, with the number of its start.
-    private let reported = Mutex<[MemberID: (start: Int, keys: PeerV2Keys)]>([:])
-    private let histories = Mutex<[MemberID: HistoryID]>([:])
+    private let reported = Locked<[MemberID: (start: Int, keys: PeerV2Keys)]>([:])
+    private let histories = Locked<[MemberID: HistoryID]>([:])
 
-    package init(since: [MemberID: Instant] = [:]) { self.since = Mutex(since) }
+    package init(since: [MemberID: Instant] = [:]) { self.since = Locked(since) }
 
     package func set(_ id: MemberID, _ instant: Instant?) { since.withLock { $0[id] = instant } }
     package func activeSince(_ id: MemberID) -> Instant? { since.withLock { $0[id] } }

@@ -6,12 +6,11 @@ import EtcdRequests
 import EtcdStateMachine
 import EtcdV2Store
 import RuntimeCore
-import Synchronization
 
 /// The replies to a client.
 final class SimulatedReplyPort: ReplyPort {
     let number: Int
-    private let arrived = Mutex<[AddressedReply]>([])
+    private let arrived = Locked<[AddressedReply]>([])
 
     init(number: Int) { self.number = number }
 

@@ -3,7 +3,6 @@
 
 import RuntimeCore
 import RuntimePosix
-import Synchronization
 import TestSupport
 import Testing
 
@@ -161,7 +160,7 @@ import Testing
 
     /// The results of the reading threads.
     final class Tally: Sendable {
-        private let state = Mutex((isDone: false, torn: 0, passes: 0))
+        private let state = Locked((isDone: false, torn: 0, passes: 0))
 
         func count(isWhole: Bool) {
             state.withLock { state in

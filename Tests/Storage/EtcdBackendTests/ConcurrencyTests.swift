@@ -40,7 +40,7 @@ private final class Promises: Sendable {
     let compacted = Atomic<Int>(0)
     let isOver = Atomic<Bool>(false)
     let reads = Atomic<Int>(0)
-    private let failures = Mutex<[String]>([])
+    private let failures = Locked<[String]>([])
 
     func fail(_ text: String) { failures.withLock { if $0.count < 10 { $0.append(text) } } }
     var found: [String] { failures.withLock { $0 } }

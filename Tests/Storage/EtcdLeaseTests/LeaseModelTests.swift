@@ -226,7 +226,7 @@ struct LeaseConcurrencyTests {
     private final class Shared: Sendable {
         let clock = Atomic<UInt64>(1_000_000_000)
         let isDone = Atomic<Bool>(false)
-        let promises = Mutex<[Int64: UInt64]>([:])
+        let promises = Locked<[Int64: UInt64]>([:])
         /// Renewals that have been tried, and how many may be by now.
         let attempts = Atomic<Int>(0)
         let attemptsMax = Atomic<Int>(0)

@@ -4,7 +4,6 @@ import EtcdBackend
 import EtcdProto
 import RuntimeCore
 import RuntimePosix
-import Synchronization
 import TestSupport
 
 @testable import EtcdLease

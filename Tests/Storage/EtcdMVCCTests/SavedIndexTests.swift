@@ -3,7 +3,6 @@
 import EtcdBackend
 import EtcdProto
 import RuntimeCore
-import Synchronization
 import TestSupport
 import Testing
 

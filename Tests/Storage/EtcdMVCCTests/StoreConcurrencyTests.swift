@@ -12,7 +12,7 @@ import Testing
 struct StoreConcurrencyTests {
     /// Shared by the writer and the readers.
     private final class Stage: Sendable {
-        let reader = Mutex<StoreReader?>(nil)
+        let reader = Locked<StoreReader?>(nil)
         let isOver = Atomic<Bool>(false)
     }
 

@@ -6,7 +6,6 @@ package import EtcdProto
 package import NIOCore
 import NIOHTTP1
 package import RuntimeCore
-import Synchronization
 import TestSupport
 
 /// Handles a call after its first message.
@@ -54,8 +53,8 @@ package final class ServedCall: GRPCServerStreamDelegate {
 package final class CallServer: HTTPHandler, GRPCServerHandler {
     package let loops = EventLoops(count: 1)
     private let scripts: [String: CallScript]
-    private let events = Mutex<[String]>([])
-    private let listener = Mutex<Listener?>(nil)
+    private let events = Locked<[String]>([])
+    private let listener = Locked<Listener?>(nil)
 
     /// - Parameter streamsMax: the limit of concurrent calls on a connection.
     package init(_ scripts: [String: CallScript], streamsMax: UInt32? = nil) async throws {

@@ -1,7 +1,6 @@
 //  Replacements for background threads and for the mailboxes of roles.
 
 import RuntimeCore
-import Synchronization
 
 /// Runs background work at once, on the thread that submits it.
 package struct ImmediatePool: BackgroundPool {
@@ -11,7 +10,7 @@ package struct ImmediatePool: BackgroundPool {
 
 /// Keeps background work until a test runs it.
 package final class ManualPool: BackgroundPool {
-    private let waiting = Mutex<[@Sendable () -> Void]>([])
+    private let waiting = Locked<[@Sendable () -> Void]>([])
 
     package init() {}
     package func submit(_ work: @escaping @Sendable () -> Void) {
@@ -23,7 +22,7 @@ package final class ManualPool: BackgroundPool {
 
 /// Keeps the messages for a role.
 package final class RecordingPort<Message: Sendable>: Port {
-    private let state = Mutex<(messages: [Message], capacity: Int)>(([], .max))
+    private let state = Locked<(messages: [Message], capacity: Int)>(([], .max))
 
     package init() {}
 

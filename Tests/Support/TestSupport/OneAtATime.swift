@@ -1,7 +1,7 @@
 //  Runs tests one after the other and limits their time, also under a plain `swift test`.
 
 import Dispatch
-import Synchronization
+import RuntimeCore
 package import Testing
 
 /// A trait that every suite has (`scripts/lint.py` checks it).
@@ -49,7 +49,7 @@ extension Trait where Self == OneAtATime {
 /// A lock for which tasks wait without a thread.
 private final class AsyncLock: Sendable {
     /// `nil` while the lock is free.
-    private let waiters = Mutex<[CheckedContinuation<Void, Never>]?>(nil)
+    private let waiters = Locked<[CheckedContinuation<Void, Never>]?>(nil)
 
     func lock() async {
         await withCheckedContinuation { continuation in

@@ -1,7 +1,7 @@
 //  A log for tests.
 
 package import Logging
-import Synchronization
+import RuntimeCore
 
 package final class RecordedLog: Sendable {
     private struct Line {
@@ -26,7 +26,7 @@ package final class RecordedLog: Sendable {
         }
     }
 
-    private let lines = Mutex<[Line]>([])
+    private let lines = Locked<[Line]>([])
 
     package init() {}
 

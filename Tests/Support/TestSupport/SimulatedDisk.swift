@@ -2,7 +2,6 @@
 //  names by directory. Tests can observe operations, delay them and make them fail.
 
 package import RuntimeCore
-import Synchronization
 
 /// What a crash does to writes that were not synced.
 package enum CrashMode: Sendable, CaseIterable {

@@ -95,8 +95,8 @@ final class SimulatedMapping: FileMapping {
     let capacity: Int
     private let address: UInt
     private let fileBytes: Atomic<Int>
-    private let unreadable = Mutex<[Range<Int>]>([])
-    let prefetched = Mutex<[Range<Int>]>([])
+    private let unreadable = Locked<[Range<Int>]>([])
+    let prefetched = Locked<[Range<Int>]>([])
 
     var base: UnsafeRawPointer { UnsafeRawPointer(bitPattern: address)! }
     private var memory: UnsafeMutableRawPointer {

@@ -10,7 +10,6 @@ import EtcdProto
 import EtcdStateMachine
 import RuntimeCore
 import RuntimePosix
-import Synchronization
 import TestSupport
 import Testing
 

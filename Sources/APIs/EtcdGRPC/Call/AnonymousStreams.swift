@@ -4,7 +4,7 @@
 import EtcdHTTPServer
 import EtcdNet
 import NIOCore
-import Synchronization
+import RuntimeCore
 
 /// Counts the open calls. Shared by all event loops.
 ///
@@ -46,7 +46,7 @@ final class AnonymousStreams: Sendable {
         var shared = 0
     }
 
-    private let state = Mutex(State())
+    private let state = Locked(State())
 
     /// Returns `nil` if the limit is reached.
     func admit(_ connection: ConnectionInfo) -> Slot? {

@@ -1,7 +1,6 @@
 //  Metrics of client calls and their bytes, with etcd's names (Protocol/operations.md 1.1 and 1.4).
 
 import RuntimeCore
-import Synchronization
 
 /// Counts calls by the client's API version, and bytes of messages. Callable from any thread.
 final class ClientTraffic: Sendable {
@@ -19,7 +18,7 @@ final class ClientTraffic: Sendable {
     private let received = Counter()
     private let sent = Counter()
     private let unknown = Calls()
-    private let versions = Mutex<[String: Calls]>([:])
+    private let versions = Locked<[String: Calls]>([:])
 
     func messageReceived(bytes: Int) { received.add(UInt64(bytes)) }
     func messageSent(bytes: Int) { sent.add(UInt64(bytes)) }

@@ -1,7 +1,7 @@
 //  Limits the number of concurrent calls over the JSON gateway.
 
 import NIOCore
-import Synchronization
+import RuntimeCore
 
 /// Starts gateway calls while fewer than `maximum` run; the others wait in order of arrival.
 ///
@@ -17,7 +17,7 @@ final class GatewayCallLimit: Sendable {
     }
 
     private let maximum: Int
-    private let state = Mutex(State())
+    private let state = Locked(State())
 
     init(maximum: Int) { self.maximum = max(1, maximum) }
 

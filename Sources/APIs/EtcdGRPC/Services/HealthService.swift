@@ -7,7 +7,7 @@ package import EtcdRequests
 import EtcdStateMachine
 package import Logging
 import NIOCore
-import Synchronization
+import RuntimeCore
 
 /// Requests the health of a service.
 package struct HealthCheckRequest: ProtobufMessage {
@@ -64,7 +64,7 @@ package final class HealthService: Sendable {
         var watchers: [Int: NIOLoopBound<ServerCall<HealthCheckResponse>>] = [:]
     }
 
-    private let state = Mutex(State())
+    private let state = Locked(State())
 
     package init() {}
 

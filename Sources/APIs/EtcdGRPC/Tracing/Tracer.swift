@@ -4,14 +4,13 @@
 import EtcdHTTPServer
 import Protobuf
 package import RuntimeCore
-import Synchronization
 
 /// Shared by all event loops. One task takes the spans.
 package final class Tracer: Sendable {
     private let sampler: TraceSampler
     private let clock: any Clock
     /// Encoded spans, at most `Limits.spanQueueMax`.
-    private let ended = Mutex<[[UInt8]]>([])
+    private let ended = Locked<[[UInt8]]>([])
     private let sent = Counter()
     private let dropped = Counter()
     /// Yields when there are enough spans for a batch.

@@ -9,7 +9,6 @@ import JSON
 import Logging
 import NIOCore
 import RuntimeCore
-import Synchronization
 
 /// Registers this proxy, and follows the registrations of all. Callable from any thread.
 package final class ProxyDirectory: Sendable {
@@ -36,7 +35,7 @@ package final class ProxyDirectory: Sendable {
     private let client: Client
     private let logger: Logger
     /// The registered proxies by key.
-    private let registered = Mutex<[Bytes: ClusterMember]>([:])
+    private let registered = Locked<[Bytes: ClusterMember]>([:])
 
     init(_ settings: Settings, namespace: KeyNamespace, client: Client, logger: Logger) {
         self.settings = settings

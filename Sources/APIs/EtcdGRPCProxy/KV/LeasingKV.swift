@@ -11,7 +11,6 @@ import EtcdNet
 import EtcdProto
 import NIOCore
 import RuntimeCore
-import Synchronization
 
 actor LeasingKV {
     private struct Owned {
@@ -56,7 +55,7 @@ actor LeasingKV {
     /// How long a response is repeated: the proxy does not notice all changes of permissions.
     private let ageMax: Duration
     /// When permissions have last changed.
-    private let discarded = Mutex(ContinuousClock.now)
+    private let discarded = Locked(ContinuousClock.now)
 
     init(_ client: Client, prefix: Bytes, namespace: KeyNamespace, ageMax: Duration) {
         self.ageMax = ageMax

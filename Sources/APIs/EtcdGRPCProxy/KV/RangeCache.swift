@@ -3,7 +3,6 @@
 import EtcdProto
 import NIOCore
 import RuntimeCore
-import Synchronization
 
 /// Writes through the proxy remove the responses that they affect. Other writes become visible
 /// after `ageMax`, which etcd does not guarantee. Callable from any thread.
@@ -32,7 +31,7 @@ final class RangeCache: Sendable {
     }
 
     private let ageMax: TimeAmount
-    private let content = Mutex(Content())
+    private let content = Locked(Content())
 
     init(ageMax: Duration) { self.ageMax = TimeAmount(ageMax) }
 

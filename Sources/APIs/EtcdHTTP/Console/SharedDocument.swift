@@ -2,12 +2,11 @@
 
 import NIOCore
 import RuntimeCore
-import Synchronization
 
 /// Limits how often a document is made, however many clients request it.
 final class SharedDocument: Sendable {
     private let lifetimeMilliseconds: UInt64
-    private let latest = Mutex<(json: EventLoopFuture<[UInt8]>, startedAt: Instant)?>(nil)
+    private let latest = Locked<(json: EventLoopFuture<[UInt8]>, startedAt: Instant)?>(nil)
 
     init(lifetimeMilliseconds: UInt64) { self.lifetimeMilliseconds = lifetimeMilliseconds }
 

@@ -1,13 +1,12 @@
 //  Metrics of the health checks, and the /metrics page.
 
 package import RuntimeCore
-import Synchronization
 
 /// Counts health checks. Updated on event loops (Protocol/operations.md 1.1).
 package final class HTTPMetrics: Sendable {
     let healthSuccesses = Counter()
     let healthFailures = Counter()
-    private let checks = Mutex<[CheckRecord]>(HTTPMetrics.initialChecks)
+    private let checks = Locked<[CheckRecord]>(HTTPMetrics.initialChecks)
 
     private struct CheckRecord {
         let page: String

@@ -3,7 +3,7 @@
 package import EtcdNet
 import EtcdProto
 package import NIOCore
-import Synchronization
+import RuntimeCore
 
 /// A lease that renews itself. Callable from any thread.
 package final class Session: Sendable {
@@ -24,7 +24,7 @@ package final class Session: Sendable {
     /// The time at which the work will be cancelled, again after each renewal. For one reader.
     package let deadlines: AsyncStream<NIODeadline>
     private let renewed: AsyncStream<NIODeadline>.Continuation
-    private let end = Mutex(NIODeadline.distantPast)
+    private let end = Locked(NIODeadline.distantPast)
 
     private init(client: Client, lease: Int64, ttl: TimeAmount, grace: TimeAmount?) {
         self.client = client

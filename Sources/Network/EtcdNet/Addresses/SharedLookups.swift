@@ -2,7 +2,7 @@
 
 import Dispatch
 package import NIOCore
-import Synchronization
+import RuntimeCore
 
 /// Runs one lookup at a time for each key, on a thread of its own, so that a slow one delays no
 /// other. A result is used for a second, which bounds the queries however often a dial is repeated.
@@ -14,7 +14,7 @@ package final class SharedLookups<Key: Hashable & Sendable, Value: Sendable>: Se
         package var waiting: [EventLoopPromise<Value>] = []
     }
 
-    private let entries = Mutex<[Key: Entry]>([:])
+    private let entries = Locked<[Key: Entry]>([:])
 
     package init() {}
 

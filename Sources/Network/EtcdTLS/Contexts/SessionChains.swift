@@ -1,13 +1,13 @@
 //  Remembers the chains of clients, which a resumed session does not contain.
 
-import Synchronization
+import RuntimeCore
 
 /// The chains behind the sessions of one server context. Usable from any thread.
 package final class SessionChains: Sendable {
     private static let entriesMax = 4_096
 
     /// By the encoded leaf, the serial numbers of the certificates that were last sent with it.
-    private let others = Mutex<[[UInt8]: [[UInt8]]]>([:])
+    private let others = Locked<[[UInt8]: [[UInt8]]]>([:])
 
     /// Adds a verified chain. Returns false if there are so many that the sessions must end.
     func add(_ chain: [X509Certificate]) -> Bool {

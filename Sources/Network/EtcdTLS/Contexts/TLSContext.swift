@@ -5,7 +5,7 @@ import EtcdNet
 import Glibc
 package import NIOCore
 package import NIOSSL
-import Synchronization
+import RuntimeCore
 
 /// Usable from any thread. All connections of clients, or all of members, must share one object, so
 /// that TLS sessions can be resumed.
@@ -71,7 +71,7 @@ package final class TLSContext: Sendable {
 
     package let options: TLSOptions
     private let report: @Sendable (TLSNotice) -> Void
-    private let state: Mutex<State>
+    private let state: Locked<State>
 
     /// Reads all files.
     ///
@@ -89,7 +89,7 @@ package final class TLSContext: Sendable {
             () throws(TLSError) in
             try Self.makeRevoked(options)
         }
-        state = Mutex(State(contexts: contexts, revoked: revoked))
+        state = Locked(State(contexts: contexts, revoked: revoked))
         if case .unknown(let error) = revoked.value { report(.failed(error, listFiles)) }
     }
 

@@ -6,7 +6,6 @@ import Logging
 import NIOCore
 import Raft
 import RuntimeCore
-import Synchronization
 
 /// Callable from any thread. Connections that this member opens live on the peer's loop, those that
 /// the peer opens on their own loops; this class only chooses between them.
@@ -35,7 +34,7 @@ final class Peer: Sendable {
     }
 
     let context: PeerContext
-    private let ways = Mutex(Ways())
+    private let ways = Locked(Ways())
     private let pipeline: PeerPipeline
     private let snapshots: SnapshotSender
     private let urls: NIOLoopBoundBox<PeerURLs>

@@ -18,7 +18,7 @@ final class PeerActivity: Sendable {
     private let peer: MemberID
     private let counters: PeerCounters
     private let logger: Logger
-    private let state = Mutex(State())
+    private let state = Locked(State())
     /// When the peer last forwarded a proposal, in nanoseconds of the monotonic clock.
     private let forwardedAt = Atomic<UInt64>(0)
 

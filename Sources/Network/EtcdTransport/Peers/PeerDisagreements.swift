@@ -7,7 +7,6 @@ import NIOCore
 import NIOHTTP1
 import Raft
 import RuntimeCore
-import Synchronization
 
 /// Callable from any thread.
 final class PeerDisagreements: Sendable {
@@ -20,7 +19,7 @@ final class PeerDisagreements: Sendable {
 
     private let identity: PeerIdentity
     private let logger: Logger
-    private let warnedAt = Mutex<[Case: Instant]>([:])
+    private let warnedAt = Locked<[Case: Instant]>([:])
 
     init(identity: PeerIdentity, logger: Logger) {
         self.identity = identity

@@ -8,7 +8,6 @@ package import NIOCore
 import NIOHTTP1
 package import Raft
 package import RuntimeCore
-import Synchronization
 
 /// Makes members connect to the peer URLs of this process, without a change of the cluster. It must
 /// be the handler of the peer port meanwhile.
@@ -25,7 +24,7 @@ package final class PeerLinkProbe: HTTPHandler {
     private let peerURLs: [String]
     private let serverVersion: SemanticVersion
     /// For each member of the current test, whether it has connected.
-    private let callers = Mutex<[MemberID: Bool]>([:])
+    private let callers = Locked<[MemberID: Bool]>([:])
 
     package init(peerURLs: [String], serverVersion: SemanticVersion) {
         self.peerURLs = peerURLs

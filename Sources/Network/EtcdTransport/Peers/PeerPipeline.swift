@@ -7,7 +7,6 @@ import NIOCore
 import NIOHTTP1
 import Raft
 import RuntimeCore
-import Synchronization
 
 /// Takes messages on any thread and posts them on the peer's loop, several at once, so that they
 /// may arrive out of order.
@@ -27,7 +26,7 @@ final class PeerPipeline: Sendable {
 
     private let context: PeerContext
     private let urls: NIOLoopBoundBox<PeerURLs>
-    private let queue = Mutex(Queue())
+    private let queue = Locked(Queue())
 
     init(context: PeerContext, urls: NIOLoopBoundBox<PeerURLs>) {
         self.context = context

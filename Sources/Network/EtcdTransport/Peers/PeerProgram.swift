@@ -5,7 +5,6 @@ package import EtcdMembership
 package import NIOHTTP1
 package import Raft
 package import RuntimeCore
-import Synchronization
 
 /// A member's copy of the v2 keys.
 package struct V2KeysCopy: Sendable, Hashable, CustomStringConvertible {
@@ -51,7 +50,7 @@ package struct PeerProgram: Sendable, Hashable {
 
 /// The program that a peer has reported last. Callable from any thread.
 final class ObservedProgram: Sendable {
-    private let program = Mutex<PeerProgram?>(nil)
+    private let program = Locked<PeerProgram?>(nil)
 
     /// `nil` until the peer has been connected.
     var last: PeerProgram? { program.withLock { $0 } }

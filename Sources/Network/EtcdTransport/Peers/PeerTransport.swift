@@ -6,7 +6,6 @@ package import Logging
 package import NIOCore
 package import Raft
 package import RuntimeCore
-import Synchronization
 
 /// Receives messages and events of peers. Called from event loops and from the caller of `send`;
 /// must not block.
@@ -81,11 +80,11 @@ package final class PeerTransport: Sendable {
     let logger: Logger
     let client: HTTPClient
     /// The damaged members to which a database is being delivered.
-    let deliveries = Mutex<Set<MemberID>>([])
+    let deliveries = Locked<Set<MemberID>>([])
     private let loops: [any EventLoop]
-    private let state = Mutex(State())
+    private let state = Locked(State())
     /// Counters of all peers since the start, so that totals survive the replacement of a peer.
-    private let counters = Mutex<[MemberID: PeerCounters]>([:])
+    private let counters = Locked<[MemberID: PeerCounters]>([:])
 
     package init(
         settings: Settings, members: MemberDirectory, client: HTTPClient,

@@ -3,7 +3,7 @@
 import EtcdProto
 import NIOCore
 import Protobuf
-import Synchronization
+import RuntimeCore
 
 /// The body of the request and of its response.
 struct RenewalBatch: ProtobufMessage {
@@ -30,14 +30,14 @@ struct RenewalBatch: ProtobufMessage {
 final class RenewalBatchResponse: Sendable {
     private let reply: CrossThreadReply
     /// `nil` once it is sent.
-    private let state: Mutex<(batch: RenewalBatch, missing: Int)?>
+    private let state: Locked<(batch: RenewalBatch, missing: Int)?>
 
     init(to request: RenewalBatch, _ reply: CrossThreadReply) {
         let renewals = request.renewals.map {
             LeaseKeepAliveResponse(id: $0.id, ttl: RenewalBatch.unfinished)
         }
         self.reply = reply
-        state = Mutex((RenewalBatch(renewals: renewals), renewals.count))
+        state = Locked((RenewalBatch(renewals: renewals), renewals.count))
     }
 
     /// Responds if this is the last result.

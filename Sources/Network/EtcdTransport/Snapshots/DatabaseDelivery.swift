@@ -7,7 +7,7 @@ package import NIOCore
 import NIOHTTP1
 import NIOPosix
 package import Raft
-import Synchronization
+import RuntimeCore
 
 /// A member asks a peer for its database, and the peer posts it to that member's peer URL, as it
 /// does with a snapshot. So a stranger who asks receives nothing.

@@ -66,7 +66,7 @@ private final class SnapshotTemporaryFile: SnapshotFile {
     private let directory: String
     private let fileSystem: any FileSystem & Sendable
     private let check: @Sendable (_ path: String, _ index: UInt64) throws -> Void
-    private let state: Mutex<State>
+    private let state: Locked<State>
 
     init(
         temporary: String, directory: String, fileSystem: any FileSystem & Sendable,
@@ -75,7 +75,7 @@ private final class SnapshotTemporaryFile: SnapshotFile {
         self.directory = directory
         self.fileSystem = fileSystem
         self.check = check
-        state = Mutex(
+        state = Locked(
             State(
                 file: try fileSystem.open(temporary, .replace, permissions: 0o600),
                 path: temporary))

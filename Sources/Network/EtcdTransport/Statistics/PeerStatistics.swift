@@ -2,7 +2,6 @@
 
 package import Raft
 package import RuntimeCore
-import Synchronization
 
 /// The latency of appends to one follower, in milliseconds, as in etcd's `/v2/stats/leader`.
 package struct FollowerStatistics: Sendable {
@@ -107,7 +106,7 @@ final class PeerStatistics: Sendable {
         var source: (id: MemberID, since: Instant)?
     }
 
-    private let state = Mutex(State())
+    private let state = Locked(State())
 
     func appendsSent(to peer: MemberID, times: UInt64, milliseconds: Double) {
         state.withLock {

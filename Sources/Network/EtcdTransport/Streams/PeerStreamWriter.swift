@@ -6,7 +6,6 @@ import Logging
 import NIOCore
 import Raft
 import RuntimeCore
-import Synchronization
 
 package enum PeerStreamKind: String, Sendable, CaseIterable {
     /// Any message.
@@ -67,7 +66,7 @@ final class PeerStreamWriter: Sendable {
     let kind: PeerStreamKind
     private let context: PeerContext
     private let loop: any EventLoop
-    private let outbox = Mutex(Outbox())
+    private let outbox = Locked(Outbox())
     private let output: NIOLoopBoundBox<PeerStreamOutput?>
 
     /// Begins the response. Call on the responder's loop.

@@ -8,7 +8,6 @@ import EtcdService
 import Logging
 import RuntimeCore
 import RuntimePosix
-import Synchronization
 
 final class MemberListeners: Sendable {
     /// What the listeners serve.
@@ -23,7 +22,7 @@ final class MemberListeners: Sendable {
 
     private let peers: Listeners
     /// Opened when the member can serve requests.
-    private let openedClients = Mutex<Listeners?>(nil)
+    private let openedClients = Locked<Listeners?>(nil)
     private let waiting: WaitingPorts
     private let openClients: @Sendable () async throws -> Listeners
     private let metrics: Listeners

@@ -5,7 +5,6 @@ package import EtcdMembership
 import Logging
 package import Raft
 package import RuntimeCore
-import Synchronization
 
 /// Executes the steps of `JoinPlan`, and tries one endpoint after the other while errors are
 /// temporary.

@@ -7,7 +7,6 @@ import EtcdServer
 import Logging
 package import Raft
 package import RuntimeCore
-import Synchronization
 
 /// Waits until the member has caught up, and then executes the steps of `PromotionPlan`. A restart
 /// continues: only learners have anything left to do.

@@ -5,7 +5,6 @@ import EtcdMembership
 import Logging
 import Raft
 import RuntimeCore
-import Synchronization
 
 /// Creates no log until the member has an id, so that a start which fails here leaves nothing that
 /// would take precedence over corrected settings.

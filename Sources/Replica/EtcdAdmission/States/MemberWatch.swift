@@ -10,7 +10,6 @@ import EtcdStateMachine
 import Logging
 import Raft
 import RuntimeCore
-import Synchronization
 
 /// Completes repairs, follows a member that is behind, and tells the operator about members of
 /// another history (History.md). The transport keeps histories apart, and connects again when a

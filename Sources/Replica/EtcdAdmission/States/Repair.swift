@@ -7,7 +7,6 @@ import EtcdProto
 import Logging
 import Raft
 import RuntimeCore
-import Synchronization
 
 /// Collects the evidence for `RepairPlan`, and executes its steps. The client ports stay closed
 /// meanwhile, because a gRPC client keeps using every endpoint that accepts its connection.

@@ -6,7 +6,6 @@ import EtcdServer
 import Logging
 import Raft
 import RuntimeCore
-import Synchronization
 
 extension Round {
     /// Completes a step that a crash has interrupted.

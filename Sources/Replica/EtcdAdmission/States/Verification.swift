@@ -7,7 +7,6 @@ import EtcdServer
 import Logging
 import Raft
 import RuntimeCore
-import Synchronization
 
 /// The process opens no stream and runs no role meanwhile, so it changes nothing in its cluster.
 struct Verification: AdmissionState {

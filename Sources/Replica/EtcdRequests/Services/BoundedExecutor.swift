@@ -2,7 +2,6 @@
 
 import DequeModule
 package import RuntimeCore
-import Synchronization
 
 /// One pool for each kind of long work, so that no kind waits for another.
 package struct BlockingWorkPools: Sendable {
@@ -53,7 +52,7 @@ package final class BoundedExecutor: Sendable {
 
     private let pool: any BackgroundPool
     private let limit: Int
-    private let queues = Mutex(Queues())
+    private let queues = Locked(Queues())
 
     /// - Parameter limit: maximum of waiting and running work items.
     package init(on pool: any BackgroundPool, limit: Int) {

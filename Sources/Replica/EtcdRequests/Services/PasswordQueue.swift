@@ -4,7 +4,6 @@
 import DequeModule
 import EtcdStateMachine
 import RuntimeCore
-import Synchronization
 
 /// The source of a request with a password.
 package struct PasswordRequester: Sendable {
@@ -75,7 +74,7 @@ final class PasswordQueue: Sendable {
 
     private let pool: any BackgroundPool
     private let weightMax: Int
-    private let waiting = Mutex((lane: Lane(), weight: 0))
+    private let waiting = Locked((lane: Lane(), weight: 0))
 
     /// - Parameter limit: the maximum of waiting jobs that retain their requests.
     init(on pool: any BackgroundPool, limit: Int) {

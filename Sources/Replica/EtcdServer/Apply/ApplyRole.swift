@@ -9,7 +9,6 @@ package import EtcdStateMachine
 package import Logging
 package import Raft
 package import RuntimeCore
-import Synchronization
 
 /// The apply role. Owns the write side of the key space and of the membership.
 package struct ApplyRole: Role {

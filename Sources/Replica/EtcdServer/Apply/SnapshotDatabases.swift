@@ -4,7 +4,6 @@
 package import EtcdBackend
 package import Raft
 import RuntimeCore
-import Synchronization
 
 package final class SnapshotDatabases: Sendable {
     private struct Pinned {
@@ -15,7 +14,7 @@ package final class SnapshotDatabases: Sendable {
     /// Time after which a database is released whose snapshot message consensus never sent.
     private static let unclaimedMilliseconds: UInt64 = 30_000
 
-    private let pinned = Mutex<[MemberID: Pinned]>([:])
+    private let pinned = Locked<[MemberID: Pinned]>([:])
 
     package init() {}
 

@@ -5,7 +5,6 @@ import DequeModule
 import EtcdMVCC
 import EtcdStateMachine
 import RuntimeCore
-import Synchronization
 
 struct WatchStreams {
     private let v3State: V3State

@@ -2,7 +2,6 @@
 
 package import EtcdProto
 package import RuntimeCore
-import Synchronization
 
 /// Observations of the newest revision, with their file. Thread-safe.
 ///
@@ -39,7 +38,7 @@ package final class Timeline: Sendable {
     private let path: String
     private let files: any FileSystem & Sendable
     private let marksMax: Int
-    private let state: Mutex<State>
+    private let state: Locked<State>
 
     /// Reads the file up to its first damage, if there is a file.
     ///
@@ -50,7 +49,7 @@ package final class Timeline: Sendable {
         self.marksMax = marksMax
         let content = (try? files.contents(of: path)) ?? []
         let marks = content.withUnsafeBytes { Timeline.marks(in: $0) }
-        state = Mutex(
+        state = Locked(
             State(marks: marks, savedCount: marks.count, savedRevision: marks.last?.revision))
     }
 

@@ -15,7 +15,7 @@ package final class ReplicaMetrics: Sendable {
     package let lateHeartbeats = Counter()
     package let promotions = Counter()
     /// Counts by the text of the reason.
-    private let rejectedPromotions = Mutex<[String: UInt64]>([:])
+    private let rejectedPromotions = Locked<[String: UInt64]>([:])
     let snapshotsBeingApplied = Atomic<Int>(0)
     package let walWrite = Histogram(first: 0.001, count: 14)
     package let walSync = Histogram(first: 0.001, count: 14)

@@ -11,7 +11,7 @@ package final class Mailbox<Message: Sendable>: Port {
     }
 
     private let capacity: Int
-    private let content = Mutex(Content())
+    private let content = Locked(Content())
     /// Whether `content` has messages; written under its lock, read without.
     private let hasMail = Atomic(false)
 

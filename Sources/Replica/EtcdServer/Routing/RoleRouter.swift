@@ -6,7 +6,6 @@ package import EtcdMembership
 import EtcdStateMachine
 package import Raft
 package import RuntimeCore
-import Synchronization
 
 /// Passes the outputs of each role to the mailboxes of the others, to clients and to listeners.
 ///
@@ -48,7 +47,7 @@ package final class RoleRouter: Sendable {
     private let registry: ProposalRegistry
     /// The index up to which replies may be sent, and the later ones in order (Ordering.md,
     /// *commit index before replies*). They are delivered under the lock, which keeps that order.
-    private let held = Mutex<(released: LogIndex, batches: Deque<HeldReplies>)>((0, []))
+    private let held = Locked<(released: LogIndex, batches: Deque<HeldReplies>)>((0, []))
 
     package init(replica: Replica, mailboxes: RoleMailboxes, listeners: Listeners) {
         (status, registry) = (replica.status, replica.registry)

@@ -1,6 +1,6 @@
 //  A flag that notifies an observer of its changes. Usable from any thread.
 
-import Synchronization
+import RuntimeCore
 
 package final class ObservedFlag: Sendable {
     private struct State {
@@ -8,7 +8,7 @@ package final class ObservedFlag: Sendable {
         var observer: (@Sendable (Bool) -> Void)?
     }
 
-    private let state = Mutex(State())
+    private let state = Locked(State())
 
     var isSet: Bool { state.withLock { $0.isSet } }
 

@@ -42,7 +42,7 @@ package final class V3Metrics: Sendable {
     package let defragmentation = Histogram(first: 0.1, count: 13)
     package let defragmentsNow = ObservedFlag()
     /// Counts of the watch hub, which only the apply role can read directly.
-    package let watches = Mutex<WatchHub.Counts?>(nil)
+    package let watches = Locked<WatchHub.Counts?>(nil)
     package let watchSends = WatchSendMetrics()
 
     init() {}

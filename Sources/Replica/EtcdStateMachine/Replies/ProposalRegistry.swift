@@ -1,11 +1,11 @@
 //  Finds the client that waits for a request.
 
-import Synchronization
+import RuntimeCore
 
 /// Reply addresses by request id. Event loops register them; the role that first knows the result
 /// takes them. Later results for the same id are dropped.
 package final class ProposalRegistry: Sendable {
-    private let waiting = Mutex<[UInt64: (address: ReplyAddress, isProposal: Bool)]>([:])
+    private let waiting = Locked<[UInt64: (address: ReplyAddress, isProposal: Bool)]>([:])
 
     package init() {}
 

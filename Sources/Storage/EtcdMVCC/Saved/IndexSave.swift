@@ -1,7 +1,6 @@
 //  Saves the key index in the background, while writes continue.
 
 package import RuntimeCore
-import Synchronization
 
 /// The directory of saved indexes. It has one of its own because etcd logs a warning about every
 /// unknown file in its directories.

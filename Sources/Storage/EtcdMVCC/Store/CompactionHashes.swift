@@ -3,7 +3,6 @@
 
 package import EtcdProto
 import RuntimeCore
-import Synchronization
 
 package struct CompactionHash: Sendable, Hashable {
     package let hash: UInt32
@@ -39,7 +38,7 @@ package final class CompactionHashes: Sendable {
         var replacements = 0
     }
 
-    private let content = Mutex(Content())
+    private let content = Locked(Content())
 
     /// Newest first.
     package var all: [CompactionHash] { content.withLock { $0.hashes } }

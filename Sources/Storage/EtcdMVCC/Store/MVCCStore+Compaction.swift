@@ -2,7 +2,6 @@
 
 import EtcdBackend
 import RuntimeCore
-import Synchronization
 
 extension MVCCStore {
     /// A compaction in progress.

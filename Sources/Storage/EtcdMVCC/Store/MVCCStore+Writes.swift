@@ -4,7 +4,6 @@
 import EtcdBackend
 package import EtcdProto
 package import RuntimeCore
-import Synchronization
 
 extension MVCCStore {
     /// Puts one key.

@@ -5,7 +5,6 @@
 package import EtcdBackend
 import EtcdProto
 package import RuntimeCore
-import Synchronization
 
 /// The write side of the store. Use on the apply thread only.
 ///

@@ -3,7 +3,6 @@
 import EtcdBackend
 import EtcdProto
 import RuntimeCore
-import Synchronization
 
 /// The store as of one revision. Every read request creates one; a write creates one that includes
 /// the request's changes so far.

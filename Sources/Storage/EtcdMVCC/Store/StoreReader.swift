@@ -29,7 +29,7 @@ package final class StoreReader: Sendable {
     package let compactionHashes = CompactionHashes()
     let views: BackendViews
     let settings: MVCCStore.Settings
-    let state = Mutex(State())
+    let state = Locked(State())
     /// Set when a read for watchers has met damage.
     let hasMissedEvents = Atomic(false)
     private let current = Atomic<Int64>(1)

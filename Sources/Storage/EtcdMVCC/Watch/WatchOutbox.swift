@@ -18,7 +18,7 @@ import Synchronization
 package final class WatchOutbox: Sendable {
     package let streamID: UInt64
     private let memory: ClientMemory?
-    private let state = Mutex(State())
+    private let state = Locked(State())
     private let requests = Atomic<Int>(0)
     private let requestBytes = Atomic<Int>(0)
     /// Whether the event loop waits until the hub has taken requests.

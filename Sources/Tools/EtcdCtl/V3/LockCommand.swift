@@ -7,7 +7,6 @@ import EtcdNet
 import EtcdProto
 import NIOCore
 import RuntimeCore
-import Synchronization
 
 enum LockCommand {
     static let command = ToolCommand(
@@ -29,7 +28,7 @@ enum LockCommand {
             let context = try await CommandContext(invocation)
             let command = Array(invocation.arguments.dropFirst())
             // The exit code of the command, if it has ended by itself.
-            let exitCode = Mutex<Int32?>(nil)
+            let exitCode = Locked<Int32?>(nil)
             do throws(GRPCStatus) {
                 try await Session.run(
                     context.cluster, seconds: invocation.signed("ttl"), grace: grace

@@ -5,7 +5,6 @@ import NIOCore
 import NIOEmbedded
 import NIOHTTP1
 import RuntimeCore
-import Synchronization
 import TestSupport
 import Testing
 
@@ -89,7 +88,7 @@ struct HTTP2HeldRequestTests {
         "while requests take too much memory, the connection's window is not extended",
         arguments: ["finish", "cancel", "wait indefinitely", "release elsewhere"])
     func executing(relief: String) throws {
-        let reports = Mutex<[String]>([])
+        let reports = Locked<[String]>([])
         let monitor = ClientMemoryMonitor { client, kind in
             reports.withLock { $0.append("\(client) \(kind)") }
         }

@@ -4,7 +4,7 @@ import Glibc
 import NIOCore
 import NIOHTTP1
 import NIOPosix
-import Synchronization
+import RuntimeCore
 import TestSupport
 import Testing
 
@@ -14,7 +14,7 @@ import Testing
 
 /// Returns the event loop of a request. `/wait` is an endless response.
 private final class LoopNamer: HTTPHandler {
-    let waiting = Mutex(0)
+    let waiting = Locked(0)
 
     func plan(for head: EtcdHTTPServer.HTTPRequestHead, responder: any HTTPResponder)
         -> HTTPBodyPlan

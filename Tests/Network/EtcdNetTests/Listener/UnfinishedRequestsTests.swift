@@ -3,7 +3,7 @@
 import HTTPTestSupport
 import NIOCore
 import NIOEmbedded
-import Synchronization
+import RuntimeCore
 import TestSupport
 import Testing
 
@@ -172,7 +172,7 @@ struct UnfinishedRequestsTests {
 
     @Test("beyond the limit, those longest without progress are dropped, but no small ones")
     func limit() {
-        let reports = Mutex<[Int]>([])
+        let reports = Locked<[Int]>([])
         let loop = EmbeddedEventLoop()
         let budget = RequestBudget(bytesMax: 800) { count, _ in
             reports.withLock { $0.append(count) }

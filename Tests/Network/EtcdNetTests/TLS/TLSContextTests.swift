@@ -3,7 +3,7 @@
 import NIOCore
 import NIOEmbedded
 import NIOSSL
-import Synchronization
+import RuntimeCore
 import TestSupport
 import Testing
 
@@ -58,7 +58,7 @@ struct TLSContextTests {
         let directory = TemporaryDirectory()
         let authority = try TestAuthority("ca")
         let options = try directory.options(try authority.leaf("a"))
-        let notices = Mutex<[String]>([])
+        let notices = Locked<[String]>([])
         let context = try TLSContext(options) { notice in
             let text =
                 switch notice {

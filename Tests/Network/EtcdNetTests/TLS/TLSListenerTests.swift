@@ -6,7 +6,6 @@ import NIOHTTP1
 import NIOPosix
 import NIOSSL
 import RuntimeCore
-import Synchronization
 import TestSupport
 import Testing
 
@@ -36,7 +35,7 @@ private struct ConnectionReporter: HTTPHandler {
 private final class Line: Sendable {
     let loops = EventLoops(count: 2)
     let listener: Listener
-    let rejections = Mutex<[String]>([])
+    let rejections = Locked<[String]>([])
     let scheme: String
 
     init(
@@ -86,7 +85,7 @@ private final class Line: Sendable {
 
 /// Set once, before the first connection.
 private final class NotedBox: Sendable {
-    private let state = Mutex<(@Sendable (String) -> Void)?>(nil)
+    private let state = Locked<(@Sendable (String) -> Void)?>(nil)
 
     var noted: (@Sendable (String) -> Void)? {
         get { state.withLock { $0 } }
@@ -245,7 +244,7 @@ struct TLSListenerTests {
 @Suite("Unfinished TLS handshakes", .oneAtATime)
 struct TLSHandshakeTests {
     private final class Reasons: Sendable {
-        let all = Mutex<[String]>([])
+        let all = Locked<[String]>([])
     }
 
     private func settings(_ reasons: Reasons, _ directory: TemporaryDirectory) throws

@@ -14,7 +14,7 @@ final class ConsensusBench {
     /// What the role can see of its member.
     final class Surroundings: Sendable {
         /// Unknown for absent members.
-        let links = Mutex<[MemberID: PeerLink]>([:])
+        let links = Locked<[MemberID: PeerLink]>([:])
         let applyNanoseconds = Atomic<UInt64>(0)
     }
 

@@ -5,7 +5,6 @@ import EtcdNet
 import EtcdProto
 import NIOCore
 import RuntimeCore
-import Synchronization
 
 extension CommandContext {
     /// Returns the oldest revision that has not been compacted.
@@ -98,7 +97,7 @@ extension CommandContext {
         let watch = cluster.watch(
             WatchCreateRequest(
                 key: keys.key, rangeEnd: keys.end, startRevision: revisions.lowerBound))
-        let deadline = Mutex(settings.newDeadline)
+        let deadline = Locked(settings.newDeadline)
         return try await firstToFinish(
             { () async throws(GRPCStatus) -> [Event] in
                 var events: [Event] = []

@@ -1,0 +1,126 @@
+//  The locks of this program: values behind a mutex or a readers-writer lock of the C library.
+//
+//  `Synchronization.Mutex` of Swift 6.3 is a futex with priority inheritance. The kernel passes it
+//  from one sleeping thread to the next, which makes it ten times slower with sixteen threads
+//  (swiftlang/swift, issue 88440). SwiftNIO's `NIOLockedValueBox` takes no noncopyable values.
+
+import Glibc
+
+/// A value that one thread at a time may use. The lock is not recursive.
+@usableFromInline
+package struct Locked<Value: ~Copyable>: ~Copyable, Sendable {
+    @usableFromInline let storage: LockStorage<Value>
+
+    @inlinable
+    package init(_ value: consuming sending Value) {
+        storage = LockStorage(value)
+        storage.lock.createMutex()
+    }
+
+    /// Runs `body` while no other thread uses the value.
+    @inlinable
+    package borrowing func withLock<Result: ~Copyable, Failure: Error>(
+        _ body: (inout sending Value) throws(Failure) -> sending Result
+    ) throws(Failure) -> sending Result {
+        storage.lock.lockMutex()
+        defer { storage.lock.unlockMutex() }
+        return try body(&storage.value.pointee)
+    }
+}
+
+/// A value that many threads may read at once, for what every request reads.
+///
+/// Readers cannot starve a writer: once it waits, new readers wait behind it. So a thread that has
+/// the lock must not take it again, not even to read.
+@usableFromInline
+package struct ReadWriteLocked<Value: ~Copyable>: ~Copyable, Sendable {
+    @usableFromInline let storage: LockStorage<Value>
+
+    @inlinable
+    package init(_ value: consuming sending Value) {
+        storage = LockStorage(value)
+        storage.lock.createReadWriteLock()
+    }
+
+    /// Runs `body` beside other readers. It must change nothing that the value refers to, such as
+    /// a cache in an object, except by atomic operations.
+    @inlinable
+    package borrowing func read<Result: ~Copyable, Failure: Error>(
+        _ body: (borrowing Value) throws(Failure) -> sending Result
+    ) throws(Failure) -> sending Result {
+        storage.lock.lockForReading()
+        defer { storage.lock.unlockReadWriteLock() }
+        return try body(storage.value.pointee)
+    }
+
+    /// Runs `body` while no other thread uses the value.
+    @inlinable
+    package borrowing func write<Result: ~Copyable, Failure: Error>(
+        _ body: (inout sending Value) throws(Failure) -> sending Result
+    ) throws(Failure) -> sending Result {
+        storage.lock.lockForWriting()
+        defer { storage.lock.unlockReadWriteLock() }
+        return try body(&storage.value.pointee)
+    }
+}
+
+/// A lock and its value in one allocation, whose address never changes.
+@usableFromInline
+struct LockStorage<Value: ~Copyable>: ~Copyable, @unchecked Sendable {
+    @usableFromInline let lock: PosixLock
+    @usableFromInline let value: UnsafeMutablePointer<Value>
+
+    @inlinable
+    init(_ initialValue: consuming Value) {
+        lock = PosixLock(valueBytes: MemoryLayout<Value>.stride)
+        value = lock.valueMemory.initializeMemory(as: Value.self, to: initialValue)
+    }
+
+    @inlinable
+    deinit {
+        value.deinitialize(count: 1)
+        lock.deallocate()
+    }
+}
+
+/// The memory of a lock of either kind, followed by that of its value. On Linux such a lock holds
+/// no other resource, so it needs no call of `pthread_mutex_destroy`.
+@usableFromInline
+struct PosixLock {
+    /// The lock has a cache line of its own, so that taking it does not slow down the threads that
+    /// use the neighbouring memory.
+    private static let cacheLineBytes = 64
+
+    private let memory: UnsafeMutableRawPointer
+
+    @usableFromInline
+    init(valueBytes: Int) {
+        memory = .allocate(
+            byteCount: Self.cacheLineBytes + valueBytes, alignment: Self.cacheLineBytes)
+    }
+
+    @usableFromInline var valueMemory: UnsafeMutableRawPointer { memory + Self.cacheLineBytes }
+    @usableFromInline func deallocate() { memory.deallocate() }
+
+    private var mutex: UnsafeMutablePointer<pthread_mutex_t> { .init(OpaquePointer(memory)) }
+
+    @usableFromInline func createMutex() { pthread_mutex_init(mutex, nil) }
+    @usableFromInline func lockMutex() { pthread_mutex_lock(mutex) }
+    @usableFromInline func unlockMutex() { pthread_mutex_unlock(mutex) }
+
+    private var rwlock: UnsafeMutablePointer<pthread_rwlock_t> { .init(OpaquePointer(memory)) }
+
+    @usableFromInline
+    func createReadWriteLock() {
+        var attributes = pthread_rwlockattr_t()
+        pthread_rwlockattr_init(&attributes)
+        // The C library prefers readers by default, and ignores `PTHREAD_RWLOCK_PREFER_WRITER_NP`.
+        pthread_rwlockattr_setkind_np(
+            &attributes, Int32(PTHREAD_RWLOCK_PREFER_WRITER_NONRECURSIVE_NP))
+        pthread_rwlock_init(rwlock, &attributes)
+    }
+
+    @usableFromInline func lockForReading() { pthread_rwlock_rdlock(rwlock) }
+    @usableFromInline func lockForWriting() { pthread_rwlock_wrlock(rwlock) }
+    @usableFromInline func unlockReadWriteLock() { pthread_rwlock_unlock(rwlock) }
+}
