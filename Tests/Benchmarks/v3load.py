@@ -115,6 +115,10 @@ class Generator:
         self.rate = self.count / self.seconds
         self.p99, self.worst = times[int(len(times) * 0.99)] / 1000, times[-1] / 1000
 
+    def resume(self):
+        """Lets a generator with the option `paused` begin."""
+        print(file=self.process.stdin, flush=True)
+
     def stop(self):
         """Lets the generator begin no further operations."""
         self.process.stdin.close()

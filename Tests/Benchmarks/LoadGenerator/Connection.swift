@@ -38,29 +38,37 @@ final class Connection {
     /// The streams with unsent bytes.
     private var senders: [Stream] = []
     private var nextID = 1
-    private var head: ArraySlice<UInt8>
+    /// The header block of the first stream, which adds its fields to the server's table.
+    private let firstHead: [UInt8]
+    /// The header block of further streams, which refers to that table.
+    private let laterHead: [UInt8]
 
     init(port: UInt16, path: String, kind: Kind, options: Options) throws {
         wire = Wire(try Socket(port: port, options: options))
         self.kind = kind
         func text(_ value: String) -> [UInt8] { [UInt8(value.utf8.count)] + value.utf8 }
-        // POST and the scheme; then the path, authority, content-type and user-agent by their names
-        // in the static table, and te. The server adds these five to its table.
-        head = [0x83, wire.socket.isSecure ? 0x87 : 0x86]
-        let fields: [(UInt8, String)] = [
-            (4, path), (1, "127.0.0.1:\(port)"), (31, "application/grpc"), (58, "etcd-bench"),
+        func field(_ index: UInt8, _ value: String) -> [UInt8] { [0x40 | index] + text(value) }
+        func field(_ name: String, _ value: String) -> [UInt8] { [0x40] + text(name) + text(value) }
+        // The fields of etcd's Go client 3.7 for a call without a deadline. The path, authority,
+        // content-type and user-agent have their names in the static table.
+        var fields = [
+            field(4, path), field(1, "127.0.0.1:\(port)"), field(31, "application/grpc"),
+            field(58, "grpc-go/1.82.1"), field("te", "trailers"),
         ]
-        for (name, value) in fields { head += [0x40 | name] + text(value) }
-        head += [0x40] + text("te") + text("trailers")
+        if let token = options["token"] { fields.append(field("token", token)) }
+        if kind == .stream, path == Load.keepAlive { fields.append(field("hasleader", "true")) }
+        fields.append(field("client-api-version", "3.7"))
+        let methodAndScheme: [UInt8] = [0x83, wire.socket.isSecure ? 0x87 : 0x86]
+        firstHead = methodAndScheme + fields.joined()
+        // The latest entry of the table is 62.
+        laterHead = methodAndScheme + fields.indices.reversed().map { 0x80 | UInt8(62 + $0) }
     }
 
     var openStreams: Int { streams.count }
 
     func open() -> Stream {
         let stream = Stream(id: nextID)
-        wire.queue(.headers, flags: 4, on: nextID, head)
-        // Further streams refer to the table, as gRPC clients do. Its latest entry is 62.
-        if nextID == 1 { head = head.prefix(2) + (62...66).reversed().map { 0x80 | $0 } }
+        wire.queue(.headers, flags: 4, on: nextID, (nextID == 1 ? firstHead : laterHead)[...])
         streams[nextID] = stream
         nextID += 2
         return stream

@@ -3,8 +3,8 @@
 import Glibc
 
 final class Load {
+    static let keepAlive = "/etcdserverpb.Lease/LeaseKeepAlive"
     private static let second = 1_000_000_000
-    private static let keepAlive = "/etcdserverpb.Lease/LeaseKeepAlive"
     /// Concurrent calls that store keys or grant leases.
     private static let setupStreams = 100
     private static let watchesOfStream = 100
@@ -38,9 +38,10 @@ final class Load {
     /// Repeats the requests of a file in turn.
     func calls() throws {
         let requests = try options.messages("requests")
+        let limit = options["limit"] == nil ? Int.max : try options.count("limit")
         if options["watches"] != nil { try watch(options.messages("watches")) }
         try drive(options.text("path"), streams: options.count("streams")) {
-            isStopped ? nil : requests[$0 % requests.count]
+            isStopped || $0 == limit ? nil : requests[$0 % requests.count]
         }
     }
 
@@ -119,6 +120,7 @@ final class Load {
     private func drive(_ path: String, streams: Int, request: (Int) -> [UInt8]?) throws {
         let callers = try spread(path, path == Load.keepAlive ? .cancelledCall : .call)
         let interval = options["rate"] == nil ? 0 : try Load.second / options.count("rate")
+        let eventsOfCall = try options.count("events")
         // When the calls began whose events are still missing. Events are approximately in the
         // order of their calls, which is exact enough for a percentile.
         var awaited: ArraySlice<Int> = []
@@ -153,7 +155,9 @@ final class Load {
             if !hasMore, awaited.isEmpty, callers.allSatisfy({ $0.openStreams == 0 }) { break }
             let isEarly = hasMore && callers.contains(where: hasRoom)
             try exchange(until: isEarly ? start + sent * interval : nil)
-            while latencies.count < events.min() ?? 0, let began = awaited.popFirst() {
+            while latencies.count < (events.min() ?? 0) / eventsOfCall,
+                let began = awaited.popFirst()
+            {
                 record(began)
             }
         }
@@ -222,8 +226,9 @@ final class Load {
     /// Ends the setup, and begins the measurement.
     private func begin() {
         latencies = []
-        start = now()
         say("ready")
+        if options["paused"] != nil { _ = readLine() }
+        start = now()
     }
 
     private func record(_ began: Int?) {

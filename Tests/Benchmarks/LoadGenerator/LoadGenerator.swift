@@ -9,7 +9,7 @@ import Glibc
 private let usage = """
     usage: load-generator SCENARIO ports=PORT,... [NAME=VALUE]...
       calls path= requests= [watches=]  sends the requests in turn; with watches, an operation ends
-                                        when its event has arrived through every port
+                                        when its events have arrived through every port
       writer keys= bytes=               puts random ones of the keys of `fill`
       fill keys= bytes=                 stores keys with values of this size, and ends by itself
       watches keys=                     creates idle watches
@@ -18,6 +18,10 @@ private let usage = """
     connections=1      are spread over the ports of 127.0.0.1
     streams=1          concurrent calls on each connection
     rate               calls a second at most
+    limit              calls in total at most, for `calls`
+    events=1           the events that a call causes through each port
+    paused             with any value, the calls begin after a line on the standard input
+    token              is sent with each call; 126 bytes at most
     cert, key          the client's files for TLS; the server is not verified
     log                receives the latencies in microseconds, as 32-bit numbers
     """
@@ -56,7 +60,7 @@ private func run(_ words: ArraySlice<String>) throws {
 
 /// The NAME=VALUE words of the command line.
 struct Options {
-    private var values = ["connections": "1", "streams": "1"]
+    private var values = ["connections": "1", "streams": "1", "events": "1"]
 
     init(_ words: ArraySlice<String>) throws {
         for word in words {
