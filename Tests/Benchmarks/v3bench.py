@@ -43,10 +43,10 @@ class SecureClient(v3_client.Client):
 
 
 class Cluster:
-    """Three running members, of which the first leads, and the loads on them. Clients are the user
-    that their certificate names. `stack` ends the members."""
+    """Running members, of which the first leads, and the loads on them. Clients are the user that
+    their certificate names. `stack` ends the members. `wrapper` has the words before the program."""
 
-    def __init__(self, stack, binary, row):
+    def __init__(self, stack, binary, row, size=3, wrapper=()):
         place = stack.enter_context(v3load.workspace())
         self.authority = authority = tls_certs.Authority(place, "authority")
         own = authority.leaf("member", san="IP:127.0.0.1", usage="serverAuth,clientAuth")
@@ -54,14 +54,15 @@ class Cluster:
         self.members = [tls_member.SecureMember(
             f"infra{n}", binary, tls_member.authority_flags(authority, own),
             tls_member.authority_flags(authority, own, peer=True), [*v3load.QUOTA, *row.flags],
-            directory=f"{place}/infra{n}") for n in range(3)]
-        self.leader, self.follower, _ = self.members
+            directory=f"{place}/infra{n}") for n in range(size)]
+        self.leader, self.follower = self.members[0], self.members[-1]
         for member in self.members[:row.slow_members]:
             # With the filter, other system calls do not stop at strace.
             member.wrapper = fault_tools.strace(
                 "--seccomp-bpf", "-e", "trace=fsync,fdatasync",
                 "-e", f"inject=fsync,fdatasync:delay_enter={SLOW_SYNC_MS * 1000}")
         for member in self.members:
+            member.wrapper = [*wrapper, *member.wrapper]
             member.initial_cluster = ",".join(f"{m.name}={m.peer}" for m in self.members)
             stack.callback(member.close)
             member.start()
@@ -69,15 +70,15 @@ class Cluster:
                         for m in self.members]
         if row.has_users:
             self.enable_users()
-        v3load.fill(self.members[1], KEYS, VALUE_BYTES, self.user)
+        v3load.fill(self.follower, KEYS, VALUE_BYTES, self.user)
         harness.eventually(self.move_leader, harness.READY_SECONDS, "the first member as leader")
         self.running = stack.enter_context(contextlib.ExitStack())
         # {name: generator}; the row's own load has the name "".
         self.loads = {}
 
     def call(self, method, **fields):
-        """Calls a follower as root."""
-        return done(self.clients[1].call(method, fields))
+        """Calls the last member as root."""
+        return done(self.clients[-1].call(method, fields))
 
     def enable_users(self):
         for name in "root", "user":
