@@ -9,16 +9,12 @@ package final class Counter: Sendable {
     package var total: UInt64 { value.load(ordering: .relaxed) }
 }
 
-/// A histogram with fixed bounds.
+/// A histogram with fixed bounds. It has no lock, because all event loops update the same one.
 package final class Histogram: Sendable {
-    private struct Content {
-        var counts: [UInt64]
-        var sum: Double = 0
-        var count: UInt64 = 0
-    }
-
     package let bounds: [Double]
-    private let content: Locked<Content>
+    /// One for each bound, and a last one for the values above all bounds.
+    private let buckets: [Counter]
+    private let sum = Atomic<Double>(0)
 
     /// Creates `count` bounds from `first` on, each twice the previous one.
     package convenience init(first: Double, count: Int) {
@@ -29,16 +25,15 @@ package final class Histogram: Sendable {
     /// `bounds` must ascend.
     package init(bounds: [Double]) {
         self.bounds = bounds
-        content = Locked(Content(counts: Array(repeating: 0, count: bounds.count)))
+        buckets = (0...bounds.count).map { _ in Counter() }
     }
 
     package func observe(_ value: Double) {
-        content.withLock { content in
-            content.sum += value
-            content.count += 1
-            if let bucket = bounds.firstIndex(where: { value <= $0 }) {
-                content.counts[bucket] += 1
-            }
+        buckets[bounds.firstIndex { value <= $0 } ?? bounds.count].add()
+        var (isAdded, old) = (false, sum.load(ordering: .relaxed))
+        while !isAdded {
+            (isAdded, old) = sum.weakCompareExchange(
+                expected: old, desired: old + value, ordering: .relaxed)
         }
     }
 
@@ -46,17 +41,16 @@ package final class Histogram: Sendable {
     package func observe(nanoseconds: UInt64) { observe(Double(nanoseconds) / 1e9) }
 
     /// The number of observed values.
-    package var count: UInt64 { content.withLock { $0.count } }
+    package var count: UInt64 { buckets.reduce(0) { $0 + $1.total } }
 
-    /// Cumulative counts per bound, sum and count at one moment.
+    /// Cumulative counts per bound, sum and count. The counts agree with each other; the sum may
+    /// differ from them by the values that are being observed.
     package var snapshot: (cumulative: [UInt64], sum: Double, count: UInt64) {
-        content.withLock { content in
-            var running: UInt64 = 0
-            let cumulative = content.counts.map { count in
-                running += count
-                return running
-            }
-            return (cumulative, content.sum, content.count)
+        var running: UInt64 = 0
+        let cumulative = buckets.map { bucket in
+            running += bucket.total
+            return running
         }
+        return (Array(cumulative.dropLast()), sum.load(ordering: .relaxed), running)
     }
 }

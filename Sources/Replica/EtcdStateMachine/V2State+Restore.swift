@@ -24,7 +24,7 @@ extension V2State {
     package func restore(
         _ snapshot: Snapshot, endWatch: (ReplyAddress) -> Void = { _ in }
     ) -> Result<Cluster, RestoreError> {
-        let outcome = content.withLock {
+        let outcome = content.write {
             content -> Result<(Cluster, [ReplyAddress]), RestoreError> in
             let store = V2Store()
             let cluster: Cluster
@@ -62,7 +62,7 @@ extension V2State {
         if V2KeysRecords.areOnlyCopy(in: backend) || DatabaseRecords.hasDowngrade(in: backend) {
             return false
         }
-        return content.withLock { content in
+        return content.write { content in
             // The first snapshot of a restored cluster, of term 1, has all keys, or there are none.
             content.status.isCurrent && content.status.index > 0
                 && (!ClusterRecords.isMembershipOnly(content.store) || content.status.term == 1)
@@ -82,7 +82,7 @@ extension V2State {
         _ record: (status: V2KeysStatus, store: Bytes), databaseIndex: LogIndex,
         membership: Cluster
     ) throws(RestoreError) -> [ReplyAddress] {
-        try content.withLock { content throws(RestoreError) in
+        try content.write { content throws(RestoreError) in
             let saved = V2Store()
             do throws(V2FormatError) {
                 try saved.recover(record.store)
@@ -126,7 +126,7 @@ extension V2State {
     /// Call after `restore` in a cluster whose version was lowered below 3.6. An etcd from 3.6 on
     /// may have written the snapshot; members of 3.5 write the same if they have no keys.
     package func rejectMembershipOnly(at index: LogIndex) {
-        content.withLock { content in
+        content.write { content in
             guard content.status.isCurrent, content.status.lastChange == index,
                 ClusterRecords.isMembershipOnly(content.store)
             else { return }
@@ -143,7 +143,7 @@ extension V2State {
     package func replace(
         by saved: Bytes, at index: LogIndex, membership: Cluster
     ) throws(RestoreError) -> [ReplyAddress] {
-        try content.withLock { content throws(RestoreError) in
+        try content.write { content throws(RestoreError) in
             let store = V2Store()
             do throws(V2FormatError) {
                 try store.recover(saved)
@@ -164,7 +164,7 @@ extension V2State {
     /// - Parameter term: the term of the last of them. Another one than that of the saved status
     ///   shows that the store belongs to another log.
     package func finishReplay(in term: Term, membership: Cluster) {
-        content.withLock { content in
+        content.write { content in
             if content.status.term == term { return }
             content.status.outdate()
             // Indexes of another log cannot be compared. With the lowest one, any member that has

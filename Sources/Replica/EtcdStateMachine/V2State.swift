@@ -7,7 +7,7 @@ package import Raft
 package import RuntimeCore
 import Synchronization
 
-/// The v2 store and the reply addresses of its watchers, guarded by one lock.
+/// The v2 store and the reply addresses of its watchers, guarded by one lock that readers share.
 package final class V2State: Sendable {
     struct Content {
         let store: V2Store
@@ -17,7 +17,7 @@ package final class V2State: Sendable {
 
     private static let authSwitch = Bytes("/2/enabled")
 
-    let content: Locked<Content>
+    let content: ReadWriteLocked<Content>
     // Copies of values in `content`, which are read without its lock. Every request reads
     // `requiresAuth`, and the apply role must not wait for readers to learn `expiration`.
     private let requiresAuth = Atomic<Bool>(false)
@@ -34,11 +34,11 @@ package final class V2State: Sendable {
     private let sizeInDatabase = Atomic<Int>(0)
 
     package init() {
-        content = Locked(Content(store: V2Store()))
+        content = ReadWriteLocked(Content(store: V2Store()))
     }
 
     /// What the store contains, and whether it accepts requests.
-    package var status: V2KeysStatus { content.withLock { $0.status } }
+    package var status: V2KeysStatus { content.read { $0.status } }
     /// Takes no lock.
     package var isWritable: Bool { writable.load(ordering: .acquiring) }
     package var mode: V2KeysMode { isWritable ? .writable : .suspended }
@@ -57,7 +57,7 @@ package final class V2State: Sendable {
 
     /// Whether the store contains keys or users, or the log a `V2KeysEntry`.
     package var isInUse: Bool {
-        lastKeysEntry > 0 || content.withLock { ClusterRecords.hasKeys($0.store) }
+        lastKeysEntry > 0 || content.read { ClusterRecords.hasKeys($0.store) }
     }
 
     /// Whether a member is known that fails if its log contains a bare v2 request.
@@ -77,7 +77,7 @@ package final class V2State: Sendable {
     package var freedBytes: Int { sizeInDatabase.load(ordering: .relaxed) - savedBytes }
 
     /// Call when the database has received the present store.
-    func noteSaved() { noteDatabase(contains: content.withLock { $0.store.savedBytes }) }
+    func noteSaved() { noteDatabase(contains: content.read { $0.store.savedBytes }) }
     package func noteDatabase(contains bytes: Int) {
         sizeInDatabase.store(bytes, ordering: .relaxed)
     }
@@ -85,14 +85,14 @@ package final class V2State: Sendable {
     /// Whether a request for `path` would cost out of proportion to its size.
     package func hasCostlyParents(_ path: Bytes) -> Bool {
         // A short path cannot be deep enough, so most requests take no lock here.
-        path.count > 64 && content.withLock { $0.store.hasCostlyParents(path) }
+        path.count > 64 && content.read { $0.store.hasCostlyParents(path) }
     }
 
     /// The node at `path` on this member, which may be behind the leader.
     package func get(_ path: Bytes, recursive: Bool, sorted: Bool, now: WallTime)
         -> Result<V2Event, V2Error>
     {
-        content.withLock { content in
+        content.read { content in
             do throws(V2Error) {
                 try content.rejectIfOutdated()
                 return .success(
@@ -106,7 +106,7 @@ package final class V2State: Sendable {
     /// Returns all nodes from `path` down, hidden ones included; `nil` if the keys are outdated.
     /// Not included in the statistics.
     func tree(at path: Bytes) -> V2NodeView? {
-        content.withLock {
+        content.read {
             $0.status.readError == nil
                 ? $0.store.tree(at: path, now: WallTime(unixNanoseconds: 0)) : nil
         }
@@ -117,7 +117,7 @@ package final class V2State: Sendable {
 
     /// The value of a file, for internal use. Not included in the statistics.
     package func peek(_ path: Bytes) -> Bytes? {
-        content.withLock { $0.store.peek(path)?.value }
+        content.read { $0.store.peek(path)?.value }
     }
 
     /// Updates the values that are read without the lock. Call with the lock held.
@@ -134,7 +134,7 @@ package final class V2State: Sendable {
     package func watch(
         _ path: Bytes, recursive: Bool, stream: Bool, since: UInt64, address: ReplyAddress
     ) -> Result<(start: V2WatchStart, storeIndex: UInt64), V2Error> {
-        content.withLock { content in
+        content.write { content in
             do throws(V2Error) {
                 try content.rejectIfOutdated()
                 let start = try content.store.watch(
@@ -150,19 +150,19 @@ package final class V2State: Sendable {
     }
 
     package func cancelWatch(_ id: V2WatchID) {
-        content.withLock { content in
+        content.write { content in
             content.store.cancelWatch(id)
             content.watchers[id] = nil
         }
     }
 
-    package var currentIndex: UInt64 { content.withLock { $0.store.currentIndex } }
-    package var statistics: V2Statistics { content.withLock { $0.store.statistics } }
-    package var watcherCount: Int { content.withLock { $0.store.watcherCount } }
+    package var currentIndex: UInt64 { content.read { $0.store.currentIndex } }
+    package var statistics: V2Statistics { content.read { $0.store.statistics } }
+    package var watcherCount: Int { content.read { $0.store.watcherCount } }
 
     /// The body of `/v2/stats/store`.
     package func statisticsJSON() -> [UInt8] {
-        content.withLock { content in
+        content.write { content in
             var bytes: [UInt8] = []
             content.store.writeStatisticsJSON(into: &bytes)
             return bytes
@@ -176,7 +176,7 @@ package final class V2State: Sendable {
         _ body: (V2Store) throws(Failure) -> Value
     ) throws(Failure) -> Value {
         defer { isChanged.store(true, ordering: .relaxed) }
-        return try content.withLock { content throws(Failure) in try body(content.store) }
+        return try content.write { content throws(Failure) in try body(content.store) }
     }
 
     /// Like `change`, for the request of the entry at `index`.
@@ -184,7 +184,7 @@ package final class V2State: Sendable {
         at index: LogIndex, _ body: (V2Store) throws(Failure) -> Value
     ) throws(Failure) -> Value {
         defer { isChanged.store(true, ordering: .relaxed) }
-        return try content.withLock { content throws(Failure) in
+        return try content.write { content throws(Failure) in
             content.status.lastChange = index
             return try body(content.store)
         }
@@ -192,7 +192,7 @@ package final class V2State: Sendable {
 
     /// Updates the status. Apply role only.
     package func updateStatus(_ body: (inout V2KeysStatus) -> Void) {
-        content.withLock { content in
+        content.write { content in
             body(&content.status)
             publishValues(of: content)
         }
@@ -200,7 +200,7 @@ package final class V2State: Sendable {
 
     /// The status, and the number of changes of the store.
     var statusAndStoreIndex: (V2KeysStatus, UInt64) {
-        content.withLock { ($0.status, $0.store.currentIndex) }
+        content.read { ($0.status, $0.store.currentIndex) }
     }
 
     /// Updates `isAuthEnabled` and `nextExpiration`, and calls `deliver` for each watch event, if
@@ -208,7 +208,7 @@ package final class V2State: Sendable {
     package func publishChanges(deliver: (ReplyAddress, AddressedReply) -> Void) {
         // Without this check, v3 writes would wait for readers of the v2 store.
         guard isChanged.exchange(false, ordering: .relaxed) else { return }
-        content.withLock { content in
+        content.write { content in
             publishValues(of: content)
             for delivery in content.store.takeDeliveries() {
                 guard let address = content.watchers[delivery.watch] else { continue }
@@ -225,7 +225,7 @@ package final class V2State: Sendable {
     }
 
     /// Encodes the store in etcd's snapshot format.
-    package func save() -> [UInt8] { content.withLock { $0.store.save() } }
+    package func save() -> [UInt8] { content.read { $0.store.save() } }
 }
 
 extension V2State.Content {

@@ -14,7 +14,7 @@ extension AuthStore {
     ///
     /// - Throws: `rootUserNotExist`, or `rootRoleNotExist` if that user lacks the root role.
     package func enable(in backend: Backend) throws(AuthError) {
-        try state.withLock { state throws(AuthError) in
+        try state.write { state throws(AuthError) in
             if state.isEnabled { return }
             guard let root = state.users[AuthStore.rootKey] else { throw .rootUserNotExist }
             guard root.holds(AuthStore.root) else { throw .rootRoleNotExist }
@@ -27,7 +27,7 @@ extension AuthStore {
 
     /// Disables auth, unless it is disabled already, and revokes all logins.
     package func disable(in backend: Backend) {
-        state.withLock { state in
+        state.write { state in
             guard state.isEnabled else { return }
             backend.put(AuthStore.settings, key: AuthStore.enabledKey, value: Bytes([0]))
             state.isEnabled = false
@@ -44,7 +44,7 @@ extension AuthStore {
     package func addUser(_ request: AuthUserAddRequest, in backend: Backend) throws(AuthError) {
         if request.name.isEmpty { throw .userEmpty }
         try AuthStore.checkLength(request.name)
-        try state.withLock { state throws(AuthError) in
+        try state.write { state throws(AuthError) in
             if state.users[Bytes(request.name)] != nil { throw .userExists }
             let options = request.options ?? UserAddOptions()
             let password =
@@ -64,7 +64,7 @@ extension AuthStore {
     ///
     /// - Throws: `userNotFound`; `invalidManagement` for root while auth is enabled.
     package func deleteUser(_ name: String, in backend: Backend) throws(AuthError) {
-        try state.withLock { state throws(AuthError) in
+        try state.write { state throws(AuthError) in
             if state.isEnabled, AuthStore.isRoot(name) { throw .invalidManagement }
             guard state.users.removeValue(forKey: Bytes(name)) != nil else { throw .userNotFound }
             backend.delete(AuthStore.users, key: Bytes(name))
@@ -78,7 +78,7 @@ extension AuthStore {
     package func changePassword(
         _ request: AuthUserChangePasswordRequest, in backend: Backend
     ) throws(AuthError) {
-        try state.withLock { state throws(AuthError) in
+        try state.write { state throws(AuthError) in
             guard var user = state.users[Bytes(request.name)] else { throw .userNotFound }
             if user.options?.noPassword != true {
                 user.password = try hashToKeep(
@@ -95,7 +95,7 @@ extension AuthStore {
     package func grantRole(_ request: AuthUserGrantRoleRequest, in backend: Backend)
         throws(AuthError)
     {
-        try state.withLock { state throws(AuthError) in
+        try state.write { state throws(AuthError) in
             guard var user = state.users[Bytes(request.user)] else { throw .userNotFound }
             guard AuthStore.isRoot(request.role) || state.roles[Bytes(request.role)] != nil else {
                 throw .roleNotFound
@@ -113,7 +113,7 @@ extension AuthStore {
     package func revokeRole(_ request: AuthUserRevokeRoleRequest, in backend: Backend)
         throws(AuthError)
     {
-        try state.withLock { state throws(AuthError) in
+        try state.write { state throws(AuthError) in
             if state.isEnabled, AuthStore.isRoot(request.name), AuthStore.isRoot(request.role) {
                 throw .invalidManagement
             }
@@ -129,20 +129,20 @@ extension AuthStore {
 
     /// Sorted.
     package func roles(of name: String) throws(AuthError) -> [String] {
-        try state.withLock { state throws(AuthError) in
+        try state.read { state throws(AuthError) in
             guard let user = state.users[Bytes(name)] else { throw .userNotFound }
             return user.roles
         }
     }
 
-    package var userNames: [String] { state.withLock { AuthStore.sorted($0.users.keys) } }
+    package var userNames: [String] { state.read { AuthStore.sorted($0.users.keys) } }
 
     // MARK: roles
 
     package func addRole(_ name: String, in backend: Backend) throws(AuthError) {
         if name.isEmpty { throw .roleEmpty }
         try AuthStore.checkLength(name)
-        try state.withLock { state throws(AuthError) in
+        try state.write { state throws(AuthError) in
             if state.roles[Bytes(name)] != nil { throw .roleExists }
             AuthStore.set(AuthRole(name: Bytes(name)), Bytes(name), &state, backend)
             incrementRevision(&state, backend)
@@ -153,7 +153,7 @@ extension AuthStore {
     ///
     /// - Throws: `roleNotFound`; `invalidManagement` for the root role while auth is enabled.
     package func deleteRole(_ name: String, in backend: Backend) throws(AuthError) {
-        try state.withLock { state throws(AuthError) in
+        try state.write { state throws(AuthError) in
             if state.isEnabled, AuthStore.isRoot(name) { throw .invalidManagement }
             guard state.roles.removeValue(forKey: Bytes(name)) != nil else { throw .roleNotFound }
             backend.delete(AuthStore.roles, key: Bytes(name))
@@ -174,7 +174,7 @@ extension AuthStore {
     ) throws(AuthError) {
         guard let permission = request.perm else { throw .permissionNotGiven }
         guard AuthStore.holdsKeys(permission) else { throw .invalidManagement }
-        try state.withLock { state throws(AuthError) in
+        try state.write { state throws(AuthError) in
             guard var role = state.roles[Bytes(request.name)] else { throw .roleNotFound }
             // As in etcd, only the first permission with this key is compared. A permission with
             // the same key and another range end is inserted, and the existing one stays.
@@ -207,7 +207,7 @@ extension AuthStore {
     package func revokePermission(
         _ request: AuthRoleRevokePermissionRequest, in backend: Backend
     ) throws(AuthError) {
-        try state.withLock { state throws(AuthError) in
+        try state.write { state throws(AuthError) in
             guard var role = state.roles[Bytes(request.role)] else { throw .roleNotFound }
             let count = role.keyPermission.count
             role.keyPermission.removeAll {
@@ -221,7 +221,7 @@ extension AuthStore {
 
     /// The root role has access to all keys, regardless of its stored permissions.
     package func permissions(of name: String) throws(AuthError) -> [Permission] {
-        try state.withLock { state throws(AuthError) in
+        try state.read { state throws(AuthError) in
             guard let role = state.roles[Bytes(name)] else { throw .roleNotFound }
             if AuthStore.isRoot(name) {
                 return [Permission(permType: .readwrite, key: .empty, rangeEnd: Bytes([0]))]
@@ -230,7 +230,7 @@ extension AuthStore {
         }
     }
 
-    package var roleNames: [String] { state.withLock { AuthStore.sorted($0.roles.keys) } }
+    package var roleNames: [String] { state.read { AuthStore.sorted($0.roles.keys) } }
 
     // MARK: private steps
 

@@ -59,9 +59,34 @@ package final class AuthStore: Sendable {
         /// The database has no place for these values, so that apply must not depend on them.
         var loginsValidFrom: UInt64 = 0
         var loginsOfUserValidFrom: [Bytes: UInt64] = [:]
+
+        /// Returns `nil` if the user's permissions have not been computed since the last change.
+        func knownGrant(to info: AuthInfo) -> Grant? {
+            guard isEnabled else { return .everything }
+            if info.revision == 0 { return .nothing(.userEmpty) }
+            if info.revision < revision { return .nothing(.revisionOld) }
+            let name = Bytes(info.username)
+            guard let user = users[name] else { return .nothing(.permissionDenied) }
+            return user.holds(AuthStore.root) ? .everything : permissions[name].map { .keys($0) }
+        }
+
+        mutating func grant(to info: AuthInfo) -> Grant {
+            if let known = knownGrant(to: info) { return known }
+            let name = Bytes(info.username)
+            let merged = RangePermissions(users[name]?.roles.compactMap { roles[Bytes($0)] } ?? [])
+            permissions[name] = merged
+            return .keys(merged)
+        }
     }
 
-    let state = Locked(State())
+    /// The keys that a caller may use.
+    enum Grant {
+        case everything
+        case keys(RangePermissions)
+        case nothing(AuthError)
+    }
+
+    let state = ReadWriteLocked(State())
     // Copies of the values in `state`, because every request reads them and must not wait for the
     // lock.
     private let publishedEnabled = Atomic<Bool>(false)
@@ -102,7 +127,7 @@ package final class AuthStore: Sendable {
         // Any of the changes up to this revision may have revoked a login.
         found.loginsValidFrom = found.revision
         let recovered = found
-        state.withLock { state in
+        state.write { state in
             let previous = state
             state = recovered
             if previous.revision == recovered.revision {
@@ -157,14 +182,10 @@ package final class AuthStore: Sendable {
     package func rejection(_ info: AuthInfo, _ access: KeyAccess, _ key: Bytes, _ end: Bytes)
         -> AuthError?
     {
-        state.withLock { state in
-            guard state.isEnabled else { return nil }
-            if info.revision == 0 { return .userEmpty }
-            if info.revision < state.revision { return .revisionOld }
-            let name = Bytes(info.username)
-            guard let user = state.users[name] else { return .permissionDenied }
-            if user.holds(AuthStore.root) { return nil }
-            let granted = AuthStore.permissions(of: user, name, &state)
+        switch state.read({ $0.knownGrant(to: info) }) ?? state.write({ $0.grant(to: info) }) {
+        case .everything: return nil
+        case .nothing(let error): return error
+        case .keys(let granted):
             let coverage = access == .read ? granted.reading : granted.writing
             return coverage.covers(key, end) ? nil : .permissionDenied
         }
@@ -172,7 +193,7 @@ package final class AuthStore: Sendable {
 
     /// Returns `nil` if auth is disabled or the user has the root role.
     package func adminPermissionError(_ info: AuthInfo) -> AuthError? {
-        state.withLock { state in
+        state.read { state in
             guard state.isEnabled else { return nil }
             if info.username.isEmpty { return .userEmpty }
             let isRoot = state.users[Bytes(info.username)]?.holds(AuthStore.root) ?? false
@@ -181,16 +202,7 @@ package final class AuthStore: Sendable {
     }
 
     package func hasRole(_ user: String, _ role: String) -> Bool {
-        state.withLock { $0.users[Bytes(user)]?.holds(role) ?? false }
-    }
-
-    private static func permissions(of user: User, _ name: Bytes, _ state: inout State)
-        -> RangePermissions
-    {
-        if let known = state.permissions[name] { return known }
-        let merged = RangePermissions(user.roles.compactMap { state.roles[Bytes($0)] })
-        state.permissions[name] = merged
-        return merged
+        state.read { $0.users[Bytes(user)]?.holds(role) ?? false }
     }
 
     // MARK: logging in
@@ -203,7 +215,7 @@ package final class AuthStore: Sendable {
         case .none: return nil
         case .signed(let keys): return keys.info(of: token, now: now.wall)
         case .simple(let seconds):
-            return state.withLock { state in
+            return state.read { state in
                 guard
                     let user = state.tokens.user(
                         of: token, now: now.monotonic, milliseconds: seconds &* 1_000)
@@ -220,12 +232,12 @@ package final class AuthStore: Sendable {
     /// last of them count as revoked.
     package func isRevoked(_ info: AuthInfo) -> Bool {
         guard info.revision != revision else { return false }
-        return isPasswordRevoked(info) || state.withLock { info.revision < $0.loginsValidFrom }
+        return isPasswordRevoked(info) || state.read { info.revision < $0.loginsValidFrom }
     }
 
     /// Whether the user was deleted or has got another password since the auth revision of `info`.
     package func isPasswordRevoked(_ info: AuthInfo) -> Bool {
-        state.withLock { state in
+        state.read { state in
             let name = Bytes(info.username)
             return state.users[name] == nil
                 || info.revision < state.loginsOfUserValidFrom[name] ?? 0
@@ -242,7 +254,7 @@ package final class AuthStore: Sendable {
     package func credentials(of name: String) throws(AuthError) -> (
         hash: Bytes, revision: UInt64
     ) {
-        try state.withLock { state throws(AuthError) in
+        try state.read { state throws(AuthError) in
             guard state.isEnabled else { throw .authNotEnabled }
             guard let user = state.users[Bytes(name)] else { throw .authFailed }
             if user.options?.noPassword == true { throw .noPasswordUser }
@@ -270,7 +282,7 @@ package final class AuthStore: Sendable {
 
     /// The stored hash of a user's password; `nil` if there is no such user.
     package func passwordHash(of name: String) -> Bytes? {
-        state.withLock { $0.users[Bytes(name)]?.password }
+        state.read { $0.users[Bytes(name)]?.password }
     }
 
     /// Applies a login. A simple token is valid on every member from then on. A signed token is not
@@ -278,7 +290,7 @@ package final class AuthStore: Sendable {
     package func authenticate(
         _ request: InternalAuthenticateRequest, index: UInt64, now: Instant
     ) throws(AuthError) -> String {
-        try state.withLock { state throws(AuthError) in
+        try state.write { state throws(AuthError) in
             guard state.isEnabled else { throw .authNotEnabled }
             let name = Bytes(request.name)
             guard let user = state.users[name], user.options?.noPassword != true else {

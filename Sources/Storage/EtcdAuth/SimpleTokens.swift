@@ -3,11 +3,21 @@
 
 import Crypto
 import RuntimeCore
+import Synchronization
 
 struct SimpleTokens: Sendable {
-    private struct Holder {
+    private final class Holder: Sendable {
         let user: Bytes
-        var expires: Instant
+        /// In nanoseconds of the monotonic clock. Atomic, because readers of the table advance it.
+        private let expires: Atomic<UInt64>
+
+        init(user: Bytes, expires: Instant) {
+            self.user = user
+            self.expires = Atomic(expires.nanoseconds)
+        }
+
+        func isValid(at now: Instant) -> Bool { expires.load(ordering: .relaxed) > now.nanoseconds }
+        func extend(to end: Instant) { expires.max(end.nanoseconds, ordering: .relaxed) }
     }
 
     private static let firstSweep = 1_024
@@ -45,25 +55,23 @@ struct SimpleTokens: Sendable {
         _ token: String, to user: Bytes, now: Instant, milliseconds: UInt64
     ) {
         if holders.count >= nextSweep {
-            holders = holders.filter { $0.value.expires > now }
+            holders = holders.filter { $0.value.isValid(at: now) }
             nextSweep = max(SimpleTokens.firstSweep, 2 * holders.count)
         }
         holders[token] = Holder(
             user: user, expires: now.advanced(byMilliseconds: milliseconds))
     }
 
+    /// Returns the user of a valid token, and extends its life. Threads may call it at once.
+    ///
     /// Also accepts the form of etcd from 3.5.3 on, with the index of the entry before the login.
-    mutating func user(of given: String, now: Instant, milliseconds: UInt64) -> Bytes? {
+    func user(of given: String, now: Instant, milliseconds: UInt64) -> Bytes? {
         var token = given
         if holders[given] == nil, let position = Self.position(of: given) {
             token = "\(given.prefix { $0 != "." }).\(position &+ 1)"
         }
-        guard let holder = holders[token] else { return nil }
-        if holder.expires <= now {
-            holders[token] = nil
-            return nil
-        }
-        holders[token]?.expires = now.advanced(byMilliseconds: milliseconds)
+        guard let holder = holders[token], holder.isValid(at: now) else { return nil }
+        holder.extend(to: now.advanced(byMilliseconds: milliseconds))
         return holder.user
     }
 

@@ -15,18 +15,18 @@ package final class VerifiedPasswords: Sendable {
     }
 
     private let salt = SymmetricKey(size: .bits256)
-    private let content = Locked(Content())
+    private let content = ReadWriteLocked(Content())
 
     package init() {}
 
     package func contains(_ password: Bytes, _ hash: Bytes) -> Bool {
         let digest = digest(password, hash)
-        return content.withLock { $0.digests.contains(digest) }
+        return content.read { $0.digests.contains(digest) }
     }
 
     package func insert(_ password: Bytes, _ hash: Bytes) {
         let digest = digest(password, hash)
-        content.withLock { content in
+        content.write { content in
             guard content.digests.insert(digest).inserted else { return }
             if content.order.count < Limits.verifiedPasswordsMax {
                 content.order.append(digest)

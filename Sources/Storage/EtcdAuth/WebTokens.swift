@@ -21,7 +21,7 @@ package final class WebTokens: Sendable {
 
     private let key: WebTokenKey
     private let ttlSeconds: Int64
-    private let known = Locked<[SHA256.Digest: Claims]>([:])
+    private let known = ReadWriteLocked<[SHA256.Digest: Claims]>([:])
 
     package init(key: WebTokenKey, ttlSeconds: Int64) {
         self.key = key
@@ -47,12 +47,12 @@ package final class WebTokens: Sendable {
         guard token.utf8.count <= WebTokens.bytesMax else { return nil }
         let digest = SHA256.hash(data: Array(token.utf8))
         let claims: Claims
-        if let seen = known.withLock({ $0[digest] }) {
+        if let seen = known.read({ $0[digest] }) {
             claims = seen
         } else {
             guard let checked = check(token) else { return nil }
             claims = checked
-            known.withLock { known in
+            known.write { known in
                 // Discarded tokens are verified again on their next use.
                 if known.count >= WebTokens.knownMax { known.removeAll() }
                 known[digest] = checked

@@ -6,7 +6,7 @@ import Synchronization
 
 /// Returns views of the current state.
 ///
-/// All views between two commits are the same object, so that taking one costs only a short lock
+/// All views between two commits are the same object, so that taking one costs only a shared lock
 /// and a reference.
 package final class BackendViews: Sendable {
     private struct State {
@@ -20,7 +20,7 @@ package final class BackendViews: Sendable {
     /// The part of the file that one step of `preload` reads. Syncs of the log may wait for it.
     private static let preloadBytes = 2 << 20
 
-    private let state: Locked<State>
+    private let state: ReadWriteLocked<State>
     private let memoryBytes: Int
     private let isLarge: Atomic<Bool>
     private let isPreloading = Atomic(false)
@@ -30,7 +30,7 @@ package final class BackendViews: Sendable {
         let state = BackendViews.state(view, database)
         self.memoryBytes = memoryBytes
         isLarge = Atomic(state.inUseBytes > memoryBytes / 4 * 3)
-        self.state = Locked(state)
+        self.state = ReadWriteLocked(state)
     }
 
     /// Whether any read may have to wait for the disk: the database takes more than three quarters
@@ -61,19 +61,19 @@ package final class BackendViews: Sendable {
     }
 
     /// Returns the current state. Release it soon: its pages cannot be reused while it exists.
-    package func view() -> ReadView { state.withLock { $0.view } }
+    package func view() -> ReadView { state.read { $0.view } }
 
     /// The size as etcd defines it: all pages that are or were in use.
-    package var sizeBytes: Int { state.withLock { $0.sizeBytes } }
-    package var inUseBytes: Int { state.withLock { $0.inUseBytes } }
+    package var sizeBytes: Int { state.read { $0.sizeBytes } }
+    package var inUseBytes: Int { state.read { $0.inUseBytes } }
 
     /// The number of older states in use by readers, snapshots or a defragmentation.
-    package var openViews: Int { state.withLock { $0.registry }.openCount }
+    package var openViews: Int { state.read { $0.registry }.openCount }
 
     /// The first damaged page that a reader found and got no data for. All commits fail from then
     /// on.
     package var damage: BackendError? {
-        state.withLock { $0.registry }.damage.map { BackendError($0) }
+        state.read { $0.registry }.damage.map { BackendError($0) }
     }
 
     /// Called by the writer: sets the result of `view`.
@@ -81,7 +81,7 @@ package final class BackendViews: Sendable {
         let next = BackendViews.state(view, database)
         isLarge.store(next.inUseBytes > memoryBytes / 4 * 3, ordering: .relaxed)
         // The old view may hold the last reference to its snapshot, so release it outside the lock.
-        let old = state.withLock { state in
+        let old = state.write { state in
             let old = state
             state = next
             return old

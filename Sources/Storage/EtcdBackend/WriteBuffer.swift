@@ -25,7 +25,7 @@ final class WriteBuffer: Sendable {
         /// No written key has a smaller prefix, so lookups of smaller keys, the usual ones, need no
         /// lock.
         let lowestPrefix = Atomic<UInt64>(UInt64.max)
-        let writes = Locked(OrderedWrites())
+        let writes = ReadWriteLocked(OrderedWrites())
     }
 
     init(_ declared: [Bucket]) {
@@ -36,7 +36,7 @@ final class WriteBuffer: Sendable {
     func set(_ bucket: Int, key: Bytes, value: Bytes?) {
         let part = parts[bucket]
         let prefix = key.withUnsafeBytes { KeyOrder.prefix($0) }
-        part.writes.withLock { $0.set(Write(prefix: prefix, key: key, value: value)) }
+        part.writes.write { $0.set(Write(prefix: prefix, key: key, value: value)) }
         // Only the owner stores, so load and store need not be atomic together.
         if prefix < part.lowestPrefix.load(ordering: .relaxed) {
             part.lowestPrefix.store(prefix, ordering: .releasing)
@@ -47,7 +47,7 @@ final class WriteBuffer: Sendable {
         let part = parts[bucket]
         let prefix = KeyOrder.prefix(key)
         if prefix < part.lowestPrefix.load(ordering: .acquiring) { return .unknown }
-        return part.writes.withLock { writes in
+        return part.writes.read { writes in
             guard let write = writes.find(key, prefix: prefix) else { return .unknown }
             return write.value.map { .value($0) } ?? .deleted
         }
@@ -55,7 +55,7 @@ final class WriteBuffer: Sendable {
 
     /// Returns the current writes, without copying them.
     func writes(_ bucket: Int) -> OrderedWrites {
-        parts[bucket].writes.withLock { $0 }
+        parts[bucket].writes.read { $0 }
     }
 
     /// Applies all writes to `transaction`, bucket by bucket in key order.

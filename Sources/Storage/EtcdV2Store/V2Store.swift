@@ -8,7 +8,10 @@ package import RuntimeCore
 ///
 /// A deterministic state machine: equal stores that apply equal operations with equal times stay
 /// equal, including errors and the order of events. Paths are absolute, such as `/1/message`, and
-/// are cleaned here. Expired nodes stay visible until `deleteExpired`. Use on one thread at a time.
+/// are cleaned here. Expired nodes stay visible until `deleteExpired`.
+///
+/// Several threads may call `save` and the methods under "Reads" at once. All others need the store
+/// for themselves.
 package final class V2Store {
     /// The maximum number of components in a path. etcd has no such limit, but stores every prefix
     /// of every path and runs out of memory first; this implementation would run out of stack.
@@ -21,7 +24,8 @@ package final class V2Store {
     let readOnlyPaths: [V2Path]
     /// The store index: the number of changes so far.
     package internal(set) var currentIndex: UInt64 = 0
-    package internal(set) var statistics = V2Statistics()
+    /// With a lock, because reads are counted, too.
+    private let counts = Locked(V2Statistics())
     var history = V2History()
     var hub = V2WatchHub()
     var expiries = V2ExpiryHeap()
@@ -33,6 +37,11 @@ package final class V2Store {
         let paths = namespaces.map { V2Path(Bytes($0)) }
         readOnlyPaths = paths + [V2Path(Bytes("/"))]
         for path in paths where !path.isRoot { _ = insert(path, lookUp(path), at: 0) }
+    }
+
+    package internal(set) var statistics: V2Statistics {
+        get { counts.withLock { $0 } }
+        set { counts.withLock { $0 = newValue } }
     }
 
     package var nextExpiration: WallTime? { expiries.first?.expiration }
@@ -50,15 +59,19 @@ package final class V2Store {
         let path = V2Path(path)
         do throws(V2Error) {
             let node = try existing(path)
-            statistics.getsSuccess += 1
-            if recursive { statistics.recursiveGetsSuccess += 1 }
+            counts.withLock { counts in
+                counts.getsSuccess += 1
+                if recursive { counts.recursiveGetsSuccess += 1 }
+            }
             let levels = recursive ? Int.max : 1
             return V2Event(
                 action: .get, node: view(of: node, at: path, now: now, levels: levels),
                 storeIndex: currentIndex)
         } catch {
-            statistics.getsFail += 1
-            if recursive { statistics.recursiveGetsFail += 1 }
+            counts.withLock { counts in
+                counts.getsFail += 1
+                if recursive { counts.recursiveGetsFail += 1 }
+            }
             throw error
         }
     }

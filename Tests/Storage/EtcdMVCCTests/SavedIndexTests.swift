@@ -302,7 +302,7 @@ struct SavedIndexRun {
         #expect(store.reader.currentRevision == content.currentRevision)
         #expect(store.reader.compactRevision == content.compactRevision)
         let expected = content.takeIndex()
-        let found = store.reader.state.withLock { state in
+        let found = store.reader.state.read { state in
             #expect(state.index.problems() == [])
             return state.index.lines
         }

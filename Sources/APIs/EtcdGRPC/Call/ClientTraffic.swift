@@ -18,7 +18,7 @@ final class ClientTraffic: Sendable {
     private let received = Counter()
     private let sent = Counter()
     private let unknown = Calls()
-    private let versions = Locked<[String: Calls]>([:])
+    private let versions = ReadWriteLocked<[String: Calls]>([:])
 
     func messageReceived(bytes: Int) { received.add(UInt64(bytes)) }
     func messageSent(bytes: Int) { sent.add(UInt64(bytes)) }
@@ -29,7 +29,9 @@ final class ClientTraffic: Sendable {
     }
 
     private func calls(of version: String) -> Calls {
-        versions.withLock { versions in
+        let known = versions.read { $0[version] ?? ($0.count < Self.versionsMax ? nil : unknown) }
+        if let known { return known }
+        return versions.write { versions in
             if let known = versions[version] { return known }
             if versions.count >= ClientTraffic.versionsMax { return unknown }
             let made = Calls()
@@ -45,7 +47,7 @@ final class ClientTraffic: Sendable {
         text.counter(
             "etcd_network_client_grpc_sent_bytes_total",
             "The total number of bytes sent to grpc clients.", sent.total)
-        let named = versions.withLock { $0 }.sorted { $0.key < $1.key }
+        let named = versions.read { $0 }.sorted { $0.key < $1.key }
         text.family(
             "etcd_server_client_requests_total",
             "The total number of client requests per client version.", type: "counter",

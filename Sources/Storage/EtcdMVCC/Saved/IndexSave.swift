@@ -113,7 +113,7 @@ package struct IndexSave: Sendable {
         defer { file.close() }
         var block = IndexBlockEncoder()
         while let key = position, block.bytes.count < reader.settings.savedStepBytes {
-            let isCurrent = reader.state.withLock { state in
+            let isCurrent = reader.state.read { state in
                 guard state.compactRevision == compactRevision else { return false }
                 let (leaf, next) = key.withUnsafeBytes { state.index.leaf(for: $0) }
                 block.append(leaf, state.index.pasts)

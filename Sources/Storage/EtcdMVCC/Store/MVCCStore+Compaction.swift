@@ -104,7 +104,7 @@ extension MVCCStore {
         var position = start
         var removed: [RevisionKey] = []
         for _ in 0..<settings.compactionLeavesMax where removed.count < limit {
-            let isDone = reader.state.withLock { state in
+            let isDone = reader.state.write { state in
                 state.index.compactNext(
                     at: current.revision, from: &position, limit: limit, into: &removed)
             }

@@ -129,7 +129,7 @@ struct StoreWrite {
 
     private mutating func put(_ key: Bytes, value: Bytes, lease: Int64) {
         let revision = Revision(main: main, sub: Int64(events.count))
-        let written = reader.state.withLock { state in
+        let written = reader.state.write { state in
             key.withUnsafeBytes { state.index.put($0, at: revision, lease: lease) }
         }
         let record = KeyValueRecord.make(
@@ -210,7 +210,7 @@ struct StoreWrite {
 
     private mutating func delete(_ target: DeletionTarget) {
         let revision = Revision(main: main, sub: Int64(events.count))
-        reader.state.withLock { state in
+        reader.state.write { state in
             target.key.withUnsafeBytes { state.index.delete($0, at: revision) }
         }
         let record = KeyValueRecord.tombstone(key: target.key)

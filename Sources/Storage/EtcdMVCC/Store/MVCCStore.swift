@@ -109,7 +109,7 @@ package final class MVCCStore {
 
     /// The keys that are attached to leases, in order. The lessor needs them after a start.
     package func leaseAttachments() -> [LeaseAttachment] {
-        reader.state.withLock { state in
+        reader.state.read { state in
             var attachments: [LeaseAttachment] = []
             let all = TreeIndex.Bounds(lower: nil, upper: nil)
             state.index.visit(all, at: Int64.max) { found in

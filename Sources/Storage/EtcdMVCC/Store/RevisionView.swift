@@ -42,8 +42,8 @@ struct RevisionView {
         let isDescending: Bool
     }
 
-    /// Keys that are collected, or counted one by one, while the index is locked. Then writers and
-    /// other readers get the lock.
+    /// Keys that are collected, or counted one by one, while the index is locked. Then the apply
+    /// role gets the lock; readers share it.
     private static let chunk = 1_024
 
     /// Returns the revision to read for the revision in a request; 0 means the current one.
@@ -59,7 +59,7 @@ struct RevisionView {
     /// Returns `nil` if `key` did not exist at `main`.
     func candidate(of key: Bytes, at main: Int64) throws(MVCCError) -> Candidate? {
         var candidate: Candidate?
-        let isCompacted = reader.state.withLock { state in
+        let isCompacted = reader.state.read { state in
             candidate = key.withUnsafeBytes { state.index.find($0, at: main) }.map { Candidate($0) }
             return main < state.compactRevision
         }
@@ -72,7 +72,7 @@ struct RevisionView {
         var keys = 0
         var rest = range
         while true {
-            let part: TreeIndex.Count? = reader.state.withLock { state in
+            let part: TreeIndex.Count? = reader.state.read { state in
                 if main < state.compactRevision { return nil }
                 return Self.countedPart(of: rest, at: main, state.index)
             }
@@ -119,7 +119,7 @@ struct RevisionView {
         var rest = keys
         while rest.limit > 0, !rest.range.isEmpty {
             let before = elements.count
-            let next: Piece? = reader.state.withLock { state in
+            let next: Piece? = reader.state.read { state in
                 if keys.main < state.compactRevision { return nil }
                 return Self.piece(of: rest, state.index, into: &elements, transform)
             }

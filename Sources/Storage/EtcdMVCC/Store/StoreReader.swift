@@ -29,7 +29,7 @@ package final class StoreReader: Sendable {
     package let compactionHashes = CompactionHashes()
     let views: BackendViews
     let settings: MVCCStore.Settings
-    let state = Locked(State())
+    let state = ReadWriteLocked(State())
     /// Set when a read for watchers has met damage.
     let hasMissedEvents = Atomic(false)
     private let current = Atomic<Int64>(1)
@@ -48,14 +48,14 @@ package final class StoreReader: Sendable {
     package var compactRevision: Int64 { compact.load(ordering: .acquiring) }
 
     /// The number of keys that exist now.
-    package var keyCount: Int { state.withLock { $0.index.keyCount } }
+    package var keyCount: Int { state.read { $0.index.keyCount } }
 
     /// The number of keys that a range request visits; 2³² if even counting them takes long.
     package func keysVisited(by request: RangeRequest) -> Int {
         if request.rangeEnd.isEmpty { return 1 }
         let range = KeyRange(key: request.key, rangeEnd: request.rangeEnd)
         let main = request.revision > 0 ? request.revision : currentRevision
-        let count = state.withLock { RevisionView.countedPart(of: range, at: main, $0.index) }
+        let count = state.read { RevisionView.countedPart(of: range, at: main, $0.index) }
         // This applies also to a request with a limit, because the response contains the number of
         // all keys.
         if count.resume != nil { return 1 << 32 }
@@ -151,7 +151,7 @@ package final class StoreReader: Sendable {
 
     /// Makes revisions below `revision` unreadable, before their records are deleted.
     func publishCompaction(_ revision: Int64) {
-        state.withLock { $0.compactRevision = revision }
+        state.write { $0.compactRevision = revision }
         compact.store(revision, ordering: .releasing)
     }
 
@@ -161,7 +161,7 @@ package final class StoreReader: Sendable {
     /// Replaces the state by that of a database.
     func install(_ index: consuming sending TreeIndex, current: Int64, compact: Int64) {
         var index = Optional(index)
-        state.withLock { state in
+        state.write { state in
             if let index = index.take() { state.index = index }
             state.compactRevision = compact
             self.current.store(current, ordering: .releasing)
