@@ -227,10 +227,13 @@ final class WaiterTable {
 /// The dispatchers of an event loop group.
 package final class ReplyDispatchers: Sendable {
     package let all: [ReplyDispatcher]
+    /// Those of `all`. A search in them writes to no reference count of another loop.
+    private let loopIDs: [ObjectIdentifier]
 
     /// - Parameter firstNumber: the first dispatcher's number. The numbers of all dispatchers of a
     ///   replica must have no gaps.
     package init(_ loops: [any EventLoop], firstNumber: Int = 0) {
+        loopIDs = loops.map { ObjectIdentifier($0) }
         all = loops.enumerated().map { position, loop in
             ReplyDispatcher(number: firstNumber + position, eventLoop: loop)
         }
@@ -257,8 +260,9 @@ package final class ReplyDispatchers: Sendable {
 
     /// The dispatcher of `loop`, which must be one of the group's.
     package func dispatcher(of loop: any EventLoop) -> ReplyDispatcher {
-        // With so few loops a linear search is faster than hashing.
-        for dispatcher in all where dispatcher.eventLoop === loop { return dispatcher }
-        preconditionFailure("event loop without a reply dispatcher")
+        guard let position = loopIDs.firstIndex(of: ObjectIdentifier(loop)) else {
+            preconditionFailure("event loop without a reply dispatcher")
+        }
+        return all[position]
     }
 }

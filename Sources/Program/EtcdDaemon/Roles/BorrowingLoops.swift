@@ -1,6 +1,7 @@
 //  Lets event loops run the consensus role for the messages that they post (Threads.md).
 
 import NIOCore
+import NIOPosix
 import RuntimePosix
 import Synchronization
 
@@ -16,18 +17,22 @@ final class BorrowingLoops: Sendable {
 
     private let role: RoleThread
     private let borrowers: [Borrower]
+    /// Those of `borrowers`. A search in them writes to no reference count of another loop.
+    private let loopIDs: [ObjectIdentifier]
 
     init(_ loops: [any EventLoop], role: RoleThread) {
         self.role = role
         borrowers = loops.map(Borrower.init)
+        loopIDs = loops.map { ObjectIdentifier($0) }
     }
 
     /// Has the role run after a post. An event loop runs it when it has handled the events at hand,
     /// so that it holds no lock and their messages form one batch. Other threads wake the role's.
     func notePost() {
-        guard let borrower = borrowers.first(where: { $0.loop.inEventLoop }) else {
-            return role.wake()
-        }
+        guard let loop = MultiThreadedEventLoopGroup.currentEventLoop,
+            let position = loopIDs.firstIndex(of: ObjectIdentifier(loop))
+        else { return role.wake() }
+        let borrower = borrowers[position]
         if borrower.isScheduled.exchange(true, ordering: .relaxed) { return }
         borrower.loop.execute { [role] in
             borrower.isScheduled.store(false, ordering: .relaxed)

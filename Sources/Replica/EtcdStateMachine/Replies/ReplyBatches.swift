@@ -3,6 +3,8 @@
 /// Collects replies per port in the order they were made.
 package struct ReplyBatches {
     private var batches: [(port: any ReplyPort, replies: [AddressedReply])] = []
+    /// Those of `batches`. A search in them writes to no reference count of an event loop.
+    private var portIDs: [ObjectIdentifier] = []
 
     package init() {}
 
@@ -13,17 +15,18 @@ package struct ReplyBatches {
     }
 
     package mutating func add(_ port: any ReplyPort, _ reply: AddressedReply) {
-        // There are only a few ports, so a linear search is faster than hashing.
-        for position in batches.indices where batches[position].port === port {
+        if let position = portIDs.firstIndex(of: ObjectIdentifier(port)) {
             batches[position].replies.append(reply)
-            return
+        } else {
+            portIDs.append(ObjectIdentifier(port))
+            batches.append((port, [reply]))
         }
-        batches.append((port, [reply]))
     }
 
     /// Passes on the replies of each port, and forgets them.
     package mutating func flush(_ body: (any ReplyPort, [AddressedReply]) -> Void) {
         for batch in batches { body(batch.port, batch.replies) }
         batches.removeAll(keepingCapacity: true)
+        portIDs.removeAll(keepingCapacity: true)
     }
 }
