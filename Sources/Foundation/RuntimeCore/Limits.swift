@@ -83,9 +83,9 @@ package enum Limits {
     package static let httpPipelinedRequestsMax = 64
     /// Time a client has to finish sending a request's headers.
     package static let httpHeaderTimeoutMilliseconds: UInt64 = 30_000
-    /// TLS handshakes in progress on one event loop of a listener; beyond it the oldest is closed,
-    /// so that clients which never finish theirs cannot block others.
-    package static let tlsHandshakesMax = 1_024
+    /// TLS handshakes in progress on one listener; beyond it the oldest are closed, so that clients
+    /// which never finish theirs cannot block others.
+    package static let tlsHandshakesMax = 4_096
     /// Time for a TLS handshake, the check of the client's certificate included.
     package static let tlsHandshakeMilliseconds: UInt64 = 15_000
     /// Messages queued for one peer; beyond it they are dropped, which raft tolerates.

@@ -74,8 +74,8 @@ final class LoopbackMember: Sendable {
 }
 
 /// Runs `body` with event loops, and stops them.
-func withLoops(_ body: (EventLoops) async throws -> Void) async throws {
-    let loops = EventLoops(count: 2)
+func withLoops(count: Int = 2, _ body: (EventLoops) async throws -> Void) async throws {
+    let loops = EventLoops(count: count)
     do {
         try await body(loops)
     } catch {

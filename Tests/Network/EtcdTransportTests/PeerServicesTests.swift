@@ -380,6 +380,29 @@ struct PeerServiceClientTests {
         }
     }
 
+    @Test("sixteen event loops share the limit of two, and each receives its own responses")
+    func manyLoops() async throws {
+        let gate = HeldResponses()
+        try await withLoops(count: 16) { loops in
+            let services = FakeServices { gate.hold($0) }
+            let member = try await LoopbackMember(1, loops: loops, services: services)
+            let client = PeerServiceClient(
+                client: HTTPClient(loops: loops), clusterID: testClusterID, loops: loops.all)
+            let futures = (0..<320).map { number in
+                let loop = loops.all[number % 16]
+                return client.keepAlive(
+                    1, at: member.member.peerURLs, on: loop, timeout: .seconds(50)
+                )
+                .map { ttl in loop.inEventLoop && ttl == 60 }
+            }
+            try await waitUntil { gate.count >= RequestLimiter.runningMax }
+            #expect(try await settledValue { gate.count } == RequestLimiter.runningMax)
+            gate.release()
+            for future in futures { #expect(try await future.get()) }
+            await member.stop()
+        }
+    }
+
     @Test("surplus requests are rejected at once, and expired ones are not sent")
     func overload() async throws {
         let gate = HeldResponses()

@@ -163,9 +163,11 @@ package final class Listener: Sendable {
 private struct ConnectionTable: Sendable {
     private let entries: [(loop: any EventLoop, state: NIOLoopBoundBox<ListenerLoop?>)]
     private let settings: ListenerSettings
+    private let shared: SharedListenerLimits
 
     init(loops: EventLoops, settings: ListenerSettings) {
         self.settings = settings
+        shared = SharedListenerLimits(loopCount: settings.usesFirstLoop ? 1 : loops.all.count)
         entries = loops.all.map {
             ($0, NIOLoopBoundBox.makeEmptyBox(valueType: ListenerLoop.self, eventLoop: $0))
         }
@@ -183,7 +185,7 @@ private struct ConnectionTable: Sendable {
         of entry: (loop: any EventLoop, state: NIOLoopBoundBox<ListenerLoop?>)
     ) -> ListenerLoop {
         if let present = entry.state.value { return present }
-        let made = ListenerLoop(eventLoop: entry.loop, settings: settings)
+        let made = ListenerLoop(eventLoop: entry.loop, settings: settings, shared: shared)
         entry.state.value = made
         return made
     }

@@ -3,6 +3,8 @@
 
 import EtcdTLS
 import NIOCore
+import RuntimeCore
+import Synchronization
 
 /// The handler of a served connection. Use on its event loop only.
 protocol ServerConnection: ChannelInboundHandler {
@@ -35,6 +37,22 @@ extension ServerConnection {
     }
 }
 
+/// The limits of one listener that must not grow with the number of its event loops. Thread-safe.
+final class SharedListenerLimits: Sendable {
+    /// The spare output buffers of all loops.
+    static let spareBytesMax = 4 << 20
+
+    let loopCount: Int
+    let handshakesMax: Int
+    /// The TLS handshakes in progress.
+    let handshakes = Atomic(0)
+
+    init(loopCount: Int = 1, handshakesMax: Int = Limits.tlsHandshakesMax) {
+        self.loopCount = loopCount
+        self.handshakesMax = handshakesMax
+    }
+}
+
 /// Use on `eventLoop` only.
 final class ListenerLoop {
     let eventLoop: any EventLoop
@@ -49,6 +67,8 @@ final class ListenerLoop {
     private var waitingForFlush: [any ServerConnection] = []
     private var yielding: [any ServerConnection] = []
     private var spareBuffers: [ByteBuffer] = []
+    /// The bytes that `spareBuffers` may still take of this loop's share.
+    private var spareRoom: Int
     private var connections: [ObjectIdentifier: any ServerConnection] = [:]
 
     /// The number of failed connections that wait to be closed.
@@ -62,10 +82,14 @@ final class ListenerLoop {
     private static let bufferBytes = 4_096
     private static let spareBufferBytesMax = 128 << 10
 
-    init(eventLoop: any EventLoop, settings: ListenerSettings) {
+    init(
+        eventLoop: any EventLoop, settings: ListenerSettings,
+        shared: SharedListenerLimits = SharedListenerLimits()
+    ) {
         self.eventLoop = eventLoop
         self.settings = settings
-        handshakes = TLSHandshakeQueue(eventLoop: eventLoop)
+        handshakes = TLSHandshakeQueue(eventLoop: eventLoop, shared: shared)
+        spareRoom = SharedListenerLimits.spareBytesMax / shared.loopCount
         unfinished = UnfinishedRequests(eventLoop: eventLoop, budget: settings.budget)
     }
 
@@ -119,6 +143,7 @@ final class ListenerLoop {
         guard var buffer = spareBuffers.popLast() else {
             return ByteBufferAllocator().buffer(capacity: Self.bufferBytes)
         }
+        spareRoom += buffer.capacity
         buffer.clear()
         return buffer
     }
@@ -126,9 +151,11 @@ final class ListenerLoop {
     /// Keeps `buffer` for reuse. If the channel has not sent it yet, `takeBuffer` allocates new
     /// storage.
     func recycle(_ buffer: ByteBuffer) {
-        if buffer.capacity <= Self.spareBufferBytesMax, spareBuffers.count < Self.groupSize {
-            spareBuffers.append(buffer)
-        }
+        guard buffer.capacity <= min(spareRoom, Self.spareBufferBytesMax),
+            spareBuffers.count < Self.groupSize
+        else { return }
+        spareRoom -= buffer.capacity
+        spareBuffers.append(buffer)
     }
 
     // MARK: Connections

@@ -19,12 +19,14 @@ package final class PeerServiceClient: Sendable {
     private let client: HTTPClient
     private let clusterIDText: String
     private let history: @Sendable () -> HistoryID
+    /// By the loop of the caller. The limiter may belong to another loop, which then sends.
     private let limiters: [ObjectIdentifier: NIOLoopBoundBox<RequestLimiter>]
     private let batches: [ObjectIdentifier: NIOLoopBoundBox<PendingRenewals>]
 
     /// - Parameters:
     ///   - history: that of this member. Hashes of other histories are rejected.
-    ///   - loops: the loops that requests will use. Each limits its requests to a member.
+    ///   - loops: the loops of the callers. Only the first few send, so that the limits of requests
+    ///     and the idle connections do not grow with their number.
     package init(
         client: HTTPClient, clusterID: UInt64,
         history: @escaping @Sendable () -> HistoryID = { .unknown }, loops: [any EventLoop]
@@ -32,14 +34,14 @@ package final class PeerServiceClient: Sendable {
         self.history = history
         self.client = client
         clusterIDText = String(clusterID, radix: 16)
+        let senders = loops.prefix(RequestLimiter.loopsMax)
+        let shares = senders.map { loop in
+            NIOLoopBoundBox.makeBoxSendingValue(
+                RequestLimiter(loop: loop, loopCount: senders.count), eventLoop: loop)
+        }
         limiters = Dictionary(
-            loops.map { loop in
-                (
-                    ObjectIdentifier(loop),
-                    .makeBoxSendingValue(
-                        RequestLimiter(loop: loop, loopCount: loops.count), eventLoop: loop)
-                )
-            }, uniquingKeysWith: { first, _ in first })
+            loops.enumerated().map { (ObjectIdentifier($1), shares[$0 % shares.count]) },
+            uniquingKeysWith: { first, _ in first })
         batches = Dictionary(
             loops.map {
                 (ObjectIdentifier($0), .makeBoxSendingValue(PendingRenewals(), eventLoop: $0))
@@ -222,12 +224,13 @@ package final class PeerServiceClient: Sendable {
         @Sendable (HTTPClientResponse) throws(PeerServiceError) -> Value
 
     private func send<Value: Sendable>(
-        _ query: PeerServiceRequest, at urls: [String], on loop: any EventLoop,
+        _ query: PeerServiceRequest, at urls: [String], on callersLoop: any EventLoop,
         timeout: TimeAmount, _ read: @escaping Reader<Value>
     ) -> EventLoopFuture<Value> {
+        let limiter = limiters[ObjectIdentifier(callersLoop)]
+        let loop = limiter?.eventLoop ?? callersLoop
         let promise = loop.makePromise(of: Value.self)
         let deadline = NIODeadline.now() + timeout
-        let limiter = limiters[ObjectIdentifier(loop)]
         let begin: @Sendable () -> Void = {
             let attempt = ServiceAttempts(
                 query: query, urls: urls, deadline: deadline, client: self.client,
@@ -246,7 +249,7 @@ package final class PeerServiceClient: Sendable {
         } else {
             loop.execute(begin)
         }
-        return promise.futureResult
+        return promise.futureResult.hop(to: callersLoop)
     }
 }
 

@@ -16,6 +16,9 @@ final class RequestLimiter {
     static let patience = TimeAmount.milliseconds(250)
     /// The requests of all loops to one member, whose peer port has a limit of connections, too.
     static let runningMax = 192
+    /// The most loops that send requests. With more, the share of each would be too small for the
+    /// renewals of one client.
+    static let loopsMax = 6
     /// For clients that renew leases through a follower. With more than this the leader is
     /// overloaded, and waiting requests would only time out.
     static let waitingMax = 4_096
@@ -33,10 +36,10 @@ final class RequestLimiter {
     /// By the URLs of the member; without idle ones.
     private var queues: [[String]: Queue] = [:]
 
-    /// - Parameter loopCount: the number of loops that send requests.
+    /// - Parameter loopCount: the number of loops that send requests, up to `loopsMax`.
     init(loop: any EventLoop, loopCount: Int) {
         self.loop = loop
-        runningMax = max(2 * Self.promptMax, Self.runningMax / loopCount)
+        runningMax = Self.runningMax / loopCount
     }
 
     /// Runs `body` now or when its turn has come. Returns false if the queue is full. Call `leave`

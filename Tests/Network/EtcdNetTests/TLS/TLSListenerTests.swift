@@ -6,6 +6,7 @@ import NIOHTTP1
 import NIOPosix
 import NIOSSL
 import RuntimeCore
+import Synchronization
 import TestSupport
 import Testing
 
@@ -305,9 +306,10 @@ struct TLSHandshakeTests {
         let eventLoop = EmbeddedEventLoop()
         let directory = TemporaryDirectory()
         let loop = ListenerLoop(
-            eventLoop: eventLoop, settings: try settings(reasons, directory))
+            eventLoop: eventLoop, settings: try settings(reasons, directory),
+            shared: SharedListenerLimits(handshakesMax: 32))
         var channels: [EmbeddedChannel] = []
-        for _ in 0..<Limits.tlsHandshakesMax { channels.append(try connect(loop, eventLoop)) }
+        for _ in 0..<32 { channels.append(try connect(loop, eventLoop)) }
         #expect(reasons.all.withLock { $0.isEmpty })
         for _ in 0..<3 { channels.append(try connect(loop, eventLoop)) }
         #expect(
@@ -319,5 +321,26 @@ struct TLSHandshakeTests {
         loop.drain()
         eventLoop.advanceTime(by: .seconds(1))
         #expect(channels.allSatisfy { !$0.isActive })
+    }
+
+    @Test("have one limit for all event loops, of which each may use an equal share")
+    func sharedBound() throws {
+        let reasons = Reasons()
+        let eventLoop = EmbeddedEventLoop()
+        let settings = try settings(reasons, TemporaryDirectory())
+        let shared = SharedListenerLimits(loopCount: 16, handshakesMax: 32)
+        let loops = (0..<2).map { _ in
+            ListenerLoop(eventLoop: eventLoop, settings: settings, shared: shared)
+        }
+        // One loop may use what the others leave.
+        var channels = try (0..<32).map { _ in try connect(loops[0], eventLoop) }
+        channels += try (0..<2).map { _ in try connect(loops[1], eventLoop) }
+        #expect(reasons.all.withLock { $0.isEmpty })
+        channels.append(try connect(loops[1], eventLoop))
+        eventLoop.advanceTime(by: .seconds(1))
+        #expect(channels.indices.filter { !channels[$0].isActive } == [32])
+        for loop in loops { loop.drain() }
+        eventLoop.advanceTime(by: .seconds(1))
+        #expect(shared.handshakes.load(ordering: .relaxed) == 0)
     }
 }
