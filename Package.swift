@@ -148,7 +148,7 @@ folder(
         module(
             "RuntimePosix",
             [
-                "RuntimeCore", "CCrashReport", "CLinux",
+                "RuntimeCore", "CCrashReport", "CLinux", deque,
                 .product(name: "SystemPackage", package: "swift-system"),
             ]),
         .target(

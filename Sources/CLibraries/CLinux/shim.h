@@ -10,6 +10,8 @@ int fallocate(int descriptor, int mode, long offset, long length);
 // SYNC_FILE_RANGE_WRITE is 2.
 int sync_file_range(int descriptor, long offset, long count, unsigned int flags);
 int pthread_setname_np(unsigned long thread, const char *name);
+// The last argument is a `cpu_set_t` of any size.
+int sched_getaffinity(int process, unsigned long bytes, void *mask);
 // For one database of nsswitch.conf(5), such as "hosts"; -1 if `sources` cannot be read.
 int __nss_configure_lookup(const char *database, const char *sources);
 #endif

@@ -35,7 +35,8 @@ package enum ThreadCheck {
         let reason = String(cString: strerror(code))
         return code == EAGAIN
             ? "cannot start a thread: \(reason); raise the limit of processes "
-                + "(ulimit -u, systemd's TasksMax=, docker's --pids-limit) or of memory"
+                + "(ulimit -u, systemd's TasksMax=, docker's --pids-limit) or of memory, or "
+                + "set GOMAXPROCS to fewer processors"
             : "cannot start a thread: \(reason); a seccomp profile may forbid the system call clone"
     }
 }

@@ -4,6 +4,7 @@ import EtcdLogging
 import Glibc
 package import Logging
 import RuntimeCore
+import RuntimePosix
 import Synchronization
 
 /// The kernel ignores signals to process 1 of a container without a handler. Without this, a start
@@ -13,7 +14,7 @@ package enum StartSignals {
     private static let pipeEnd = Atomic<Int32>(-1)
     private static let logger = Locked<Logger?>(nil)
     /// A separate thread, because all others may be waiting for a name server.
-    private static let watcher = BackgroundThreads(count: 1)
+    private static let watcher = ThreadPool(name: "signals", threadsMax: 1)
 
     /// Makes SIGTERM and SIGINT exit the process with code 0, until another handler replaces this
     /// one. Call once per process.

@@ -15,7 +15,7 @@ import RuntimeCore
 import RuntimePosix
 
 package enum Daemon {
-    /// The threads of a member besides its event loops: roles, pools for blocking work, the log's,
+    /// The threads of a member besides its event loops: roles, the first of each pool, the log's,
     /// and the Swift runtime's.
     private static let fixedThreads = 17
 
@@ -52,7 +52,7 @@ package enum Daemon {
 
     private static func run(_ config: ServerConfig, notices: [ConfigNotice]) async -> Int32 {
         // Before the log, which needs threads itself.
-        if let problem = ThreadCheck.problem(starting: EventLoops.suitableCount + fixedThreads) {
+        if let problem = ThreadCheck.problem(starting: Processors.current.count + fixedThreads) {
             FileDescriptors.write("etcd-swift: \(problem)\n", to: STDERR_FILENO)
             return 1
         }

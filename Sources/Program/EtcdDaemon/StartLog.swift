@@ -7,6 +7,7 @@ import EtcdStartup
 import EtcdStateMachine
 import Logging
 import RuntimeCore
+import RuntimePosix
 
 enum StartLog {
     static func starting(_ config: ServerConfig, isInitialized: Bool, logger: Logger) {
@@ -14,6 +15,11 @@ enum StartLog {
             "starting an etcd server",
             metadata: program(config).merging(addresses(config, isInitialized)) { $1 }
                 .merging(limits(config)) { $1 }.merging(checks(config)) { $1 })
+        if let setting = Processors.current.invalidSetting {
+            logger.warning(
+                "ignoring GOMAXPROCS, which must be a positive whole number",
+                metadata: ["value": "\(setting)"])
+        }
     }
 
     /// Logs where clients and browsers reach the member.
@@ -37,6 +43,8 @@ enum StartLog {
             "etcd-version": "\(config.serverVersion)",
             "etcd-swift-version": "\(ProgramVersion.own)",
             "go-os": "linux", "go-arch": "\(ProgramVersion.architecture)",
+            "max-cpu-set": .stringConvertible(Processors.current.count),
+            "max-cpu-available": .stringConvertible(Processors.current.allowed),
             "name": "\(config.name)", "data-dir": "\(config.dataDirectory)",
             "wal-dir": "\(config.walDirectory)", "member-dir": "\(directory.member)",
             "force-new-cluster": .stringConvertible(config.forceNewCluster),

@@ -77,7 +77,7 @@ package enum GRPCProxyCommand {
             GRPCProxy.Settings(options), cluster: cluster, tls: clusterTLS, requests: requests,
             loops: loops, logger: logger, statistics: { ProcessStatistics.write(into: &$0) })
         await proxy.prepare()
-        let shares = ConnectionShares(descriptors: FileDescriptors.limit)
+        let shares = ConnectionShares(descriptors: loops.descriptorsLeft)
         var clientSettings = ListenerSettings(clientsOf: listener, maxConnections: shares.clients)
         clientSettings.origins.followsCORSFlag = false
         let clients = try await Listeners.open(

@@ -60,7 +60,7 @@ package enum GatewayCommand {
         // Each client connection needs another one to an endpoint.
         let listener = try await gateway.listen(
             .tcp(host: host, port: Int(port)), loops: loops,
-            maxConnections: max(1, (FileDescriptors.limit - Limits.reservedDescriptors) / 2))
+            maxConnections: max(1, (loops.descriptorsLeft - Limits.reservedDescriptors) / 2))
         logger.info(
             "ready to proxy client requests",
             metadata: [

@@ -21,8 +21,8 @@ package final class ProxyService: Sendable {
     /// The grace period for responses in progress. Long polls end only when their clients
     /// disconnect, so a stop does not wait for them.
     private static let drainMilliseconds: UInt64 = 2_000
-    /// The number of idle connections per member and event loop (etcd's value).
-    private static let idleConnectionsMax = 128
+    /// The number of idle connections per member, which the event loops share equally.
+    private static let idleConnectionsMax = 256
     /// The timeout of a request for the member list, without the time to connect.
     private static let responseMilliseconds: UInt64 = 2_000
     /// The maximum length of a form, which is Go's and therefore that of a member.
@@ -66,7 +66,8 @@ package final class ProxyService: Sendable {
         let known = try await Self.knownPeers(discovery, peerURLs, file, files, logger)
         let listing = HTTPClient(loops: loops, tls: tls.peer)
         let forwarding = HTTPClient(
-            loops: loops, tls: forwardingTLS, idleConnectionsMax: Self.idleConnectionsMax)
+            loops: loops, tls: forwardingTLS,
+            idleConnectionsMax: Self.idleConnectionsMax / loops.all.count)
         let times = config.proxy
         let director = ProxyDirector(
             failureWait: Self.time(times.failureWaitMilliseconds) ?? .nanoseconds(0),
@@ -82,7 +83,7 @@ package final class ProxyService: Sendable {
         await membership.refresh()
         let counters = ProxyMetrics()
         let page = Self.metricsPage(counters)
-        let shares = ConnectionShares(descriptors: FileDescriptors.limit)
+        let shares = ConnectionShares(descriptors: loops.descriptorsLeft)
         // Each client request may need another connection to a member.
         let room = max(1, shares.clients / 2)
         let handler = ProxyHandler(

@@ -1,4 +1,4 @@
-//  Properties of the host: name services and threads.
+//  Properties of the host: name services, threads, memory and processors.
 
 import RuntimeCore
 import TestSupport
@@ -24,19 +24,66 @@ struct HostTests {
         #expect(NameService.sources(configuration) == sources)
     }
 
-    @Test("the memory is limited by the machine and by control groups of both versions")
-    func memory() {
-        #expect(
-            AvailableMemory.limitFiles(groups: "0::/system.slice/etcd.service\n") == [
-                "/sys/fs/cgroup/system.slice/etcd.service/memory.max", "/sys/fs/cgroup/memory.max",
-            ])
-        #expect(
-            AvailableMemory.limitFiles(groups: "5:cpu,cpuacct:/a\n4:memory:/a:b\n") == [
-                "/sys/fs/cgroup/memory/a:b/memory.limit_in_bytes",
-                "/sys/fs/cgroup/memory/memory.limit_in_bytes",
-            ])
-        #expect(AvailableMemory.bytes(inLimit: "268435456\n") == 268_435_456)
-        #expect(AvailableMemory.bytes(inLimit: "max\n") == nil)
+    /// Control groups with these files below `/sys/fs/cgroup`.
+    private func groups(_ membership: String, _ files: [String: String]) -> ControlGroups {
+        ControlGroups { path in
+            path == "/proc/self/cgroup"
+                ? membership : files.first { "/sys/fs/cgroup/\($0.key)" == path }?.value
+        }
+    }
+
+    @Test(
+        "the lowest limit of the memory applies, in control groups of both versions",
+        arguments: [
+            ("0::/a.slice/b\n", ["a.slice/b/memory.max": "268435456\n"], 268_435_456),
+            ("0::/a.slice/b\n", ["a.slice/b/memory.max": "max\n", "a.slice/memory.max": "7\n"], 7),
+            ("0::/outside/of/the/container\n", ["memory.max": "5\n"], 5),
+            ("5:cpu:/c\n4:memory:/a:b\n", ["memory/a:b/memory.limit_in_bytes": "9\n"], 9),
+            ("5:cpu:/c\n4:memory:/a\n", ["memory/c/memory.limit_in_bytes": "9\n"], nil),
+            ("", ["memory.max": "5\n"], nil),
+        ] as [(String, [String: String], Int?)])
+    func memory(membership: String, files: [String: String], bytes: Int?) {
+        #expect(groups(membership, files).memoryBytes == bytes)
+    }
+
+    @Test(
+        "the lowest quota of CPU time applies, rounded up to whole processors",
+        arguments: [
+            ("0::/\n", ["cpu.max": "400000 100000\n"], 4),
+            ("0::/\n", ["cpu.max": "250000 100000\n"], 3),
+            ("0::/\n", ["cpu.max": "1000 100000\n"], 1),
+            ("0::/\n", ["cpu.max": "max 100000\n"], nil),
+            ("0::/\n", ["cpu.max": "100000 0\n"], nil),
+            ("0::/a/b\n", ["a/b/cpu.max": "800000 100000\n", "a/cpu.max": "100000 50000\n"], 2),
+            (
+                "3:cpuset:/x\n2:cpu,cpuacct:/a\n",
+                ["cpu/a/cpu.cfs_quota_us": "300000\n", "cpu/a/cpu.cfs_period_us": "100000\n"], 3
+            ),
+            (
+                "2:cpu:/\n", ["cpu/cpu.cfs_quota_us": "-1\n", "cpu/cpu.cfs_period_us": "100000\n"],
+                nil
+            ),
+        ] as [(String, [String: String], Int?)])
+    func quota(membership: String, files: [String: String], processors: Int?) {
+        #expect(groups(membership, files).processors == processors)
+    }
+
+    @Test(
+        "GOMAXPROCS overrides affinity and quota, unless it is invalid",
+        arguments: [
+            ("", 16, nil, 16), ("", 16, 4, 4), ("", 2, 4, 2), ("", 384, nil, 128),
+            ("3", 16, nil, 3), ("16", 2, 1, 16), ("100000", 2, nil, 128),
+            ("0", 8, nil, 8), ("-1", 8, 4, 4), ("$(nproc)", 8, nil, 8), ("1.5", 8, nil, 8),
+        ] as [(String, Int, Int?, Int)])
+    func processors(setting: String, allowed: Int, quota: Int?, count: Int) {
+        let processors = Processors(setting: setting, allowed: allowed, quota: quota)
+        #expect(processors.count == count)
+        let isInvalid = ["0", "-1", "$(nproc)", "1.5"].contains(setting)
+        #expect(processors.invalidSetting == (isInvalid ? setting : nil))
+    }
+
+    @Test("this machine has a plausible amount of memory")
+    func ownMemory() {
         #expect((1 << 26...1 << 50).contains(AvailableMemory.bytes()))
     }
 

@@ -206,6 +206,45 @@ struct AuthStoreTests {
         #expect(fixture.auth.info(ofToken: "abc.1", now: now)?.username == "p")
     }
 
+    @Test("readers on many threads see a revocation as soon as it is applied")
+    func concurrentRevocation() async throws {
+        let fixture = try Fixture()
+        try fixture.auth.addUser(
+            AuthUserAddRequest(name: "p", hashedPassword: "YQ=="), in: fixture.backend)
+        try fixture.enable()
+        let auth = fixture.auth
+        let now = ClockReading(
+            monotonic: Instant(nanoseconds: 1), wall: WallTime(unixNanoseconds: 0))
+        // Round `n` issues a token and grants the key `n`, and then revokes both.
+        let (rounds, revoked, failures) = (UInt64(200), Counter(), Counter())
+        async let readers: Void = onThreads(8) { _ in
+            let user = AuthInfo(username: "u", revision: .max)
+            while case let last = revoked.total, last < rounds {
+                // These extend the next token and compute the permissions, beside the revocation.
+                _ = auth.info(ofToken: "abc.\(2 * last + 2)", now: now)
+                _ = auth.rejection(user, .read, Bytes("\(last + 1)"), .empty)
+                if auth.info(ofToken: "abc.\(2 * last)", now: now) != nil
+                    || auth.rejection(user, .read, Bytes("\(last)"), .empty) == nil
+                {
+                    failures.add()
+                }
+            }
+        }
+        let login = InternalAuthenticateRequest(name: "p", simpleToken: "abc")
+        for round in 1...rounds {
+            _ = try auth.authenticate(login, index: 2 * round, now: now.monotonic)
+            try fixture.grant(.read, "\(round)", "")
+            try await Task.sleep(for: .microseconds(100))
+            try auth.changePassword(AuthUserChangePasswordRequest(name: "p"), in: fixture.backend)
+            try auth.revokePermission(
+                AuthRoleRevokePermissionRequest(role: "r", key: Bytes("\(round)")),
+                in: fixture.backend)
+            revoked.add()
+        }
+        try await readers
+        #expect(failures.total == 0)
+    }
+
     @Test("every token is different")
     func tokenPrefixes() {
         let store = AuthStore()

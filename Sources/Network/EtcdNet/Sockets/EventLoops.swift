@@ -10,8 +10,16 @@ package final class EventLoops: Sendable {
     /// In the order in which `next()` returns them; never empty.
     package let all: [any EventLoop]
 
-    /// The number of processors that this process may use, including the limits of its container.
-    package static var suitableCount: Int { System.coreCount }
+    /// Each loop has descriptors for epoll, for its timer, and for waking it.
+    private static let descriptorsPerLoop = 3
+
+    /// One for each processor, but only as many as need an eighth of the process's descriptors.
+    package static var suitableCount: Int {
+        min(Processors.current.count, max(1, FileDescriptors.limit / 8 / descriptorsPerLoop))
+    }
+
+    /// The descriptors that the process may open besides those of the loops.
+    package var descriptorsLeft: Int { FileDescriptors.limit - all.count * Self.descriptorsPerLoop }
 
     /// Starts `count` threads (at least one).
     package init(count: Int) {

@@ -171,7 +171,7 @@ struct MemberComponents: Sendable {
                 allowsChanges: config.console == .readWrite, peers: relay,
                 findings: ConsoleFindings(
                     handler: handler, peers: relay, metrics: services.metrics, config: config,
-                    background: threads.reads.pool))
+                    background: threads.background))
         }
         self.services = services
         routerSettings = HTTPRouter.Settings(
@@ -272,7 +272,7 @@ struct MemberComponents: Sendable {
         let views = replica.v3.backend
         var next: Int? = 0
         while let offset = next, !Task.isCancelled {
-            next = try? await threads.background.pool.runIfActive { views.preload(from: offset) }
+            next = try? await threads.background.runIfActive { views.preload(from: offset) }
         }
     }
 

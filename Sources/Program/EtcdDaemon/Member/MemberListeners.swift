@@ -35,7 +35,7 @@ final class MemberListeners: Sendable {
         tls: MemberTLS, logger: Logger
     ) async throws {
         dispatchers = handlers.dispatchers
-        let shares = ConnectionShares(descriptors: FileDescriptors.limit)
+        let shares = ConnectionShares(descriptors: loops.descriptorsLeft)
         var clientSettings = ListenerSettings(clientsOf: config, maxConnections: shares.clients)
         clientSettings.memoryMonitor = handlers.memoryMonitor
         var peerSettings = ListenerSettings(maxConnections: shares.peers)

@@ -118,7 +118,7 @@ struct MemberStart: AdmissionHost {
 
     mutating func listen(peers: any HTTPHandler, metrics: any HTTPHandler) async throws {
         guard earlyListeners.isEmpty else { return }
-        let shares = ConnectionShares(descriptors: FileDescriptors.limit)
+        let shares = ConnectionShares(descriptors: loops.descriptorsLeft)
         earlyListeners = [
             try await Listeners.open(
                 try ports.peers.map { try $0.duplicate() }, loops: loops,
@@ -179,7 +179,7 @@ struct MemberStart: AdmissionHost {
                 files: SnapshotDirectory(
                     path: DataDirectory(config).snapshots, fileSystem: files,
                     check: { try SnapshotDatabaseCheck.check($0, index: LogIndex($1), in: files) }),
-                background: threads.background.pool), logger: logger)
+                background: threads.background), logger: logger)
         return try MemberComponents(
             replica: replica, transport: transport, loops: loops,
             client: client, clock: clock,

@@ -2,25 +2,31 @@
 
 import EtcdAudit
 import EtcdConfig
-import EtcdService
 import Logging
 import NIOCore
+import NIOPosix
 import RuntimeCore
+import RuntimePosix
 
 /// One pool for each kind of work, so that slow work of one kind does not delay the others.
 struct MemberThreads: Sendable {
-    /// Sends, receives and preloads databases.
-    let background = BackgroundThreads()
-    let passwords = BackgroundThreads()
+    /// For work that only computes. At least two, so that one long task does not block the others.
+    private static let computing = max(2, Processors.current.count)
+
+    /// Sends, receives and preloads databases. Of SwiftNIO's type, which the transport needs.
+    let background = NIOThreadPool(numberOfThreads: 2)
+    let passwords = ThreadPool(name: "passwords", threadsMax: computing)
     /// Also for defragmentation.
-    let scans = BackgroundThreads(count: 1)
-    let reads = BackgroundThreads()
+    let scans = ThreadPool(name: "scans", threadsMax: 1)
+    let reads = ThreadPool(name: "reads", threadsMax: computing)
     /// Encodes long responses. Apart from `reads`, whose work may take seconds.
-    let responses = BackgroundThreads(startsLater: true)
-    /// More threads than processors, because they wait for the disk.
-    let coldReads = BackgroundThreads(count: 16, startsLater: true)
+    let responses = ThreadPool(name: "responses", threadsMax: computing)
+    /// Even with few processors, because they wait for the disk.
+    let coldReads = ThreadPool(name: "coldReads", threadsMax: max(16, computing))
     /// For syncs of the database, one per commit.
-    let syncs = BackgroundThreads(count: 1)
+    let syncs = ThreadPool(name: "syncs", threadsMax: 1)
+
+    init() { background.start() }
 
     /// Ends the threads. Does not wait for long work, such as a hash of a large database: nobody
     /// needs its result any more, and unfinished files are treated as after a crash.
@@ -29,7 +35,8 @@ struct MemberThreads: Sendable {
     func shutdown(within limit: Duration = .seconds(1)) async -> Bool {
         let (outcomes, outcome) = AsyncStream<Bool>.makeStream()
         Task {
-            for threads in [background, passwords, scans, reads, responses, coldReads, syncs] {
+            try? await background.shutdownGracefully()
+            for threads in [passwords, scans, reads, responses, coldReads, syncs] {
                 await threads.shutdown()
             }
             outcome.yield(true)
@@ -43,17 +50,28 @@ struct MemberThreads: Sendable {
     }
 }
 
+extension NIOThreadPool: BackgroundPool {
+    /// Ignores work after the shutdown.
+    package func submit(_ work: @escaping @Sendable () -> Void) {
+        submit { (state: WorkItemState) in
+            guard case .active = state else { return }
+            CrashReport.prepareThread()
+            work()
+        }
+    }
+}
+
 /// The audit log with a thread of its own, so that no client can delay it by slow work.
 struct MemberAudit: Sendable {
     let log: AuditLog
-    private let writer: BackgroundThreads
+    private let writer: ThreadPool
 
     /// - Parameter loop: runs the timer of the log.
     init(
         _ settings: ServerConfig.AuditSettings, loop: any EventLoop, clock: any Clock,
         logger: Logger
     ) throws(FileError) {
-        writer = BackgroundThreads(count: 1, startsLater: true)
+        writer = ThreadPool(name: "audit", threadsMax: 1)
         let log = try AuditLog(settings, clock: clock, background: writer, logger: logger)
         loop.scheduleRepeatedTask(initialDelay: .seconds(1), delay: .seconds(1)) { _ in log.tick() }
         self.log = log

@@ -21,13 +21,13 @@ final class TimelineRecorder: Sendable {
     private let timeline: Timeline
     private let handler: RequestHandler
     private let queries: MemberQueries
-    private let background: BackgroundThreads
+    private let background: any BackgroundPool
     private let logger: Logger
     private let hasWarned = Atomic<Bool>(false)
 
     init(
         _ timeline: Timeline, handler: RequestHandler, loop: any EventLoop,
-        background: BackgroundThreads, logger: Logger
+        background: any BackgroundPool, logger: Logger
     ) {
         self.timeline = timeline
         self.handler = handler

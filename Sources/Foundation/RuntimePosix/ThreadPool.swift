@@ -1,0 +1,115 @@
+//  Threads for long or blocking work, as many as are needed at once (Threads.md).
+
+import CLinux
+import DequeModule
+import Glibc
+import RuntimeCore
+
+/// Starts work in the order of its submission, on up to `threadsMax` threads. Usable from any
+/// thread.
+///
+/// The pool begins with one thread, and adds another whenever work finds all of them busy. So a
+/// machine with many processors pays for their threads only under load, and a pool whose host
+/// allows no further thread continues with those that it has. `NIOThreadPool` does neither.
+package final class ThreadPool: BackgroundPool {
+    private typealias Work = @Sendable () -> Void
+
+    private struct State {
+        var queue: Deque<Work> = []
+        /// The sleeping threads. The last one gets the next work, because its caches are warm.
+        var idle: [ThreadWaker] = []
+        var threads = 0
+        var isStopped = false
+        /// The callers of `shutdown`, which wait for the end of the last thread.
+        var waiters: [CheckedContinuation<Void, Never>] = []
+    }
+
+    private let name: String
+    private let threadsMax: Int
+    private let state = Locked(State())
+
+    /// - Parameter name: that of the threads, as shown by `ps -L`; at most 15 bytes.
+    package init(name: String, threadsMax: Int) {
+        self.name = name
+        self.threadsMax = threadsMax
+        let code = state.withLock { addThread(&$0) }
+        precondition(code == 0, "pthread_create failed with \(code)")
+    }
+
+    /// The number of threads, busy or idle.
+    var threadCount: Int { state.withLock { $0.threads } }
+    var idleCount: Int { state.withLock { $0.idle.count } }
+
+    /// Ignores work after `shutdown`.
+    package func submit(_ work: @escaping @Sendable () -> Void) {
+        let sleeper: ThreadWaker? = state.withLock { state in
+            if state.isStopped { return nil }
+            state.queue.append(work)
+            if state.idle.isEmpty, state.threads < threadsMax { _ = addThread(&state) }
+            return state.idle.popLast()
+        }
+        sleeper?.wake()
+    }
+
+    /// Drops the work that has not begun. Returns when the other work and the threads have ended.
+    package func shutdown() async {
+        await withCheckedContinuation { waiter in
+            let dropped = state.withLock { state in
+                state.isStopped = true
+                for sleeper in exchange(&state.idle, with: []) { sleeper.wake() }
+                if state.threads == 0 { waiter.resume() } else { state.waiters.append(waiter) }
+                return exchange(&state.queue, with: [])
+            }
+            // What the work has captured is released outside the lock.
+            withExtendedLifetime(dropped) {}
+        }
+    }
+
+    /// Returns the error of `pthread_create`, or 0.
+    private func addThread(_ state: inout State) -> Int32 {
+        let reference = Unmanaged.passRetained(self)
+        var thread = pthread_t()
+        let code = pthread_create(
+            &thread, nil,
+            { argument in
+                Unmanaged<ThreadPool>.fromOpaque(argument!).takeRetainedValue().run()
+                return nil
+            }, reference.toOpaque())
+        guard code == 0 else {
+            reference.release()
+            return code
+        }
+        pthread_detach(thread)
+        state.threads += 1
+        return 0
+    }
+
+    private func run() {
+        pthread_setname_np(pthread_self(), name)
+        CrashReport.prepareThread()
+        let waker = ThreadWaker()
+        while let work = nextWork(for: waker) { work() }
+        let waiters = state.withLock { state in
+            state.threads -= 1
+            return state.threads == 0 ? exchange(&state.waiters, with: []) : []
+        }
+        for waiter in waiters { waiter.resume() }
+    }
+
+    /// Sleeps until there is work. Returns `nil` after `shutdown`.
+    private func nextWork(for waker: ThreadWaker) -> Work? {
+        while true {
+            let (work, mustSleep): (Work?, Bool) = state.withLock { state in
+                // It is still listed if a signal has ended its sleep.
+                state.idle.removeAll { $0 === waker }
+                if state.isStopped || !state.queue.isEmpty {
+                    return (state.queue.popFirst(), false)
+                }
+                state.idle.append(waker)
+                return (nil, true)
+            }
+            guard mustSleep else { return work }
+            waker.sleep(nanoseconds: nil)
+        }
+    }
+}

@@ -1,0 +1,109 @@
+//  The two kinds of locks, and the metrics that need none, on many threads.
+
+import Glibc
+import RuntimeCore
+import Synchronization
+import TestSupport
+import Testing
+
+@Suite("Locks", .oneAtATime)
+struct LockTests {
+    private final class Shared: Sendable {
+        let exclusive = Locked(0)
+        let pair = ReadWriteLocked((0, 0))
+        let entries = Counter()
+        let failures = Counter()
+        let isOver = Atomic(false)
+    }
+
+    @Test("no update is lost, and no reader sees half of one")
+    func exclusion() async throws {
+        let shared = Shared()
+        try await onThreads(16) { _ in
+            for _ in 0..<2_000 {
+                shared.exclusive.withLock { $0 += 1 }
+                shared.pair.write { pair in
+                    pair.0 += 1
+                    pair.1 += 1
+                }
+                if shared.pair.read({ $0.0 != $0.1 }) { shared.failures.add() }
+            }
+        }
+        #expect(shared.exclusive.withLock { $0 } == 32_000)
+        #expect(shared.pair.read { $0.1 } == 32_000)
+        #expect(shared.failures.total == 0)
+    }
+
+    @Test("readers have the lock at the same time")
+    func sharing() async throws {
+        let shared = Shared()
+        try await onThreads(4) { _ in
+            shared.pair.read { _ in
+                shared.entries.add()
+                if !Self.wait(.seconds(30), until: { shared.entries.total == 4 }) {
+                    shared.failures.add()
+                }
+            }
+        }
+        #expect(shared.failures.total == 0)
+    }
+
+    @Test("readers that relieve each other do not starve a writer")
+    func starvation() async throws {
+        let shared = Shared()
+        let end = ContinuousClock.now + .seconds(30)
+        try await onThreads(3) { number in
+            if number == 0 {
+                _ = Self.wait(.seconds(30)) { shared.entries.total >= 4 }
+                return shared.pair.write { _ in shared.isOver.store(true, ordering: .relaxed) }
+            }
+            while !shared.isOver.load(ordering: .relaxed) {
+                guard ContinuousClock.now < end else { return shared.failures.add() }
+                // A reader stays until the other has come in, unless that one has to wait.
+                shared.pair.read { _ in
+                    shared.entries.add()
+                    let own = shared.entries.total
+                    _ = Self.wait(.milliseconds(100)) { shared.entries.total > own }
+                }
+            }
+        }
+        #expect(shared.failures.total == 0)
+    }
+
+    @Test("an error releases the lock, and the value ends with it")
+    func lifetime() {
+        struct Failure: Error {}
+        weak var value: Counter?
+        do {
+            let (exclusive, shared) = (Locked(Counter()), ReadWriteLocked(0))
+            #expect(throws: Failure.self) { try exclusive.withLock { _ in throw Failure() } }
+            #expect(throws: Failure.self) { try shared.read { _ in throw Failure() } }
+            #expect(throws: Failure.self) { try shared.write { _ in throw Failure() } }
+            value = exclusive.withLock { $0 }
+            shared.write { $0 = 1 }
+        }
+        #expect(value == nil)
+    }
+
+    @Test("a histogram counts the values of all threads")
+    func histogram() async throws {
+        let histogram = Histogram(bounds: [1, 2])
+        try await onThreads(16) { _ in
+            for _ in 0..<1_000 { for value in [1, 1.5, 2, 4] { histogram.observe(value) } }
+        }
+        let (cumulative, sum, count) = histogram.snapshot
+        #expect(cumulative == [16_000, 48_000])
+        #expect(sum == 136_000)
+        #expect(count == 64_000 && histogram.count == 64_000)
+    }
+
+    /// Blocks the thread. Returns whether `condition` has become true within `limit`.
+    private static func wait(_ limit: Duration, until condition: () -> Bool) -> Bool {
+        let end = ContinuousClock.now + limit
+        while !condition() {
+            guard ContinuousClock.now < end else { return false }
+            usleep(200)
+        }
+        return true
+    }
+}
