@@ -13,7 +13,7 @@ struct WatchPermissions {
     private var permit: StreamPermit?
     /// The requests to create a watcher that have no response yet, in order; `nil` for one whose
     /// keys need no check.
-    private var requested = CircularBuffer<NamedKeys?>(initialCapacity: 1)
+    private(set) var requested = CircularBuffer<NamedKeys?>(initialCapacity: 1)
     private var watched: [Int64: NamedKeys] = [:]
 
     /// Notes a request to create a watcher.
@@ -49,6 +49,8 @@ struct WatchPermissions {
             default: break
             }
         }
+        // After a burst of requests, an idle stream does not retain the memory for it.
+        if requested.isEmpty, requested.capacity > 1 { requested.removeAll(keepingCapacity: false) }
         return error
     }
 }
