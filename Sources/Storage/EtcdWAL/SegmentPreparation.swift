@@ -6,14 +6,17 @@ import RuntimeCore
 /// Uses at most two files: the next segment (`0.tmp` or `1.tmp`), and under the other name an old
 /// segment to be reused after it. Neither is used after a restart.
 struct SegmentPreparation {
-    /// The number of zeros written and synced per step: large enough to finish in time, small
-    /// enough not to delay a concurrent append.
+    /// The number of bytes that a step allocates, or fills with zeros: large enough to finish in
+    /// time, small enough not to delay a concurrent append. On tmpfs, an allocation takes as long
+    /// as a write of its size.
     static let stepBytes = 1 << 20
     private static let stepZeros = [UInt8](repeating: 0, count: stepBytes)
 
     struct Candidate {
         let path: String
         let file: any File
+        /// Of a new file. An old segment keeps the space that it has.
+        var allocatedBytes = 0
         /// The number of bytes with zeros.
         var zeroedBytes = 0
         /// An old segment, which still contains records after `zeroedBytes`.
@@ -35,6 +38,10 @@ struct SegmentPreparation {
             ? stepZeros : [UInt8](repeating: 0, count: max(0, end - offset))
     }
 
+    func isAllocated(to size: Int) -> Bool {
+        current.map { $0.isReused || $0.allocatedBytes >= size } ?? false
+    }
+
     func isZeroed(to offset: Int) -> Bool {
         current.map { $0.zeroedBytes >= offset } ?? false
     }
@@ -42,10 +49,35 @@ struct SegmentPreparation {
     /// Whether there is a prepared file, complete or not.
     var hasFile: Bool { current != nil || spare != nil }
 
-    /// Runs one step of the preparation. After an error, nothing is prepared.
+    /// Runs one step of the allocation, unless that is complete. After an error, nothing is
+    /// prepared.
+    mutating func allocate(in directory: LogDirectory, segmentBytes: Int) throws(FileError) {
+        if current == nil { try begin(in: directory) }
+        guard var candidate = current, !isAllocated(to: segmentBytes) else { return }
+        do throws(FileError) {
+            // Steps that cannot be completed would take the last free space from the database.
+            let free = directory.fileSystem.availableBytes(at: directory.path) ?? .max
+            guard free >= segmentBytes - candidate.allocatedBytes else {
+                throw FileError(
+                    kind: .noSpace, operation: "fallocate", path: candidate.path,
+                    reason: "No space left on device")
+            }
+            candidate.allocatedBytes = min(candidate.allocatedBytes + Self.stepBytes, segmentBytes)
+            try candidate.file.preallocate(to: candidate.allocatedBytes)
+        } catch {
+            discard(in: directory)
+            throw error
+        }
+        current = candidate
+    }
+
+    /// Runs one step of the preparation: the zeros follow the allocation. After an error, nothing
+    /// is prepared.
     mutating func advance(in directory: LogDirectory, segmentBytes: Int) throws(FileError) {
-        if current == nil { try begin(in: directory, segmentBytes: segmentBytes) }
-        guard var candidate = current, candidate.zeroedBytes < segmentBytes else { return }
+        try allocate(in: directory, segmentBytes: segmentBytes)
+        guard isAllocated(to: segmentBytes), var candidate = current,
+            candidate.zeroedBytes < segmentBytes
+        else { return }
         do throws(FileError) {
             let zeros = SegmentPreparation.zeros(from: candidate.zeroedBytes, to: segmentBytes)
             try candidate.file.write(zeros, at: candidate.zeroedBytes)
@@ -61,7 +93,7 @@ struct SegmentPreparation {
         current = candidate
     }
 
-    private mutating func begin(in directory: LogDirectory, segmentBytes: Int) throws(FileError) {
+    private mutating func begin(in directory: LogDirectory) throws(FileError) {
         if let spare {
             current = spare
             self.spare = nil
@@ -73,31 +105,29 @@ struct SegmentPreparation {
         current = Candidate(path: path, file: file, isReused: false)
         do throws(FileError) {
             try file.lock()
-            try file.preallocate(to: segmentBytes)
         } catch {
             discard(in: directory)
             throw error
         }
     }
 
-    /// Returns the prepared file, even if it is incomplete; it reads as zeros after its
-    /// `zeroedBytes`, too. The caller owns the file from now on.
+    /// Returns the prepared file, even if it is incomplete: the rest is then allocated, and reads
+    /// as zeros, too. The caller owns the file from now on.
     mutating func take(in directory: LogDirectory, segmentBytes: Int) throws(FileError)
         -> Candidate
     {
-        if current == nil { try begin(in: directory, segmentBytes: segmentBytes) }
-        if var candidate = current, candidate.isReused, candidate.zeroedBytes < segmentBytes {
-            do throws(FileError) {
+        if current == nil { try begin(in: directory) }
+        var candidate = current!
+        do throws(FileError) {
+            if candidate.isReused, candidate.zeroedBytes < segmentBytes {
                 try candidate.file.truncate(to: 0)
-                try candidate.file.preallocate(to: segmentBytes)
-            } catch {
-                discard(in: directory)
-                throw error
+                candidate.zeroedBytes = 0
             }
-            candidate.zeroedBytes = 0
-            current = candidate
+            try candidate.file.preallocate(to: segmentBytes)
+        } catch {
+            discard(in: directory)
+            throw error
         }
-        let candidate = current!
         current = nil
         taken += 1
         return candidate

@@ -7,7 +7,7 @@ extension WAL {
     // MARK: Preparation
 
     /// Prepares blocks with zeros for later appends: first in the rest of the current segment, then
-    /// in the next one. Each call writes and syncs at most 1 MiB.
+    /// in the next one. Each call allocates, writes and syncs at most 1 MiB.
     ///
     /// A failure only makes appends slower, unless the sync of the current segment fails.
     /// - Returns: whether there is more to do.
@@ -29,6 +29,18 @@ extension WAL {
         return max(tail.offset, tail.zeroedBytes) < goal.tail
             || !nextSegment.isZeroed(to: goal.next)
     }
+
+    /// Runs one step of the only part of `prepareNextSegment` that writes nothing. A cut must
+    /// otherwise allocate the whole segment, while appends wait.
+    package func allocateNextSegment() throws(WALError) {
+        try checkUsable()
+        try withFileErrors { () throws(FileError) in
+            try nextSegment.allocate(in: directory, segmentBytes: segmentBytes)
+        }
+    }
+
+    /// Whether `allocateNextSegment` has work to do.
+    package var canAllocateNextSegment: Bool { !nextSegment.isAllocated(to: segmentBytes) }
 
     /// The offsets up to which the current and the next segment get zeros. Each gets one step until
     /// appends have used half of the first, so that a start alone does not write two segments.
@@ -70,12 +82,14 @@ extension WAL {
     }
 
     /// Switches to the prepared segment, if any, before the current one is full: a write that finds
-    /// no space at the end of the current one has space there.
-    /// - Returns: whether a segment was started.
+    /// no space at the end of the current one has space there. If the disk has no room to complete
+    /// that segment, it is removed, which also frees space.
+    /// - Returns: whether there was a prepared segment.
     package func cutToPrepared() throws(WALError) -> Bool {
         try checkUsable()
         guard nextSegment.hasFile else { return false }
-        return try cut()
+        try cut()
+        return true
     }
 
     /// Starts a new segment if the current one has this sequence number, unless the disk is full.
@@ -92,9 +106,8 @@ extension WAL {
         return try place.segments().filter { $0.sequence <= sequence }.map(place.path)
     }
 
-    /// - Returns: false if the disk is full; the current segment then stays in use.
-    @discardableResult
-    private func cut() throws(WALError) -> Bool {
+    /// If the disk is full, the current segment stays in use.
+    private func cut() throws(WALError) {
         try finishTail()
         let candidate: SegmentPreparation.Candidate
         let head: Int
@@ -102,7 +115,7 @@ extension WAL {
             candidate = try nextSegment.take(in: directory, segmentBytes: segmentBytes)
         } catch {
             guard error.kind == .noSpace else { throw fail(error, error.path) }
-            return false
+            return
         }
         let name = SegmentName(
             sequence: tail.segment.name.sequence + 1, firstIndex: lastIndex.next)
@@ -114,7 +127,7 @@ extension WAL {
             candidate.file.close()
             _ = try? directory.fileSystem.remove(candidate.path)
             guard error.kind == .noSpace else { throw fail(error, candidate.path) }
-            return false
+            return
         }
         finished.append(tail.segment)
         tail = Tail(
@@ -126,7 +139,6 @@ extension WAL {
             throw fail(error, path)
         }
         checksum = encoder.checksum
-        return true
     }
 
     /// The finished segment must be durable before the next one gets its name, so that only the

@@ -101,6 +101,18 @@ import Testing
         #expect(wal.nextSegment.current?.zeroedBytes == 3 * step)
     }
 
+    @Test func theNextSegmentIsAllocatedInSteps() throws {
+        let step = SegmentPreparation.stepBytes
+        let fixture = LogFixture(segmentBytes: 3 * step)
+        let wal = try fixture.create()
+        while wal.canPrepareNextSegment {
+            let used = fixture.disk.usedBytes
+            _ = try wal.prepareNextSegment()
+            #expect(fixture.disk.usedBytes - used <= step)
+        }
+        #expect(fixture.prepared?.current.count == 3 * step)
+    }
+
     @Test func leftOverPreparationsAreRemovedAtTheStart() throws {
         let fixture = LogFixture(segmentBytes: 1_000)
         let wal = try SegmentTests.filled(fixture)
@@ -199,6 +211,31 @@ import Testing
         #expect(try fixture.disk.list(LogFixture.directory) == fixture.segments)
         fixture.disk.writableBytes = Int.max
         try wal.append(entries: entries(1...3), hardState: nil, mustSync: true)
+        #expect(try fixture.contents().entries == entries(1...3))
+    }
+
+    @Test func noSpaceIsTakenForASegmentThatDoesNotFit() throws {
+        let step = SegmentPreparation.stepBytes
+        let fixture = LogFixture(segmentBytes: 2 * step)
+        let wal = try fixture.create()
+        fixture.disk.capacity = fixture.disk.usedBytes + step
+        let error = #expect(throws: WALError.self) { try wal.allocateNextSegment() }
+        #expect(error?.isNoSpace == true)
+        #expect(fixture.prepared == nil)
+    }
+
+    @Test func aPartlyAllocatedSegmentMakesRoomForAWrite() throws {
+        let step = SegmentPreparation.stepBytes
+        let fixture = LogFixture(segmentBytes: 2 * step)
+        let wal = try fixture.create()
+        try wal.append(entries: entries(1...1), hardState: nil, mustSync: true)
+        try wal.allocateNextSegment()
+        // Too little for the rest of the next segment, even with the rest of the current one.
+        fixture.disk.capacity = 2 * step
+        #expect(try wal.cutToPrepared())
+        #expect(fixture.prepared == nil && fixture.segments.count == 1)
+        try wal.append(entries: entries(2...3), hardState: nil, mustSync: true)
+        fixture.disk.losePower()
         #expect(try fixture.contents().entries == entries(1...3))
     }
 

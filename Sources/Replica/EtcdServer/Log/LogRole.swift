@@ -41,12 +41,13 @@ package struct LogRole: Role {
     private var isStopped = false
     /// The next segment is prepared in steps while the role is idle.
     private var mustPrepare = true
-    /// When the preparation continues after a failure or a large write.
+    /// When the preparation continues after a failure.
     private var nextPreparation = Instant(nanoseconds: 0)
+    /// When the preparation writes zeros again after a large write. Until then it only allocates.
+    private var nextZeros = Instant(nanoseconds: 0)
 
-    /// After a write of this size the preparation pauses, in proportion to the size. Its zeros make
-    /// the syncs of small writes faster; between large ones they would take half of the disk's
-    /// time.
+    /// After a write of this size the zeros pause, in proportion to the size. They make the syncs
+    /// of small writes faster; between large ones they would take half of the disk's time.
     private static let largeWriteBytes = 64 << 10
     private static let largeWritePauseMilliseconds = 25
     private static let pauseMillisecondsMax = 200
@@ -74,7 +75,9 @@ package struct LogRole: Role {
     package var wakeAt: Instant? {
         if isStopped { return nil }
         if let nextRetry { return nextRetry }
-        return mustPrepare ? min(nextPreparation, nextPurge) : nextPurge
+        guard mustPrepare else { return nextPurge }
+        let step = wal.canAllocateNextSegment ? nextPreparation : max(nextPreparation, nextZeros)
+        return min(step, nextPurge)
     }
 
     package mutating func run(_ inputs: [LogInput], now: ClockReading, outputs: inout [LogOutput]) {
@@ -227,7 +230,7 @@ package struct LogRole: Role {
             let pause = bytes * LogRole.largeWritePauseMilliseconds / LogRole.largeWriteBytes
             let end = synced.advanced(
                 byMilliseconds: UInt64(min(pause, LogRole.pauseMillisecondsMax)))
-            nextPreparation = max(nextPreparation, end)
+            nextZeros = max(nextZeros, end)
         }
         if took > settings.slowSyncMilliseconds * 1_000_000 {
             logger.warning(
@@ -341,7 +344,11 @@ package struct LogRole: Role {
     private mutating func prepare(_ now: Instant) {
         guard mustPrepare, now >= nextPreparation else { return }
         do throws(WALError) {
-            mustPrepare = try wal.prepareNextSegment()
+            if now < nextZeros {
+                try wal.allocateNextSegment()
+            } else {
+                mustPrepare = try wal.prepareNextSegment()
+            }
         } catch {
             // Not critical: a cut then creates its segment itself, or finds the disk full, which
             // can be reported to clients. Attempts are rare, because the database may need the

@@ -95,15 +95,19 @@ struct LogRoleTests {
     func preparationPauses(bytes: Int, milliseconds: UInt64) throws {
         let bench = try LogBench()
         #expect(bench.run([append(1, bytes: bytes)]) == ["persisted 1"])
-        let used = bench.disk.usedBytes
+        var writes = 0
+        bench.disk.intercept = { operation in
+            if operation.kind == .write { writes += 1 }
+            return nil
+        }
         if milliseconds > 0 {
             bench.milliseconds = milliseconds - 1
             for _ in 0..<3 { _ = bench.run([]) }
-            #expect(bench.disk.usedBytes == used)
+            #expect(writes == 0)
         }
         bench.milliseconds = milliseconds
         for _ in 0..<3 { _ = bench.run([]) }
-        #expect(bench.disk.usedBytes > used)
+        #expect(writes > 0)
     }
 
     // MARK: snapshots
@@ -246,6 +250,18 @@ struct LogRoleTests {
     }
 
     // MARK: the next segment
+
+    @Test("the next segment is allocated between large writes, so that no cut waits for that")
+    func allocatesDuringPause() throws {
+        let bench = try LogBench()
+        let now = ManualClock.start.monotonic
+        #expect(bench.run([append(1, bytes: 1 << 20)]) == ["persisted 1"])
+        let used = bench.disk.usedBytes
+        #expect(try #require(bench.role.wakeAt) <= now)
+        #expect(bench.run([]).isEmpty)
+        #expect(bench.disk.usedBytes > used)
+        #expect(try #require(bench.role.wakeAt) > now)
+    }
 
     @Test("the preparation of a segment is not retried continuously on a full disk")
     func preparesLater() throws {
