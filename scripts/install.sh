@@ -3,6 +3,7 @@
 # Usage: scripts/install.sh [--list] [--build] [PACKAGE]...
 # --list only prints the names of the missing packages.
 # --build stands for the libraries that `swift build` needs. All other names are those of Debian.
+# If another apt or dnf is running, the script waits for INSTALL_WAIT_SECONDS (600) at most.
 set -euo pipefail
 debian=(libcrypt-dev libnghttp2-dev libsystemd-dev libyaml-dev pkg-config zlib1g-dev)
 redhat=(libxcrypt-devel libnghttp2-devel systemd-devel libyaml-devel pkgconf-pkg-config zlib-devel)
@@ -18,6 +19,27 @@ announce() {
     echo "installing $*"
 }
 
+# Runs a package manager as root, and repeats it while another one holds a lock, as on a machine
+# that has just booted. apt's own DPkg::Lock::Timeout covers neither its lists nor its downloads.
+run_when_unlocked() {
+    local limit=${INSTALL_WAIT_SECONDS:-600} start=$SECONDS has_waited=false errors status
+    local locked='Could not get lock|already locked by|Failed to obtain rpm transaction lock'
+    while true; do
+        errors=$(LC_ALL=C as_root "$@" 2>&1 >/dev/null) && status=0 || status=$?
+        [[ $status -ne 0 && $errors =~ $locked ]] || break
+        if ((SECONDS - start >= limit)); then
+            echo "$errors" >&2
+            echo "another package manager is still running; try again when it has finished" >&2
+            exit 1
+        fi
+        $has_waited || echo "another package manager is running; waiting up to $limit seconds" >&2
+        has_waited=true
+        sleep 2
+    done
+    [ -z "$errors" ] || echo "$errors" >&2
+    return "$status"
+}
+
 install_by_apt() {
     local missing=() package service
     for package; do
@@ -26,9 +48,9 @@ install_by_apt() {
     done
     [ ${#missing[@]} -gt 0 ] || return 0
     announce "${missing[@]}"
-    as_root apt-get update -qq
-    as_root env DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends \
-        "${missing[@]}" >/dev/null
+    run_when_unlocked apt-get update -qq
+    run_when_unlocked env DEBIAN_FRONTEND=noninteractive \
+        apt-get install -y -qq --no-install-recommends "${missing[@]}"
     # The tests start these programs themselves, so no service of a new package may keep running.
     for service in $(dpkg -L "${missing[@]}" | sed -n 's|^/etc/init.d/||p'); do
         { as_root invoke-rc.d "$service" stop && as_root update-rc.d "$service" disable; } \
@@ -45,7 +67,8 @@ elif has pkg-config && pkg-config --exists libcrypt libnghttp2 libsystemd yaml-0
     exit 0
 elif has dnf; then
     announce "${redhat[@]}"
-    as_root dnf install -y -q "${redhat[@]}" || {
+    # Without this option, dnf 4 would wait silently and without a limit.
+    run_when_unlocked dnf install -y -q "${redhat[@]}" --setopt=exit_on_lock=true || {
         echo "on CentOS Stream, RHEL and their relatives, some of these packages are in a" \
             "repository that must be enabled first: dnf config-manager --set-enabled crb" >&2
         exit 1

@@ -1,4 +1,4 @@
-"""scripts/install.sh on systems without apt, as scripts/run.sh calls it."""
+"""scripts/install.sh with stand-ins for the package managers, as scripts/run.sh calls it."""
 
 import pytest
 
@@ -8,13 +8,13 @@ import harness
 @pytest.fixture
 def install(tmp_path):
     """install(*arguments, tool=status) runs the script on a system that has only these tools."""
-    def run(*arguments, **tools):
+    def run(*arguments, wait="600", **tools):
         for name, status in {"sudo": '"$("$@" >&2; echo $?)"', **tools}.items():
             tool = tmp_path / name.replace("_", "-")
             tool.write_text(f'#!/bin/sh\necho "{name} $*" >&2\nexit {status}\n')
             tool.chmod(0o755)
         return harness.run(["/bin/bash", str(harness.ROOT / "scripts/install.sh"), *arguments],
-                           environment={"PATH": str(tmp_path)})
+                           environment={"PATH": str(tmp_path), "INSTALL_WAIT_SECONDS": wait})
     return run
 
 
@@ -39,3 +39,30 @@ def test_packages_are_named(install):
     assert done.returncode == 1 and "libnghttp2-dev libsystemd-dev libyaml-dev" in done.stderr
     done = install("--build", "libjemalloc-dev", dnf=0)
     assert done.returncode == 1 and "needs Debian or Ubuntu" in done.stderr
+
+
+APT_LOCKED = "E: Could not get lock /var/lib/apt/lists/lock. It is held by process 7 (apt-get)"
+APT_TOOLS = {"dpkg_query": 1, "dpkg": 0, "sed": 0, "sleep": 0, "env": '"$(shift; "$@"; echo $?)"'}
+
+
+def fails_once(directory, error):
+    """The status of a tool that fails with this error in the first call of each subcommand."""
+    return f'''"$([ -e {directory}/$1.called ] && echo 0 || {{
+        : >{directory}/$1.called; echo '{error}' >&2; echo 100; }})"'''
+
+
+def test_another_apt_is_awaited(install, tmp_path):
+    done = install("--build", apt_get=fails_once(tmp_path, APT_LOCKED), **APT_TOOLS)
+    assert done.returncode == 0 and done.stderr.count("waiting up to 600 seconds") == 2
+
+
+@pytest.mark.parametrize("error", ["metadata already locked by 7", "Failed to obtain rpm transaction lock."])
+def test_another_dnf_is_awaited(install, tmp_path, error):
+    done = install("--build", dnf=fails_once(tmp_path, error), sleep=0)
+    assert done.returncode == 0 and "waiting" in done.stderr
+
+
+@pytest.mark.parametrize("error, wait", [(APT_LOCKED, "0"), ("E: Unable to locate package", "600")])
+def test_apt_is_repeated_only_for_a_lock_and_within_the_limit(install, tmp_path, error, wait):
+    done = install("--build", wait=wait, apt_get=fails_once(tmp_path, error), **APT_TOOLS)
+    assert done.returncode != 0 and error in done.stderr and "waiting" not in done.stderr
