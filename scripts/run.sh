@@ -7,10 +7,10 @@ if [ -x .build/release/etcd-swift ]; then
     echo "The program has been built before: this takes seconds, or minutes if its sources have changed."
 else
     # Further cores gain little, because the largest modules are compiled one after the other.
-    cpu_minutes=25 cores=$(nproc)
+    least=20 most=45 cores=$(nproc)
     used=$((cores < 4 ? cores : 4))
-    echo "The first build takes about $(((cpu_minutes + used - 1) / used)) minutes on this machine" \
-        "($cpu_minutes minutes of CPU time, cores: $cores). Later starts take seconds."
+    echo "The first build takes $((least / used)) to $(((most + used - 1) / used)) minutes on this machine" \
+        "($least to $most minutes of CPU time, cores: $cores). Later starts take seconds."
 fi
 scripts/install.sh --build
 scripts/swift.sh build -c release --product etcd-swift
