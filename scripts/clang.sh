@@ -7,8 +7,9 @@
 set -euo pipefail
 root=$ETCD_SWIFT_ROOT
 # Our own files are not cached: they embed others by `.incbin`, which the preprocessor does not see.
-[[ " $* " == *" -c $root/.build/checkouts/"* ]] || exec "$ETCD_SWIFT_CLANG" "$@"
-command -v ccache >/dev/null || exec "$root/scripts/precompiled.sh" "$ETCD_SWIFT_CLANG" "$@"
+if [[ " $* " != *" -c $root/.build/checkouts/"* ]] || ! command -v ccache >/dev/null; then
+    exec "$ETCD_SWIFT_CLANG" "$@"
+fi
 
 # A debug build uses the objects of the release build, so its tests run the code that is shipped.
 options=()
@@ -24,8 +25,6 @@ done
 unset "${!CCACHE_@}"
 export CCACHE_DIR=${XDG_CACHE_HOME:-${HOME:-}/.cache}/etcd-swift/ccache CCACHE_CONFIGPATH=/dev/null
 export CCACHE_NODIRECT=1 CCACHE_MAXSIZE=1G CCACHE_BASEDIR=$root
-# ccache splits this setting at spaces, so it finds the script by the PATH.
-export CCACHE_PREFIX=precompiled.sh PATH=$PATH:$root/scripts
 # If the cache or the compiler fails, the compiler alone has the last word and prints the errors.
 ccache "$ETCD_SWIFT_CLANG" "-fdebug-prefix-map=$root=." "${options[@]}" 2>/dev/null ||
     exec "$ETCD_SWIFT_CLANG" "${options[@]}"

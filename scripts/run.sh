@@ -7,7 +7,7 @@ if [ -x .build/release/etcd-swift ]; then
     echo "The program has been built before: this takes seconds, or minutes if its sources have changed."
 else
     # Further cores gain little, because the largest modules are compiled one after the other.
-    least=20 most=45 cores=$(nproc)
+    least=20 most=50 cores=$(nproc)
     used=$((cores < 4 ? cores : 4))
     echo "The first build takes $((least / used)) to $(((most + used - 1) / used)) minutes on this machine" \
         "($least to $most minutes of CPU time, cores: $cores). Later starts take seconds."

@@ -12,7 +12,4 @@ export ETCD_SWIFT_ROOT=$PWD
 identity=$({ stat -L -c '%n %s %Y' "$(command -v "$ETCD_SWIFT_CLANG")"; cat scripts/clang.sh; } | sha256sum)
 export CC=$PWD/.build/compilers/${identity:0:16}/clang
 mkdir -p "${CC%/*}" && ln -sf "$PWD/scripts/clang.sh" "$CC"
-# The compilers are some percent faster if malloc asks for huge pages. `run` and `test` would pass
-# the setting on to our programs.
-if [ "${1:-}" = build ]; then export GLIBC_TUNABLES=${GLIBC_TUNABLES:-glibc.malloc.hugetlb=1}; fi
 exec swift "$@"

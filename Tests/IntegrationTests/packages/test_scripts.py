@@ -26,7 +26,7 @@ def script(tmp_path):
     return run
 
 
-@pytest.mark.parametrize("cores, minutes", [(1, "20 to 45"), (2, "10 to 23"), (64, "5 to 12")])
+@pytest.mark.parametrize("cores, minutes", [(1, "20 to 50"), (2, "10 to 25"), (64, "5 to 13")])
 def test_run_begins_with_its_duration(script, cores, minutes):
     done = script("run.sh", nproc=f"echo {cores}", swift="exit 1")
     assert done.stdout.startswith(f"The first build takes {minutes} minutes")
@@ -63,11 +63,11 @@ class Clone:
         (self.sources / "value.h").write_text(f'#define VALUE "{value:10}"\n')
         os.utime(self.sources / "value.h", (1, 1))
 
-    def compile(self, *options, source="value.c"):
+    def compile(self, *options):
         """Returns the object, and whether it has come from the cache."""
         self.calls.write_text("")
         done = harness.run(
-            ["env", "-C", self.root, self.root / "scripts/clang.sh", "-g", *options, "-c", self.sources / source,
+            ["env", "-C", self.root, self.root / "scripts/clang.sh", "-g", *options, "-c", self.sources / "value.c",
              "-o", self.root / "value.o"],
             environment={"ETCD_SWIFT_CLANG": str(self.compiler), "ETCD_SWIFT_ROOT": str(self.root),
                          "XDG_CACHE_HOME": str(self.cache)})
@@ -92,20 +92,6 @@ def test_cache_serves_other_clones_and_is_never_stale(tmp_path):
     shutil.rmtree(first.cache)
     first.cache.write_text("no directory")
     assert b"first" in first.compile("-O2")[0]
-
-
-def test_cxx_files_share_a_precompiled_header(tmp_path):
-    clone = Clone(tmp_path, "with space")
-    (clone.sources / "value.cc").write_text('#include <utility>\nextern const char value[] = "first";\n')
-
-    def compile_and_list_headers():
-        assert b"first" in clone.compile("-O2", source="value.cc")[0]
-        shutil.rmtree(clone.cache, ignore_errors=True)
-        return {header: header.stat().st_mtime_ns for header in clone.root.glob(".build/precompiled/*")}
-    headers = compile_and_list_headers()
-    assert len(headers) == 1 and compile_and_list_headers() == headers
-    next(iter(headers)).write_text("damaged")
-    assert not compile_and_list_headers()
 
 
 def test_another_compiler_changes_the_commands_of_swiftpm(script, tmp_path):
