@@ -198,7 +198,10 @@ struct StoreWrite {
                 try record(target.revision).withUnsafeBytes { previous($0) }
             }
         }
-        for target in found { delete(target) }
+        // Each time that the lock is taken, it may wait for a list; so not once for every key.
+        for start in stride(from: 0, to: found.count, by: RevisionView.chunk) {
+            delete(found[start...].prefix(RevisionView.chunk))
+        }
         return found.count
     }
 
@@ -208,17 +211,20 @@ struct StoreWrite {
         let lease: Int64
     }
 
-    private mutating func delete(_ target: DeletionTarget) {
-        let revision = Revision(main: main, sub: Int64(events.count))
-        reader.state.write { state in
-            target.key.withUnsafeBytes { state.index.delete($0, at: revision) }
+    private mutating func delete(_ targets: ArraySlice<DeletionTarget>) {
+        let revisions = (events.count...).lazy.map { [main] in Revision(main: main, sub: Int64($0))
         }
-        let record = KeyValueRecord.tombstone(key: target.key)
-        backend.put(
-            StoreBuckets.key, key: RevisionKey(revision, isTombstone: true).bytes, value: record)
-        append(target.key, record, at: revision, createRevision: 0, isDelete: true)
-        if target.lease != 0 {
-            leases.detach(target.key, from: target.lease)
+        reader.state.write { state in
+            for (target, revision) in zip(targets, revisions) {
+                target.key.withUnsafeBytes { state.index.delete($0, at: revision) }
+            }
+        }
+        for (target, revision) in zip(targets, revisions) {
+            let record = KeyValueRecord.tombstone(key: target.key)
+            let recordKey = RevisionKey(revision, isTombstone: true).bytes
+            backend.put(StoreBuckets.key, key: recordKey, value: record)
+            append(target.key, record, at: revision, createRevision: 0, isDelete: true)
+            if target.lease != 0 { leases.detach(target.key, from: target.lease) }
         }
     }
 

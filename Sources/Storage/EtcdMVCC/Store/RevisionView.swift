@@ -42,9 +42,9 @@ struct RevisionView {
         let isDescending: Bool
     }
 
-    /// Keys that are collected, or counted one by one, while the index is locked. Then the apply
-    /// role gets the lock; readers share it.
-    private static let chunk = 1_024
+    /// Keys that are collected, counted one by one, or deleted, while the index is locked. Then
+    /// the threads that wait for the lock get it.
+    static let chunk = 1_024
 
     /// Returns the revision to read for the revision in a request; 0 means the current one.
     func resolve(_ requested: Int64) throws(MVCCError) -> Int64 {
