@@ -8,9 +8,9 @@ import RuntimeCore
 /// Starts work in the order of its submission, on up to `threadsMax` threads. Usable from any
 /// thread.
 ///
-/// The pool begins with one thread, and adds another whenever work finds all of them busy. So a
-/// machine with many processors pays for their threads only under load, and a pool whose host
-/// allows no further thread continues with those that it has. `NIOThreadPool` does neither.
+/// The pool begins with one thread, adds another whenever work finds all of them busy, and ends the
+/// added ones when they are idle. So a machine with many processors pays for their threads only
+/// under load, and a pool whose host allows no further thread continues with those that it has.
 package final class ThreadPool: BackgroundPool {
     private typealias Work = @Sendable () -> Void
 
@@ -26,11 +26,15 @@ package final class ThreadPool: BackgroundPool {
 
     private let name: String
     private let threadsMax: Int
+    private let idleNanoseconds: UInt64
     private let state = Locked(State())
 
-    /// - Parameter name: that of the threads, as shown by `ps -L`; at most 15 bytes.
-    package init(name: String, threadsMax: Int) {
+    /// - Parameters:
+    ///   - name: that of the threads, as shown by `ps -L`; at most 15 bytes.
+    ///   - idleMilliseconds: the time without work after which any thread but the last ends.
+    package init(name: String, threadsMax: Int, idleMilliseconds: UInt64 = 10_000) {
         self.name = name
+        idleNanoseconds = idleMilliseconds * 1_000_000
         self.threadsMax = threadsMax
         let code = state.withLock { addThread(&$0) }
         precondition(code == 0, "pthread_create failed with \(code)")
@@ -87,29 +91,42 @@ package final class ThreadPool: BackgroundPool {
     private func run() {
         pthread_setname_np(pthread_self(), name)
         CrashReport.prepareThread()
-        let waker = ThreadWaker()
-        while let work = nextWork(for: waker) { work() }
-        let waiters = state.withLock { state in
-            state.threads -= 1
-            return state.threads == 0 ? exchange(&state.waiters, with: []) : []
+        let (waker, clock) = (ThreadWaker(), SystemClock())
+        var idleSince: Instant?
+        while true {
+            let idleTime = idleSince.map { clock.monotonic().nanoseconds(since: $0) } ?? 0
+            switch nextStep(for: waker, mayEnd: idleTime >= idleNanoseconds) {
+            case .run(let work):
+                work()
+                idleSince = nil
+            case .sleep(let isLast):
+                idleSince = idleSince ?? clock.monotonic()
+                waker.sleep(nanoseconds: isLast ? nil : idleNanoseconds)
+            case .end: return
+            }
         }
-        for waiter in waiters { waiter.resume() }
     }
 
-    /// Sleeps until there is work. Returns `nil` after `shutdown`.
-    private func nextWork(for waker: ThreadWaker) -> Work? {
-        while true {
-            let (work, mustSleep): (Work?, Bool) = state.withLock { state in
-                // It is still listed if a signal has ended its sleep.
-                state.idle.removeAll { $0 === waker }
-                if state.isStopped || !state.queue.isEmpty {
-                    return (state.queue.popFirst(), false)
-                }
+    private enum Step {
+        case run(Work)
+        case sleep(isLast: Bool)
+        case end
+    }
+
+    private func nextStep(for waker: ThreadWaker, mayEnd: Bool) -> Step {
+        state.withLock { state in
+            // It is still listed unless `submit` has woken it.
+            state.idle.removeAll { $0 === waker }
+            if let work = state.queue.popFirst() { return .run(work) }
+            guard state.isStopped || mayEnd && state.threads > 1 else {
                 state.idle.append(waker)
-                return (nil, true)
+                return .sleep(isLast: state.threads == 1)
             }
-            guard mustSleep else { return work }
-            waker.sleep(nanoseconds: nil)
+            state.threads -= 1
+            if state.threads == 0 {
+                for waiter in exchange(&state.waiters, with: []) { waiter.resume() }
+            }
+            return .end
         }
     }
 }

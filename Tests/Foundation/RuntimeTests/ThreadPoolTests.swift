@@ -1,5 +1,6 @@
 //  The pool that adds threads as its work needs them.
 
+import Glibc
 import RuntimeCore
 import TestSupport
 import Testing
@@ -8,9 +9,9 @@ import Testing
 
 @Suite("Thread pool", .oneAtATime)
 struct ThreadPoolTests {
-    @Test("work that finds all threads busy gets a new one, up to the limit")
+    @Test("work that finds all threads busy gets a new one, which ends when it is idle")
     func growth() async throws {
-        let pool = ThreadPool(name: "test", threadsMax: 16)
+        let pool = ThreadPool(name: "test", threadsMax: 16, idleMilliseconds: 20)
         #expect(pool.threadCount == 1)
         let (started, latch) = (Counter(), Latch())
         for _ in 0..<40 {
@@ -22,7 +23,9 @@ struct ThreadPoolTests {
         try await waitUntil { started.total == 16 }
         #expect(pool.threadCount == 16)
         latch.open()
-        try await waitUntil { started.total == 40 }
+        try await waitUntil { started.total == 40 && pool.threadCount == 1 }
+        pool.submit { started.add() }
+        try await waitUntil { started.total == 41 }
         await pool.shutdown()
         #expect(pool.threadCount == 0)
     }
@@ -69,6 +72,8 @@ struct ThreadPoolTests {
         pool.submit {
             started.add()
             latch.wait()
+            // Time for a shutdown that would not wait.
+            usleep(20_000)
             ended.add()
         }
         try await waitUntil { started.total == 1 }
@@ -78,11 +83,13 @@ struct ThreadPoolTests {
             captured = value
             pool.submit { started.add(1 + value.total) }
         }
-        let stop = Task { await pool.shutdown() }
+        let stop = Task {
+            await pool.shutdown()
+            return ended.total
+        }
         try await waitUntil { captured == nil }
         latch.open()
-        await stop.value
-        #expect(ended.total == 1)
+        #expect(await stop.value == 1)
         pool.submit { started.add() }
         await pool.shutdown()
         #expect(started.total == 1 && pool.threadCount == 0)
