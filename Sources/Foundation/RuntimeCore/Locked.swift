@@ -104,8 +104,15 @@ struct PosixLock {
 
     private var mutex: UnsafeMutablePointer<pthread_mutex_t> { .init(OpaquePointer(memory)) }
 
-    @usableFromInline func createMutex() { pthread_mutex_init(mutex, nil) }
-    @usableFromInline func lockMutex() { pthread_mutex_lock(mutex) }
+    @usableFromInline
+    func createMutex() {
+        var attributes = pthread_mutexattr_t()
+        pthread_mutexattr_init(&attributes)
+        pthread_mutexattr_settype(&attributes, Int32(PTHREAD_MUTEX_ERRORCHECK))
+        pthread_mutex_init(mutex, &attributes)
+    }
+
+    @usableFromInline func lockMutex() { check(pthread_mutex_lock(mutex)) }
     @usableFromInline func unlockMutex() { pthread_mutex_unlock(mutex) }
 
     private var rwlock: UnsafeMutablePointer<pthread_rwlock_t> { .init(OpaquePointer(memory)) }
@@ -120,7 +127,11 @@ struct PosixLock {
         pthread_rwlock_init(rwlock, &attributes)
     }
 
-    @usableFromInline func lockForReading() { pthread_rwlock_rdlock(rwlock) }
-    @usableFromInline func lockForWriting() { pthread_rwlock_wrlock(rwlock) }
+    @usableFromInline func lockForReading() { check(pthread_rwlock_rdlock(rwlock)) }
+    @usableFromInline func lockForWriting() { check(pthread_rwlock_wrlock(rwlock)) }
     @usableFromInline func unlockReadWriteLock() { pthread_rwlock_unlock(rwlock) }
+
+    private func check(_ code: Int32) {
+        precondition(code == 0, "this thread has the lock already")
+    }
 }

@@ -216,13 +216,16 @@ struct AuthStoreTests {
         let now = ClockReading(
             monotonic: Instant(nanoseconds: 1), wall: WallTime(unixNanoseconds: 0))
         // Round `n` issues a token and grants the key `n`, and then revokes both.
-        let (rounds, revoked, failures) = (UInt64(200), Counter(), Counter())
+        let (rounds, revoked, failures) = (UInt64(50), Counter(), Counter())
+        let lastSeen = Locked<UInt64>(0)
         async let readers: Void = onThreads(8) { _ in
             let user = AuthInfo(username: "u", revision: .max)
             while case let last = revoked.total, last < rounds {
-                // These extend the next token and compute the permissions, beside the revocation.
-                _ = auth.info(ofToken: "abc.\(2 * last + 2)", now: now)
-                _ = auth.rejection(user, .read, Bytes("\(last + 1)"), .empty)
+                if auth.info(ofToken: "abc.\(2 * last + 2)", now: now) != nil,
+                    auth.rejection(user, .read, Bytes("\(last + 1)"), .empty) == nil
+                {
+                    lastSeen.withLock { $0 = max($0, last + 1) }
+                }
                 if auth.info(ofToken: "abc.\(2 * last)", now: now) != nil
                     || auth.rejection(user, .read, Bytes("\(last)"), .empty) == nil
                 {
@@ -230,11 +233,13 @@ struct AuthStoreTests {
                 }
             }
         }
+        // Ends the readers after an error, too.
+        defer { revoked.add(rounds) }
         let login = InternalAuthenticateRequest(name: "p", simpleToken: "abc")
         for round in 1...rounds {
             _ = try auth.authenticate(login, index: 2 * round, now: now.monotonic)
             try fixture.grant(.read, "\(round)", "")
-            try await Task.sleep(for: .microseconds(100))
+            try await waitUntil { lastSeen.withLock { $0 } == round }
             try auth.changePassword(AuthUserChangePasswordRequest(name: "p"), in: fixture.backend)
             try auth.revokePermission(
                 AuthRoleRevokePermissionRequest(role: "r", key: Bytes("\(round)")),

@@ -7,7 +7,7 @@ import TestSupport
 import Testing
 
 @Suite("Locks", .oneAtATime)
-struct LockTests {
+struct LockedTests {
     private final class Shared: Sendable {
         let exclusive = Locked(0)
         let pair = ReadWriteLocked((0, 0))
@@ -75,12 +75,14 @@ struct LockTests {
         struct Failure: Error {}
         weak var value: Counter?
         do {
-            let (exclusive, shared) = (Locked(Counter()), ReadWriteLocked(0))
-            #expect(throws: Failure.self) { try exclusive.withLock { _ in throw Failure() } }
-            #expect(throws: Failure.self) { try shared.read { _ in throw Failure() } }
-            #expect(throws: Failure.self) { try shared.write { _ in throw Failure() } }
-            value = exclusive.withLock { $0 }
-            shared.write { $0 = 1 }
+            let shared = Shared()
+            #expect(throws: Failure.self) { try shared.exclusive.withLock { _ in throw Failure() } }
+            #expect(throws: Failure.self) { try shared.pair.read { _ in throw Failure() } }
+            #expect(throws: Failure.self) { try shared.pair.write { _ in throw Failure() } }
+            shared.exclusive.withLock { $0 = 1 }
+            shared.pair.write { $0.0 = 1 }
+            let holder = Locked(Counter())
+            value = holder.withLock { $0 }
         }
         #expect(value == nil)
     }
