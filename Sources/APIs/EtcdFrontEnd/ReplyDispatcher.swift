@@ -227,7 +227,7 @@ final class WaiterTable {
 /// The dispatchers of an event loop group.
 package final class ReplyDispatchers: Sendable {
     package let all: [ReplyDispatcher]
-    /// Those of `all`. A search in them writes to no reference count of another loop.
+    /// Identifies the loops of `all`, so that a search changes no shared reference count.
     private let loopIDs: [ObjectIdentifier]
 
     /// - Parameter firstNumber: the first dispatcher's number. The numbers of all dispatchers of a

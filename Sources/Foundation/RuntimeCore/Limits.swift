@@ -83,9 +83,10 @@ package enum Limits {
     package static let httpPipelinedRequestsMax = 64
     /// Time a client has to finish sending a request's headers.
     package static let httpHeaderTimeoutMilliseconds: UInt64 = 30_000
-    /// TLS handshakes in progress on one listener; beyond it the oldest are closed, so that clients
-    /// which never finish theirs cannot block others.
-    package static let tlsHandshakesMax = 4_096
+    /// TLS handshakes in progress on one listener. Beyond it, the event loops that have more than
+    /// an equal share close their oldest, so that clients which never finish theirs cannot block
+    /// others. The other loops may still fill their shares, which can nearly double the number.
+    package static let tlsHandshakesMax = 2_048
     /// Time for a TLS handshake, the check of the client's certificate included.
     package static let tlsHandshakeMilliseconds: UInt64 = 15_000
     /// Messages queued for one peer; beyond it they are dropped, which raft tolerates.
@@ -119,8 +120,8 @@ package enum Limits {
     /// such commits, the disk writes 1 MiB more per second.
     package static let movedPagesMax = 256
     package static let movePauseMilliseconds: UInt64 = 1_000
-    /// Queued bcrypt hashes and comparisons, each of nearly 0.1 s: as many as two threads complete
-    /// within the time limit of a request.
+    /// Queued bcrypt hashes and comparisons, each of nearly 0.1 s: as many as two processors
+    /// complete within the time limit of a request.
     package static let passwordWorkMax = 256
     /// Requests of one watch stream in flight to the apply role. An event loop also processes at
     /// most this many before it serves other connections.

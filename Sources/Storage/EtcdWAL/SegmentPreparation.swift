@@ -15,7 +15,7 @@ struct SegmentPreparation {
     struct Candidate {
         let path: String
         let file: any File
-        /// Of a new file. An old segment keeps the space that it has.
+        /// The space that a new file has so far. An old segment keeps the space that it has.
         var allocatedBytes = 0
         /// The number of bytes with zeros.
         var zeroedBytes = 0

@@ -13,19 +13,22 @@ final class MemberConnections: Sendable {
     /// For the watch of `/proxy/health`. A member limits the streams without credentials on each
     /// connection, so this one must not share its connections with clients.
     let watchProbe: Client
+    /// Identifies the loops of `clients`, so that a search changes no shared reference count.
+    private let loopIDs: [ObjectIdentifier]
     private let leaderChecks: [NIOLoopBoundBox<LeaderCheck>]
 
     /// - Parameter tls: created from `settings`.
     init(_ settings: ClientSettings, tls: TLSContext, loops: [any EventLoop]) {
         self.settings = settings
         clients = loops.map { Client(settings, tls: tls, loop: $0) }
+        loopIDs = loops.map { ObjectIdentifier($0) }
         watchProbe = Client(settings, tls: tls, loop: loops[0])
         leaderChecks = clients.map { .makeBoxSendingValue(LeaderCheck($0), eventLoop: $0.loop) }
     }
 
     /// Returns the position of an event loop in `clients`.
     func index(of loop: any EventLoop) -> Int {
-        guard let index = clients.firstIndex(where: { $0.loop === loop }) else {
+        guard let index = loopIDs.firstIndex(of: ObjectIdentifier(loop)) else {
             preconditionFailure("event loop without a client")
         }
         return index

@@ -39,7 +39,7 @@ extension ServerConnection {
 
 /// The limits of one listener that must not grow with the number of its event loops. Thread-safe.
 final class SharedListenerLimits: Sendable {
-    /// The spare output buffers of all loops.
+    /// The spare output buffers of all loops, each of which may keep one large buffer at least.
     static let spareBytesMax = 4 << 20
 
     let loopCount: Int
@@ -89,7 +89,8 @@ final class ListenerLoop {
         self.eventLoop = eventLoop
         self.settings = settings
         handshakes = TLSHandshakeQueue(eventLoop: eventLoop, shared: shared)
-        spareRoom = SharedListenerLimits.spareBytesMax / shared.loopCount
+        spareRoom = max(
+            Self.spareBufferBytesMax, SharedListenerLimits.spareBytesMax / shared.loopCount)
         unfinished = UnfinishedRequests(eventLoop: eventLoop, budget: settings.budget)
     }
 

@@ -11,18 +11,19 @@ import RuntimePosix
 /// One pool for each kind of work, so that slow work of one kind does not delay the others.
 struct MemberThreads: Sendable {
     /// For work that only computes. At least two, so that one long task does not block the others.
-    private static let computing = max(2, Processors.current.count)
+    private static let computingThreadsMax = max(2, Processors.current.count)
 
-    /// Sends, receives and preloads databases. Of SwiftNIO's type, which the transport needs.
+    /// Sends, receives and preloads databases, and derives the console's findings. Of SwiftNIO's
+    /// type, which the transport needs.
     let background = NIOThreadPool(numberOfThreads: 2)
-    let passwords = ThreadPool(name: "passwords", threadsMax: computing)
+    let passwords = ThreadPool(name: "passwords", threadsMax: computingThreadsMax)
     /// Also for defragmentation.
     let scans = ThreadPool(name: "scans", threadsMax: 1)
-    let reads = ThreadPool(name: "reads", threadsMax: computing)
+    let reads = ThreadPool(name: "reads", threadsMax: computingThreadsMax)
     /// Encodes long responses. Apart from `reads`, whose work may take seconds.
-    let responses = ThreadPool(name: "responses", threadsMax: computing)
+    let responses = ThreadPool(name: "responses", threadsMax: computingThreadsMax)
     /// Even with few processors, because they wait for the disk.
-    let coldReads = ThreadPool(name: "coldReads", threadsMax: max(16, computing))
+    let coldReads = ThreadPool(name: "coldReads", threadsMax: max(16, computingThreadsMax))
     /// For syncs of the database, one per commit.
     let syncs = ThreadPool(name: "syncs", threadsMax: 1)
 

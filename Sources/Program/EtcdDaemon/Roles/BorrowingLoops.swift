@@ -17,7 +17,7 @@ final class BorrowingLoops: Sendable {
 
     private let role: RoleThread
     private let borrowers: [Borrower]
-    /// Those of `borrowers`. A search in them writes to no reference count of another loop.
+    /// Identifies the loops of `borrowers`, so that a search changes no shared reference count.
     private let loopIDs: [ObjectIdentifier]
 
     init(_ loops: [any EventLoop], role: RoleThread) {

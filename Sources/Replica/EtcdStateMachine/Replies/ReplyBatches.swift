@@ -3,7 +3,7 @@
 /// Collects replies per port in the order they were made.
 package struct ReplyBatches {
     private var batches: [(port: any ReplyPort, replies: [AddressedReply])] = []
-    /// Those of `batches`. A search in them writes to no reference count of an event loop.
+    /// Identifies the ports of `batches`, so that a search changes no shared reference count.
     private var portIDs: [ObjectIdentifier] = []
 
     package init() {}
