@@ -56,22 +56,21 @@ class Bench(v3bench.Cluster):
         self.connections = 2 * max(threads, 16)
         super().__init__(stack, binary, v3bench.Row(None), size=1, wrapper=[
             *wrapper, "env", f"GOMAXPROCS={threads}", "taskset", "-c", ",".join(map(str, own))])
-        # The threads of pools have no names of their own. Of these, puts use only the one for syncs.
-        warm_up = self.run(puts(self), seconds=0.5).threads
-        self.syncs = max((thread for thread in warm_up if thread[1].startswith(("TP-", "syncs"))),
-                         key=warm_up.get, default=None)
+        # A warm-up.
+        self.run(puts(self), seconds=0.5)
 
     def spread(self, method, requests, **options):
         """Returns the options of all generators, which share the connections."""
         connections = math.ceil(self.connections / self.processes)
         return [dict(method=method, requests=requests, connections=connections, **options)] * self.processes
 
-    def run(self, generators, seconds=SECONDS):
-        """Runs a generator for each dictionary of options, all at once. CPU times are µs for an operation."""
+    def run(self, generators, seconds=SECONDS, beside=()):
+        """Runs a generator for each dictionary of options, all at once. CPU times are µs for an operation.
+        The operations of the generators `beside` do not count."""
         with contextlib.ExitStack() as stack:
             loads = [stack.enter_context(v3load.Generator(
                 "calls", **{"members": self.members, "pair": self.user, "paused": 1, **options}))
-                for options in generators]
+                for options in [*generators, *beside]]
             for load in loads:
                 os.sched_setaffinity(load.process.pid, self.generator_cpus)
             cpu, threads = v3load.cpu_seconds(self.leader), self.thread_seconds()
@@ -96,8 +95,8 @@ class Bench(v3bench.Cluster):
 
     def measure(self, row):
         """Runs a row. The result's `serial` has the CPU time of each of our serial threads."""
-        run = self.run(ROWS[row](self))
-        named = {"syncs" if thread == self.syncs else thread[1]: cost for thread, cost in run.threads.items()}
+        run = self.run(ROWS[row](self), beside=lists(self) if row == "put-by-lists" else ())
+        named = {name: cost for (_, name), cost in run.threads.items()}
         run.serial = {name: named.get(name, 0) for name in SERIAL_THREADS}
         run.shares_cores = self.shares_cores
         return run
@@ -145,7 +144,7 @@ def puts(bench):
 
 # The rows share a member, so those that write much are last. `token` runs only on request.
 ROWS = {"serializable": reads, "token": reads_with_token, "linearizable": lambda bench: reads(bench, False),
-        "list": lists, "login": logins, "watch": fan_out, "put": puts}
+        "list": lists, "login": logins, "watch": fan_out, "put": puts, "put-by-lists": puts}
 
 
 def select_rows(wanted):
@@ -176,7 +175,7 @@ def print_bounds(results, rows):
             costs = [statistics.median(run.serial[name] for run in runs[row]["ours"]) for name in SERIAL_THREADS]
             bound, rate = 1e6 / max(costs), medians(runs[row], lambda run: run.rate)["ours"]
             # Threads that take less than a hundredth of a core for reads show only their ticks.
-            is_known = row in ("login", "watch", "put") or rate > bound / 100
+            is_known = row in ("login", "watch", "put", "put-by-lists") or rate > bound / 100
             text = f"{float(f'{bound:.2g}'):.0f}" if is_known else "–"
             print(f"{row:<12} {threads:>7} │ " + " ".join(f"{cost:9.3f}" for cost in costs) + f" │ {text:>10}")
     print("\n" + BOUND_NOTE)

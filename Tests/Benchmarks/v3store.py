@@ -35,7 +35,7 @@ def pool_seconds(member):
     by more than the scrub costs."""
     return sum(int((task / "schedstat").read_text().split()[0]) / 1e9
                for task in pathlib.Path(f"/proc/{member.pid}/task").iterdir()
-               if (task / "comm").read_text().startswith("TP-"))
+               if (task / "comm").read_text().startswith(("scans", "syncs", "TP-")))
 
 
 def counters(member):
