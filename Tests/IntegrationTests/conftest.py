@@ -1,10 +1,12 @@
 """What every test file shares: members are stopped after the test that forgot to, a failure shows
-the end of every running member's log, tests that share servers run in one process, and a skip needs a
-listed reason."""
+the end of every running member's log, tests that share servers run in one process, a quarter of the tests
+run our servers with many threads, and a skip needs a listed reason."""
 
+import gc
 import os
 import signal
 import subprocess
+import zlib
 
 import pytest
 
@@ -12,10 +14,23 @@ import harness
 import skips
 
 REPEATED_TIMEOUT_SECONDS = 60
+# One test in so many runs with harness.MANY_THREADS.
+MANY_THREADS_SHARE = 4
 
 
 def pytest_report_header():
     return f"program under test: {harness.OURS}; reference: {harness.REFERENCE}"
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_collection():
+    """Modules and tests live as long as the process, so Python's garbage collector need not look at them."""
+    gc.disable()
+    try:
+        return (yield)
+    finally:
+        gc.freeze()
+        gc.enable()
 
 
 @pytest.hookimpl(wrapper=True)
@@ -53,10 +68,22 @@ def shared_by(item):
     return " ".join([item.path.name, *names]) if names else ""
 
 
+def threads_of(item):
+    """Returns GOMAXPROCS for our servers in this test, or None. The name of the test decides, so the number is
+    the same in every run. The tests that share servers go by the name of their file, since any may start them."""
+    if chosen := os.environ.get("ETCD_SWIFT_THREADS"):
+        return int(chosen)
+    name = item.path.name if shared_by(item) else f"{item.path.name}::{item.name}"
+    if item.get_closest_marker("many_threads") or zlib.crc32(name.encode()) % MANY_THREADS_SHARE == 0:
+        return harness.MANY_THREADS
+    return None
+
+
 @pytest.hookimpl(tryfirst=True)
 def pytest_runtest_setup(item):
     marker = item.get_closest_marker("release")
     harness.release = marker.args[0] if marker else None
+    harness.threads = threads_of(item)
     # pytest-timeout interrupts a test once, which may then hang again while it waits for its threads.
     signal.setitimer(signal.ITIMER_REAL, signal.getitimer(signal.ITIMER_REAL)[0], REPEATED_TIMEOUT_SECONDS)
 
@@ -86,6 +113,8 @@ def pytest_runtest_makereport(item, call):
     if call.excinfo and (program := skips.missing_program(call.excinfo)):
         report.outcome, report.longrepr = "skipped", (str(item.path), 0, f"Skipped: needs {program}")
     if without_unlisted_skip(report).failed:
+        if harness.threads:
+            report.sections.append(("threads", f"our members and proxies had GOMAXPROCS={harness.threads}"))
         for member in harness.running:
             if os.path.exists(member.log_path):
                 report.sections.append((f"log of {member.name} ({member.log_path})",

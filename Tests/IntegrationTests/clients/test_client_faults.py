@@ -13,6 +13,7 @@ import pytest
 
 from fault_tools import (CHEAP_PASSWORDS, PATIENCE, Command, Nginx, Observer, Proxy, cluster_of,
                          needs_firewall, needs_nginx, partition)
+import harness
 from harness import OURS, REFERENCE, eventually, free_port
 from tls_certs import Authority
 from tls_member import SecureMember, authority_flags
@@ -33,7 +34,7 @@ def test_health_of_the_proxy(closing, fault):
     members = [*cluster.followers(), cluster.leader()]
     proxy = closing(Proxy(OURS, [member.client for member in members])).start()
     # Enough connections for every event loop.
-    clients = [closing(Client(proxy.client)) for _ in range(8)]
+    clients = [closing(Client(proxy.client)) for _ in range(max(8, harness.threads or 0))]
 
     def all_served():
         return all(client.call("Put", key="k", timeout=3).ok for client in clients)

@@ -13,6 +13,8 @@ import os
 import random
 import time
 
+import pytest
+
 import harness
 from fault_tools import cluster_of, needs_firewall
 from history import History
@@ -30,6 +32,7 @@ if not harness.TESTING_REFERENCE:
 
 
 @needs_firewall
+@pytest.mark.many_threads
 def test_one_history_under_faults(closing):
     end = time.monotonic() + float(os.environ.get("ETCD_SWIFT_CONSISTENCY_SECONDS", 0))
     seeds = random.Random(harness.SEED)

@@ -361,7 +361,7 @@ class Gateway:
 
     def __init__(self, binary, endpoints, flags=(), directory=None, environment=None):
         self.address = ("127.0.0.1", free_port())
-        self.environment = {**os.environ, **(environment or {})}
+        self.environment = {**os.environ, **harness.thread_variables(binary), **(environment or {})}
         self.url = f"http://127.0.0.1:{self.address[1]}"
         self.log_path = os.path.join(directory, "gateway.log")
         self.words = [binary, "gateway", "start", f"--listen-addr=127.0.0.1:{self.address[1]}",

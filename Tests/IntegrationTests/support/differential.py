@@ -362,8 +362,6 @@ def main():
     shares = [seeds[number::options.workers] for number in range(options.workers)]
     if options.steps:
         shares = [[parse(options.steps)]]
-    # With more processors, idle members of etcd would take most of the machine.
-    os.environ["GOMAXPROCS"] = "1"
     # gRPC does not survive a fork.
     with concurrent.futures.ProcessPoolExecutor(len(shares), multiprocessing.get_context("spawn")) as pool:
         futures = [pool.submit(search, etcds, share, time.time() + options.seconds, not options.no_shrinking,

@@ -59,6 +59,10 @@ class Machine(harness.Member):
         self.label, self.role, self.id, self.should_run, self.restarts = label, None, None, False, 0
         self.peers, self.program = {peer}, None
 
+    def thread_variables(self):
+        """With more processors, idle members of etcd would take most of the machine."""
+        return {"GOMAXPROCS": "1"} if harness.is_go(self.binary) else super().thread_variables()
+
     def complaint(self):
         """The fields of the last line with a situation that this process has logged."""
         lines = [line for line in self.log().rpartition("\n--- ")[2].splitlines() if '"situation":' in line]

@@ -48,6 +48,8 @@ READY_SECONDS = 40.0
 # Multiplies the limits of waits for what must happen. They end a test that hangs, and assert no speed.
 SLOWNESS = 3
 LOG_TAIL_LINES = 40
+# The event loops of a member on a large server.
+MANY_THREADS = 16
 # Below the kernel's range for outgoing connections (32768 and up), which would steal free ports.
 PORTS = range(20000, 32000)
 # Every process takes its ports from a block of its own, so that runs side by side never meet.
@@ -60,11 +62,18 @@ _libc = ctypes.CDLL(None, use_errno=True)
 running = []
 # The release of etcd as which our members run; None for the newest. Set by the marker `release`.
 release = None
+# GOMAXPROCS of our members and proxies; None leaves the number to them. conftest.py sets it for each test.
+threads = None
 
 
 def is_go(binary):
     """Whether this is the reference, which stops with the signal it got."""
     return os.path.basename(binary) == "etcd"
+
+
+def thread_variables(binary):
+    """The variables that give our program the threads of this test. etcd would obey them too, so it gets none."""
+    return {"GOMAXPROCS": str(threads)} if threads and not is_go(binary) else {}
 
 
 @functools.cache
@@ -196,6 +205,9 @@ class Member:
             "--initial-cluster", self.initial_cluster, "--initial-cluster-state", self.state,
         ]
 
+    def thread_variables(self):
+        return thread_variables(self.binary)
+
     def start(self, extra=(), command=None):
         """Starts the process without waiting; `command` replaces everything after the program."""
         words = [*self.wrapper, self.binary]
@@ -208,7 +220,7 @@ class Member:
                        if not key.startswith("ETCD_")}
         if release and not is_go(self.binary):
             environment["ETCD_EMULATED_VERSION"] = release
-        environment.update(self.environment or {})
+        environment |= self.thread_variables() | (self.environment or {})
         os.makedirs(self.directory, exist_ok=True)
         with open(self.log_path, "ab") as log:
             log.write(f"--- {' '.join(words)}\n".encode())
@@ -264,13 +276,13 @@ class Member:
         """Returns when all threads have stopped; until then the member still responds to its peers."""
         def has_stopped(thread):
             try:
-                with open(f"{threads}/{thread}/stat") as stat:
+                with open(f"{tasks}/{thread}/stat") as stat:
                     return stat.read().rpartition(") ")[2][0] in "TtZX"
             except (FileNotFoundError, ProcessLookupError):
                 return True
-        threads = f"/proc/{self.process.pid}/task"
+        tasks = f"/proc/{self.process.pid}/task"
         self.signal(signal.SIGSTOP)
-        eventually(lambda: all(map(has_stopped, os.listdir(threads))), 30, f"{self.name} stops")
+        eventually(lambda: all(map(has_stopped, os.listdir(tasks))), 30, f"{self.name} stops")
 
     def resume(self):
         self.signal(signal.SIGCONT)
