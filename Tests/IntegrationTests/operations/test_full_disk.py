@@ -80,8 +80,8 @@ def write_until_refused(member):
     kept = {}
     for number in range(MOST_WRITES):
         key = f"/fill/{number % KEYS}"
-        answer = member.request("PUT", member.key(key), form={"value": f"{number}:{VALUE}"},
-                                timeout=20)
+        # Python would take longer to escape the value than the member to store it.
+        answer = member.request("PUT", member.key(key), form=f"value={number}%3A{VALUE}", timeout=20)
         if answer.status not in (200, 201):
             return kept, answer
         kept[key] = number

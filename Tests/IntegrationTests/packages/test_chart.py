@@ -1,6 +1,7 @@
 """The Helm chart: its values, its acceptance by a real API server, and the life of its pods, which run
 the image in namespaces (kubelet.py). No controller, scheduler or kubelet of Kubernetes takes part."""
 
+import contextlib
 import http.client
 import itertools
 import json
@@ -21,6 +22,7 @@ from kubelet import of_kind, pod_of
 from test_image import image  # noqa: F401 (a fixture)
 import tls_certs
 import v3_reference
+from v3_client import Client
 
 pytestmark = pytest.mark.skipif(harness.TESTING_REFERENCE, reason="the chart runs our program only")
 
@@ -335,15 +337,32 @@ class APIServer:
             "apiVersion": "v1", "kind": "Pod", "metadata": {"name": "pod"}, "spec": pod["spec"]})
 
 
-@pytest.fixture
-def server(start, closing, tmp_path):
-    """An API server. It exits if a step of its start takes half a minute, so its tests must run alone."""
+@pytest.fixture(scope="module")
+def shared_server(tmp_path_factory):
+    """An API server and its member. It exits if a step of its start takes half a minute, so its tests must run
+    alone."""
     tool("helm")
-    made = APIServer(tool("kube-apiserver"), start(), tmp_path)
-    closing(made.process)
-    harness.eventually(lambda: made.request("/readyz")[0] == 200, 600, "the API server", 1)
-    assert made.request("/api/v1/namespaces", {"metadata": {"name": NAMESPACE, "labels": {
-        "pod-security.kubernetes.io/enforce": "restricted"}}})[0] == 201
+    program = tool("kube-apiserver")
+    with contextlib.closing(harness.single()) as member:
+        made = APIServer(program, member, tmp_path_factory.mktemp("api-server"))
+        try:
+            harness.eventually(lambda: made.request("/readyz")[0] == 200, 600, "the API server", 1)
+            assert made.request("/api/v1/namespaces", {"metadata": {"name": NAMESPACE, "labels": {
+                "pod-security.kubernetes.io/enforce": "restricted"}}})[0] == 201
+            yield made, member
+        finally:
+            made.process.kill()
+            made.process.wait()
+
+
+@pytest.fixture
+def server(shared_server):
+    """The API server with an empty namespace. No controller would empty it, so its keys are deleted."""
+    made, member = shared_server
+    with Client(member.client) as client:
+        for item in client.prefix("/registry/", keys_only=True).kvs:
+            if f"/{NAMESPACE}/".encode() in item.key:
+                client.delete(item.key)
     return made
 
 

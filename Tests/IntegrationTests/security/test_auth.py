@@ -703,6 +703,13 @@ def test_signed_tokens_by_themselves(start, tmp_path):
     client.close()
 
 
+@pytest.fixture(scope="module")
+def unrelated_keys(tmp_path_factory):
+    """A private RSA key, and the public key of another one. Each takes half a second to generate."""
+    (key, _), (_, public) = (make_keys(str(tmp_path_factory.mktemp("keys")), "RS256") for _ in range(2))
+    return key, public
+
+
 @pytest.mark.parametrize("option, text", [
     ("jwt", "auth: invalid auth options"), ("jwt,sign-method=RS256", "auth: missing key data"),
     ("jwt,sign-method=XX1", "auth: invalid auth options"), ("nonsense", "auth: invalid auth"),
@@ -711,11 +718,8 @@ def test_signed_tokens_by_themselves(start, tmp_path):
      "auth: public and private keys don't match"),
     ("jwt,sign-method=ES256,priv-key=KEY", "not a PEM file with a key for ES256"),
 ])
-def test_refused_options(option, text, tmp_path):
-    key, _ = make_keys(str(tmp_path), "RS256")
-    other = tmp_path / "other"
-    other.mkdir()
-    _, public = make_keys(str(other), "RS256")
+def test_refused_options(option, text, unrelated_keys):
+    key, public = unrelated_keys
     member = harness.Member("refused")
     try:
         member.start(["--auth-token", option.replace("KEY", key).replace("OTHER", public)])

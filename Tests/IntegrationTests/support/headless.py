@@ -12,6 +12,10 @@ import time
 
 # Generous: the machine may be busy.
 SECONDS = 60.0
+# Even without a window, Chromium renders its address bar for each page, and starts a spare process. That takes
+# twice the CPU time of the page itself. A release ignores the names that it does not know.
+UNUSED_FEATURES = ["InitialWebUI", "PreloadTopChromeWebUI", "SpareRendererForSitePerProcess", "WebUIOmniboxAimPopup",
+                   "WebUIOmniboxFullPopup", "WebUIOmniboxPopup", "WebUIReloadButton"]
 
 # Lets the time of a page jump ahead: `skip(ms)` moves its clock, and runs the timers that are then due.
 CLOCK = """{
@@ -48,7 +52,7 @@ class Browser:
         words = ["chromium", "--headless=new", "--remote-debugging-pipe", "--no-sandbox",
                  "--disable-gpu", "--disable-dev-shm-usage", "--disable-extensions", "--no-first-run",
                  "--disable-background-networking", "--disable-component-update", "--hide-scrollbars",
-                 f"--user-data-dir={self.directory}"]
+                 f"--disable-features={','.join(UNUSED_FEATURES)}", f"--user-data-dir={self.directory}", "about:blank"]
         with open(os.path.join(self.directory, "log"), "w") as log:
             self.process = subprocess.Popen(
                 ["bash", "-c", 'exec "$@" 3<&%d 4>&%d' % tuple(ends), "bash", *words],
