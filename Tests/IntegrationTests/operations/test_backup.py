@@ -14,12 +14,15 @@ from pathlib import Path
 import pytest
 
 import harness
+import rawhttp
 from harness import eventually
 from v3_client import Client
 
 US = harness.OURS
 pytestmark = pytest.mark.skipif(harness.TESTING_REFERENCE, reason="etcd makes no backups")
 BUCKET = "backups"
+# moto reads hundreds of modules at its start and for its first request, which a busy machine makes very slow.
+STORE_SECONDS = 100
 
 
 def content(member, revision=0):
@@ -194,16 +197,14 @@ def s3(closing, tmp_path):
     """The address of an S3 store, with variables for its clients."""
     port = harness.free_port()
     with open(tmp_path / "moto", "w") as log:
-        closing(subprocess.Popen([sys.executable, "-m", "moto.server", "-p", str(port)],
-                                 stdout=log, stderr=log))
+        store = closing(subprocess.Popen([sys.executable, "-m", "moto.server", "-p", str(port)],
+                                         stdout=log, stderr=log, preexec_fn=harness._die_with_parent))
     address = f"http://127.0.0.1:{port}"
 
     def answers():
-        try:
-            return urllib.request.urlopen(address, timeout=2)
-        except OSError:
-            return None
-    eventually(answers, 30, "the S3 store")
+        assert store.poll() is None, (tmp_path / "moto").read_text()
+        return rawhttp.request(("127.0.0.1", port), "GET", "/", timeout=STORE_SECONDS).status == 200
+    eventually(answers, STORE_SECONDS, "the S3 store", 0.2)
     return address, {"AWS_ACCESS_KEY_ID": "id", "AWS_SECRET_ACCESS_KEY": "secret",
                      "AWS_ENDPOINT_URL": address}
 
