@@ -11,7 +11,7 @@ attempt. What this machine cannot run is left out and named; with CI=true, that 
   {folders}
                only that folder of the integration tests
   quick        the lint and most Swift tests; installs nothing
-  threads      the Swift tests of concurrent code with the thread sanitizer; only on request"""
+  threads      the thread sanitizer on the Swift tests of concurrent code and on members under load; only on request"""
 
 import concurrent.futures
 import contextlib
@@ -81,7 +81,7 @@ class Run:
         wanted = ["--build"] if self.builds else []
         lints = "lint" in self.chosen
         if machine.IS_DEBIAN:
-            wanted += ["python3-venv"] * (lints and not self.folders)
+            wanted += ["python3-venv"] * ((lints or "threads" in self.chosen) and not self.folders)
             wanted += ["ccache"] * self.builds + machine.PORTABLE_PROGRAM * self.builds_program
             wanted += machine.packages_of(self.folders, self.has_long_tests)
         packages = machine.missing(*wanted) if wanted and self.chosen != {"quick"} else []
@@ -91,7 +91,8 @@ class Run:
         plan = [text for is_needed, text in [
             (packages, f"system packages, which takes root: {' '.join(packages)}"),
             (lints, "Deno of PyPI in .build/venv-lint, unless it is there"),
-            (self.folders, "the Python packages of scripts/venv.sh in .build/venv, unless they are there"),
+            (self.folders or "threads" in self.chosen,
+             "the Python packages of scripts/venv.sh in .build/venv, unless they are there"),
             (kubernetes, f"{' '.join(kubernetes)} of conda-forge in .build/kubernetes"),
             (makes_debian, f"a small Debian system in {tempfile.gettempdir()}, unless it is there")] if is_needed]
         print("\n  - ".join(["This run will install:", *plan]) if plan else "This run installs nothing.")
@@ -159,7 +160,9 @@ class Run:
         environment = {"ETCD_SWIFT_BINARY": self.program} if self.program else {}
         with self.report.stage("integration tests") as stage:
             markers = "not alone" if self.has_long_tests else "not long and not alone"
-            integration.run(stage, self.folders, markers, environment, integration.SIDE_BY_SIDE)
+            if len(self.folders) > 1:
+                integration.compile_tests(self.folders, environment)
+            integration.run(stage, self.folders, markers, environment, integration.side_by_side())
         if self.has_long_tests:
             with self.report.stage("those run alone") as stage:
                 integration.run(stage, self.folders, "alone", environment, may_be_empty=True)

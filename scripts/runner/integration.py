@@ -1,19 +1,42 @@
 """Runs the integration tests by pytest, and reads their results from its log of reports."""
 
 import json
+import os
 import re
 import tempfile
 
 import commands
+import machine
 
 FOLDER = "Tests/IntegrationTests"
 PYTEST = ".build/venv/bin/pytest"
-# Most tests wait much of their time, for elections, timeouts and ends of leases.
-SIDE_BY_SIDE = ["-n", str(min(4 * commands.CORES, 16)), "--dist", "loadgroup", "--no-loadscope-reorder",
-                # A new process would give a second attempt to the test that has killed the old one.
-                "--max-worker-restart=0"]
+WORKERS_MAX = 16
+# Each test has a limit of its own. On a slow and busy machine, all of them together take more than an hour.
+LIMIT_SECONDS = 4 * commands.LIMIT_SECONDS
 # The exit code of pytest if no test has the chosen markers.
 NO_TESTS = "exit code 5"
+
+
+def side_by_side():
+    """Returns the options of pytest for as many tests at once as suit this machine now.
+
+    Most tests wait much of their time, for elections, timeouts and ends of leases. So an idle core takes four, and
+    a core with other work two. CI has its machine to itself, and a short disturbance must not slow its whole run."""
+    if not (workers := os.environ.get("ETCD_SWIFT_WORKERS")):
+        cores = machine.usable_cores()
+        idle = cores if os.environ.get("CI") == "true" else min(cores, machine.idle_cores())
+        workers = min(2 * cores + 2 * idle, WORKERS_MAX)
+    print(f"{workers} tests run at once; ETCD_SWIFT_WORKERS sets another number.")
+    return ["-n", str(workers), "--dist", "loadgroup", "--no-loadscope-reorder",
+            # A new process would give a second attempt to the test that has killed the old one.
+            "--max-worker-restart=0"]
+
+
+def compile_tests(folders, environment):
+    """Fills `__pycache__`. Otherwise every process of pytest compiles all tests, which takes each three seconds.
+    The run itself reports the errors."""
+    commands.run([PYTEST, "--collect-only", "-qq", *(f"{FOLDER}/{folder}" for folder in folders)], captures=True,
+                 environment={**environment, "PYTHONDONTWRITEBYTECODE": ""})
 
 
 def run(stage, folders, markers, environment, options=(), may_be_empty=False):
@@ -21,7 +44,7 @@ def run(stage, folders, markers, environment, options=(), may_be_empty=False):
     words = [PYTEST, "-q", "-rfE", "--continue-on-collection-errors", "-m", markers, *options,
              *(f"{FOLDER}/{folder}" for folder in folders)]
     with tempfile.NamedTemporaryFile("r") as log:
-        error = commands.run([*words, f"--report-log={log.name}"], environment=environment).error
+        error = commands.run([*words, f"--report-log={log.name}"], LIMIT_SECONDS, environment=environment).error
         reports = [json.loads(line) for line in log if line.endswith("\n")]
     # A test has a report for its setup, its call and its teardown. The worst one counts.
     results = {}

@@ -1,9 +1,13 @@
 """What the chosen tests need, what this machine lacks of it, and its installation."""
 
+import contextlib
+import math
 import os
+import pathlib
 import shutil
 import subprocess
 import sys
+import time
 
 import commands
 
@@ -30,6 +34,31 @@ KUBERNETES_PLACE = os.path.abspath(".build/kubernetes")
 
 IS_DEBIAN = bool(shutil.which("apt-get"))
 IS_ROOT = os.geteuid() == 0
+
+
+def usable_cores():
+    """Returns the cores of our affinity, or fewer if this is a container with a CPU quota."""
+    # The files of the second and the first version of cgroups. Without a quota, they have "max" and -1.
+    for names in (["cpu.max"], ["cpu/cpu.cfs_quota_us", "cpu/cpu.cfs_period_us"]):
+        with contextlib.suppress(OSError, ValueError):
+            words = " ".join(pathlib.Path("/sys/fs/cgroup", name).read_text() for name in names).split()
+            quota, period = map(int, words)
+            if quota > 0:
+                return min(commands.CORES, math.ceil(quota / period))
+    return commands.CORES
+
+
+def idle_cores(seconds=0.5):
+    """Measures how many cores of our affinity are idle. The load average would still show our own build."""
+    names = {f"cpu{number}" for number in os.sched_getaffinity(0)}
+
+    def idle_seconds():
+        rows = map(str.split, pathlib.Path("/proc/stat").read_text().splitlines())
+        # A core that waits for a disk is idle too.
+        return sum(int(row[4]) + int(row[5]) for row in rows if row[0] in names) / os.sysconf("SC_CLK_TCK")
+    before = idle_seconds()
+    time.sleep(seconds)
+    return round((idle_seconds() - before) / seconds)
 
 
 def packages_of(folders, has_long_tests):
