@@ -96,7 +96,7 @@ class Bench(v3bench.Cluster):
     def measure(self, row):
         """Runs a row. The result's `serial` has the CPU time of each of our serial threads."""
         run = self.run(ROWS[row](self), beside=lists(self) if row == "put-by-lists" else ())
-        named = {name: cost for (_, name), cost in run.threads.items()}
+        named = {name: cost for (_, name, _), cost in run.threads.items()}
         run.serial = {name: named.get(name, 0) for name in SERIAL_THREADS}
         run.shares_cores = self.shares_cores
         return run
