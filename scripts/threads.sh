@@ -8,6 +8,7 @@ cd "$(dirname "$0")/.."
 concurrent='EtcdBackendTests.(Concurrency|Defragment|Replacement)|StoreConcurrency|BoundedExecutor'
 concurrent+='|EtcdClientTests|EtcdDaemonTests|EtcdFrontEndTests|EtcdProxyTests|EtcdTransportTests'
 concurrent+='|EtcdAuditTests|EtcdLoggingTests|EtcdPeerServicesTests|EtcdServiceTests|EtcdStartupTests'
+concurrent+='|LockedTests|ThreadPoolTests|concurrentRevocation'
 concurrent+='|ReadTransactionTests|ListenerTests|HTTPClient|GatewaySocketTests'
 export TSAN_OPTIONS="suppressions=$PWD/Tests/Support/ThreadSanitizer/suppressions.txt"
 status=0

@@ -1,6 +1,7 @@
 //  The end of a member's pools.
 
 import EtcdService
+import RuntimePosix
 import TestSupport
 import Testing
 
