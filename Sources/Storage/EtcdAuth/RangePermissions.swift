@@ -30,8 +30,8 @@ struct KeyCoverage: Sendable, Hashable {
     /// Whether all keys of the request are covered. An inverted or empty range contains no key; its
     /// start must be covered, as in etcd, since members must agree on this case as well.
     func covers(_ key: Bytes, _ end: Bytes) -> Bool {
-        guard let wanted = KeyCoverage.span(key, end) ?? KeyCoverage.span(key, .empty) else {
-            return false
+        guard !end.isEmpty, let wanted = KeyCoverage.span(key, end) else {
+            return spans.contains { span in span.start <= key && span.end.map { key < $0 } ?? true }
         }
         return spans.contains { span in
             span.start <= wanted.start && KeyCoverage.isNotBefore(span.end, wanted.end)
