@@ -83,9 +83,9 @@ package enum Limits {
     package static let httpPipelinedRequestsMax = 64
     /// Time a client has to finish sending a request's headers.
     package static let httpHeaderTimeoutMilliseconds: UInt64 = 30_000
-    /// TLS handshakes in progress on one listener. Beyond it, the event loops that have more than
-    /// an equal share close their oldest, so that clients which never finish theirs cannot block
-    /// others. The other loops may still fill their shares, which can nearly double the number.
+    /// TLS handshakes in progress on one listener; beyond it the oldest are closed, so that clients
+    /// which never finish theirs cannot block others. An event loop closes its own only when it
+    /// gets another connection, so that there can be about twice as many.
     package static let tlsHandshakesMax = 2_048
     /// Time for a TLS handshake, the check of the client's certificate included.
     package static let tlsHandshakeMilliseconds: UInt64 = 15_000

@@ -44,8 +44,9 @@ final class SharedListenerLimits: Sendable {
 
     let loopCount: Int
     let handshakesMax: Int
-    /// The TLS handshakes in progress.
-    let handshakes = Atomic(0)
+    /// The TLS handshakes since the start, and those in progress.
+    let begunHandshakes = Atomic(0)
+    let openHandshakes = Atomic(0)
 
     init(loopCount: Int = 1, handshakesMax: Int = Limits.tlsHandshakesMax) {
         self.loopCount = loopCount

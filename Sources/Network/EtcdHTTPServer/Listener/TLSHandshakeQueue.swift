@@ -12,9 +12,9 @@ final class TLSHandshakeQueue {
 
     private let eventLoop: any EventLoop
     /// Oldest first. Ended handshakes are removed when they reach the front.
-    private var handshakes: Deque<(handshake: TLSHandshake, deadline: NIODeadline)> = []
+    private var handshakes: Deque<(handshake: TLSHandshake, number: Int, deadline: NIODeadline)> =
+        []
     private let shared: SharedListenerLimits
-    private var inProgress = 0
     /// Whether a timer is set for a deadline. One timer for all is cheaper than one for each
     /// handshake.
     private var hasTimer = false
@@ -24,24 +24,26 @@ final class TLSHandshakeQueue {
         self.shared = shared
     }
 
-    /// Registers a handshake. If the listener has too many, and this loop more than an equal share
-    /// of the limit, ends the loop's oldest.
+    /// Registers a handshake. While the listener has too many, ends the oldest of this loop.
+    ///
+    /// Older ones may wait on other loops, and a flood may reach this one alone. So a handshake is
+    /// ended only if as many as the limit have begun after it.
     func begin(_ handshake: TLSHandshake) {
-        handshakes.append((handshake, eventLoop.now + Self.limit))
-        inProgress += 1
-        let total = shared.handshakes.add(1, ordering: .relaxed).newValue
+        let number = shared.begunHandshakes.add(1, ordering: .relaxed).newValue
+        shared.openHandshakes.add(1, ordering: .relaxed)
+        handshakes.append((handshake, number, eventLoop.now + Self.limit))
         removeEnded()
-        setTimer()
-        if total > shared.handshakesMax, inProgress > shared.handshakesMax / shared.loopCount {
-            handshakes.first?.handshake.evict()
+        while shared.openHandshakes.load(ordering: .relaxed) > shared.handshakesMax,
+            let oldest = handshakes.first, number - oldest.number >= shared.handshakesMax
+        {
+            oldest.handshake.evict()
+            removeEnded()
         }
+        setTimer()
     }
 
     /// Must be called once for each handshake when it has ended.
-    func end() {
-        inProgress -= 1
-        shared.handshakes.subtract(1, ordering: .relaxed)
-    }
+    func end() { shared.openHandshakes.subtract(1, ordering: .relaxed) }
 
     private func removeEnded() {
         while let first = handshakes.first, first.handshake.hasEnded { handshakes.removeFirst() }

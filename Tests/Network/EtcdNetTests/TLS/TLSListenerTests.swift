@@ -323,7 +323,7 @@ struct TLSHandshakeTests {
         #expect(channels.allSatisfy { !$0.isActive })
     }
 
-    @Test("have one limit for all event loops, of which each may use an equal share")
+    @Test("have one limit for all event loops, and a flood of one loop spares young ones")
     func sharedBound() throws {
         let reasons = Reasons()
         let eventLoop = EmbeddedEventLoop()
@@ -332,15 +332,18 @@ struct TLSHandshakeTests {
         let loops = (0..<2).map { _ in
             ListenerLoop(eventLoop: eventLoop, settings: settings, shared: shared)
         }
-        // One loop may use what the others leave.
         var channels = try (0..<32).map { _ in try connect(loops[0], eventLoop) }
-        channels += try (0..<2).map { _ in try connect(loops[1], eventLoop) }
+        // The balancer sends all new connections to the loop that has the fewest.
+        channels += try (0..<32).map { _ in try connect(loops[1], eventLoop) }
         #expect(reasons.all.withLock { $0.isEmpty })
         channels.append(try connect(loops[1], eventLoop))
         eventLoop.advanceTime(by: .seconds(1))
         #expect(channels.indices.filter { !channels[$0].isActive } == [32])
+        channels.append(try connect(loops[0], eventLoop))
+        eventLoop.advanceTime(by: .seconds(1))
+        #expect(channels.indices.filter { !channels[$0].isActive } == Array(0...32))
         for loop in loops { loop.drain() }
         eventLoop.advanceTime(by: .seconds(1))
-        #expect(shared.handshakes.load(ordering: .relaxed) == 0)
+        #expect(shared.openHandshakes.load(ordering: .relaxed) == 0)
     }
 }
