@@ -8,8 +8,16 @@ package enum ThreadCheck {
     ///
     /// - Returns: why a thread could not be started, with the likely cause; `nil` if all were.
     package static func problem(starting count: Int) -> String? {
+        let code = attempt(count).code
+        return code == 0 ? nil : problem(code)
+    }
+
+    /// Returns how many further threads can run at once, by starting up to `most` and ending them.
+    static func available(upTo most: Int) -> Int { attempt(most).started }
+
+    private static func attempt(_ count: Int) -> (started: Int, code: Int32) {
         var ends: [Int32] = [0, 0]
-        guard pipe(&ends) == 0 else { return problem(errno) }
+        guard pipe(&ends) == 0 else { return (0, errno) }
         let (readEnd, writeEnd) = (ends[0], ends[1])
         var threads: [pthread_t] = []
         var code: Int32 = 0
@@ -28,15 +36,14 @@ package enum ThreadCheck {
         close(writeEnd)
         for thread in threads { pthread_join(thread, nil) }
         close(readEnd)
-        return code == 0 ? nil : problem(code)
+        return (threads.count, code)
     }
 
     private static func problem(_ code: Int32) -> String {
         let reason = String(cString: strerror(code))
         return code == EAGAIN
             ? "cannot start a thread: \(reason); raise the limit of processes "
-                + "(ulimit -u, systemd's TasksMax=, docker's --pids-limit) or of memory, or "
-                + "set GOMAXPROCS to fewer processors"
+                + "(ulimit -u, systemd's TasksMax=, docker's --pids-limit) or of memory"
             : "cannot start a thread: \(reason); a seccomp profile may forbid the system call clone"
     }
 }

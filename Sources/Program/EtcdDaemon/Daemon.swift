@@ -15,10 +15,6 @@ import RuntimeCore
 import RuntimePosix
 
 package enum Daemon {
-    /// The threads of a member besides its event loops: roles, the first of each pool, the log's,
-    /// and the Swift runtime's.
-    private static let fixedThreads = 17
-
     /// Runs until a signal, a removal or a failure ends it.
     ///
     /// - Parameter arguments: the arguments without the program name.
@@ -51,8 +47,10 @@ package enum Daemon {
     }
 
     private static func run(_ config: ServerConfig, notices: [ConfigNotice]) async -> Int32 {
+        FileDescriptors.raiseLimit()
         // Before the log, which needs threads itself.
-        if let problem = ThreadCheck.problem(starting: Processors.current.count + fixedThreads) {
+        let threads = Processors.current.count + Processors.fixedThreads
+        if let problem = ThreadCheck.problem(starting: threads) {
             FileDescriptors.write("etcd-swift: \(problem)\n", to: STDERR_FILENO)
             return 1
         }

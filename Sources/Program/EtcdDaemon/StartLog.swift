@@ -15,7 +15,13 @@ enum StartLog {
             "starting an etcd server",
             metadata: program(config).merging(addresses(config, isInitialized)) { $1 }
                 .merging(limits(config)) { $1 }.merging(checks(config)) { $1 })
-        if let setting = Processors.current.invalidSetting {
+        let processors = Processors.current
+        if processors.count < processors.wanted {
+            logger.warning(
+                "using fewer processors, because the limit of processes or of open files is low",
+                metadata: ["used": "\(processors.count)", "wanted": "\(processors.wanted)"])
+        }
+        if let setting = processors.invalidSetting {
             logger.warning(
                 "ignoring GOMAXPROCS, which must be a positive whole number",
                 metadata: ["value": "\(setting)"])

@@ -50,7 +50,6 @@ package final class ProxyService: Sendable {
     ) async throws {
         (self.systemd, self.logger) = (systemd, logger)
         logger.info("proxy: this proxy supports v2 API only!")
-        FileDescriptors.raiseLimit()
         let ports = try ReservedPorts(
             config, servesPeers: false, inherited: systemd.inheritedSockets, logger: logger)
         let files = PosixFileSystem()

@@ -76,10 +76,24 @@ struct HostTests {
             ("0", 8, nil, 8), ("-1", 8, 4, 4), ("$(nproc)", 8, nil, 8), ("1.5", 8, nil, 8),
         ] as [(String, Int, Int?, Int)])
     func processors(setting: String, allowed: Int, quota: Int?, count: Int) {
-        let processors = Processors(setting: setting, allowed: allowed, quota: quota)
+        let processors = Processors(
+            setting: setting, allowed: allowed, quota: quota, descriptors: .max, threads: { $0 })
         #expect(processors.count == count)
         let isInvalid = ["0", "-1", "$(nproc)", "1.5"].contains(setting)
         #expect(processors.invalidSetting == (isInvalid ? setting : nil))
+    }
+
+    @Test(
+        "low limits of threads and descriptors reduce the processors, but not below two",
+        arguments: [
+            (64, 1_000, 65_536, 64), (64, 100, 65_536, 16), (64, 29, 65_536, 2), (64, 0, 65_536, 2),
+            (64, 1_000, 1_024, 18), (16, 1_000, 170, 2), (1, 0, 0, 1),
+        ])
+    func limits(wanted: Int, threads: Int, descriptors: Int, count: Int) {
+        let processors = Processors(
+            setting: "", allowed: wanted, quota: nil, descriptors: descriptors,
+            threads: { min($0, threads) })
+        #expect(processors.wanted == wanted && processors.count == count)
     }
 
     @Test("this machine has a plausible amount of memory")

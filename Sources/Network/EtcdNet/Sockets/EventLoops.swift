@@ -13,13 +13,14 @@ package final class EventLoops: Sendable {
     /// Each loop has descriptors for epoll, for its timer, and for waking it.
     private static let descriptorsPerLoop = 3
 
-    /// One for each processor, but only as many as need an eighth of the process's descriptors.
-    package static var suitableCount: Int {
-        min(Processors.current.count, max(1, FileDescriptors.limit / 8 / descriptorsPerLoop))
-    }
+    /// One for each processor that the process uses.
+    package static var suitableCount: Int { Processors.current.count }
 
-    /// The descriptors that the process may open besides those of the loops.
-    package var descriptorsLeft: Int { FileDescriptors.limit - all.count * Self.descriptorsPerLoop }
+    /// The limit of descriptors, less those of the loops that `Limits.reservedDescriptors` does not
+    /// cover: all but two.
+    package var descriptorsLeft: Int {
+        FileDescriptors.limit - max(0, all.count - 2) * Self.descriptorsPerLoop
+    }
 
     /// Starts `count` threads (at least one).
     package init(count: Int) {

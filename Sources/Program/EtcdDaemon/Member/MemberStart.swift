@@ -59,7 +59,6 @@ struct MemberStart: AdmissionHost {
     ) throws {
         (self.log, self.onRemoval) = (log, onRemoval)
         (self.config, self.systemd, self.clock, self.logger) = (config, systemd, clock, logger)
-        FileDescriptors.raiseLimit()
         guard FileDescriptors.limit > Limits.reservedDescriptors else {
             throw BootstrapError(
                 description: "file descriptor limit[\(FileDescriptors.limit)] of etcd process is "
