@@ -1,6 +1,5 @@
 //  The thread of one role (Threads.md).
 
-import CLinux
 import Glibc
 package import RuntimeCore
 import Synchronization
@@ -57,16 +56,9 @@ package final class RoleThread: Sendable {
     }
 
     package func start() {
-        var thread = pthread_t()
-        let code = pthread_create(
-            &thread, nil,
-            { argument in
-                Unmanaged<RoleThread>.fromOpaque(argument!).takeRetainedValue().run()
-                return nil
-            }, Unmanaged.passRetained(self).toOpaque())
-        precondition(code == 0, "pthread_create failed with \(code)")
-        pthread_setname_np(thread, String(name.prefix(15)))
-        content.withLock { [thread] in $0.thread = thread }
+        let thread = PosixThread.start(name: name) { self.run() }
+        precondition(thread != nil, "the host allows no further thread")
+        content.withLock { $0.thread = thread }
     }
 
     /// Wakes the thread, so that it runs the role. Call it after a post into the role's mailbox, on
@@ -119,7 +111,6 @@ package final class RoleThread: Sendable {
     }
 
     private func run() {
-        CrashReport.prepareThread()
         makeStep()
         while true {
             let isLast = isStopping.load(ordering: .sequentiallyConsistent)

@@ -1,8 +1,6 @@
 //  Threads for long or blocking work, as many as are needed at once (Threads.md).
 
-import CLinux
 import DequeModule
-import Glibc
 import RuntimeCore
 
 /// Starts work in the order of its submission, on up to `threadsMax` threads. Usable from any
@@ -36,8 +34,8 @@ package final class ThreadPool: BackgroundPool {
         self.name = name
         idleNanoseconds = idleMilliseconds * 1_000_000
         self.threadsMax = threadsMax
-        let code = state.withLock { addThread(&$0) }
-        precondition(code == 0, "pthread_create failed with \(code)")
+        state.withLock { addThread(&$0) }
+        precondition(threadCount == 1, "the host allows no further thread")
     }
 
     /// The number of threads, busy or idle.
@@ -49,7 +47,7 @@ package final class ThreadPool: BackgroundPool {
         let sleeper: ThreadWaker? = state.withLock { state in
             if state.isStopped { return nil }
             state.queue.append(work)
-            if state.idle.isEmpty, state.threads < threadsMax { _ = addThread(&state) }
+            if state.idle.isEmpty, state.threads < threadsMax { addThread(&state) }
             return state.idle.popLast()
         }
         sleeper?.wake()
@@ -69,28 +67,12 @@ package final class ThreadPool: BackgroundPool {
         }
     }
 
-    /// Returns the error of `pthread_create`, or 0.
-    private func addThread(_ state: inout State) -> Int32 {
-        let reference = Unmanaged.passRetained(self)
-        var thread = pthread_t()
-        let code = pthread_create(
-            &thread, nil,
-            { argument in
-                Unmanaged<ThreadPool>.fromOpaque(argument!).takeRetainedValue().run()
-                return nil
-            }, reference.toOpaque())
-        guard code == 0 else {
-            reference.release()
-            return code
-        }
-        pthread_detach(thread)
-        state.threads += 1
-        return 0
+    /// Does nothing if the host allows no further thread.
+    private func addThread(_ state: inout State) {
+        if PosixThread.detach(name: name, { self.run() }) { state.threads += 1 }
     }
 
     private func run() {
-        pthread_setname_np(pthread_self(), name)
-        CrashReport.prepareThread()
         let (waker, clock) = (ThreadWaker(), SystemClock())
         var idleSince: Instant?
         while true {

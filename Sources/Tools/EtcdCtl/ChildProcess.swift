@@ -5,6 +5,7 @@ import EtcdCommandLine
 import Glibc
 import NIOCore
 import RuntimeCore
+import RuntimePosix
 
 /// As with etcd's programs, a command reads from `/dev/null`, shares the output, the terminal and
 /// the descriptors that this process has inherited.
@@ -182,37 +183,20 @@ extension ChildProcess.Failure {
 }
 
 /// Waits for a process on a thread of its own, because long commands would exhaust a thread pool.
-private final class Waiter: Sendable {
-    private let child: pid_t
-    private let continuation: CheckedContinuation<Int32, Never>
-
-    private init(_ child: pid_t, _ continuation: CheckedContinuation<Int32, Never>) {
-        self.child = child
-        self.continuation = continuation
-    }
-
+private enum Waiter {
     /// Returns the wait status, or the negative errno.
     static func status(of child: pid_t) async -> Int32 {
         await withCheckedContinuation { continuation in
-            let waiter = Unmanaged.passRetained(Waiter(child, continuation))
-            var thread = pthread_t()
-            let problem = pthread_create(
-                &thread, nil,
-                { argument in
-                    Unmanaged<Waiter>.fromOpaque(argument!).takeRetainedValue().wait()
-                    return nil
-                }, waiter.toOpaque())
-            if problem == 0 { pthread_detach(thread) } else { waiter.takeRetainedValue().wait() }
+            let finish: @Sendable () -> Void = { continuation.resume(returning: wait(for: child)) }
+            if !PosixThread.detach(name: "waiter", finish) { finish() }
         }
     }
 
-    private func wait() {
+    private static func wait(for child: pid_t) -> Int32 {
         var status: Int32 = 0
         while waitpid(child, &status, 0) < 0 {
-            if errno == EINTR { continue }
-            status = -errno
-            break
+            if errno != EINTR { return -errno }
         }
-        continuation.resume(returning: status)
+        return status
     }
 }
