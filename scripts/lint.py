@@ -25,7 +25,7 @@ ANYWHERE = [
     (r"\btry!", "a failure that nobody sees"),
     (r"@Suite\b(?!.*\.oneAtATime)", "a suite needs the trait .oneAtATime"),
 ]
-UNCHECKED_LIMIT = 6
+UNCHECKED_LIMIT = 5
 LINES_MAX, LINES_WITHOUT_REASON = 1000, 500
 COLUMNS = 100
 

@@ -74,15 +74,15 @@ package final class TCPGateway: Sendable {
         _ target: GatewayTarget, on loop: any EventLoop,
         prepare: @escaping @Sendable (any Channel) throws -> Void
     ) -> EventLoopFuture<any Channel> {
-        ClientBootstrap(group: loop)
-            .connectTimeout(.seconds(dialSeconds))
-            .channelOption(.autoRead, value: false)
-            .channelOption(.allowRemoteHalfClosure, value: true)
-            .channelOption(.writeBufferWaterMark, value: GlueHandler.waterMark)
-            .channelInitializer { channel in
-                channel.eventLoop.makeCompletedFuture { try prepare(channel) }
-            }
-            .dial(target.host, port: Int(target.port), on: loop)
+        ClientBootstrap.dial(target.host, port: Int(target.port), on: loop) { bootstrap in
+            bootstrap.connectTimeout(.seconds(dialSeconds))
+                .channelOption(.autoRead, value: false)
+                .channelOption(.allowRemoteHalfClosure, value: true)
+                .channelOption(.writeBufferWaterMark, value: GlueHandler.waterMark)
+                .channelInitializer { channel in
+                    channel.eventLoop.makeCompletedFuture { try prepare(channel) }
+                }
+        }
     }
 
     // MARK: Targets that fail

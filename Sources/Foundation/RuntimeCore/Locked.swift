@@ -65,6 +65,8 @@ package struct ReadWriteLocked<Value: ~Copyable>: ~Copyable, Sendable {
 }
 
 /// A lock and its value in one allocation, whose address never changes.
+///
+/// Sendable because its owners use `value` only while they hold `lock`.
 @usableFromInline
 struct LockStorage<Value: ~Copyable>: ~Copyable, @unchecked Sendable {
     @usableFromInline let lock: PosixLock

@@ -20,8 +20,11 @@ struct GatewayTargetCheck: Sendable {
         do {
             if trustedCAFile.isEmpty {
                 let loop = MultiThreadedEventLoopGroup.singleton.next()
-                let channel = try await ClientBootstrap(group: loop).connectTimeout(Self.timeout)
-                    .dial(target.host, port: Int(target.port), on: loop).get()
+                let channel = try await ClientBootstrap.dial(
+                    target.host, port: Int(target.port), on: loop
+                ) {
+                    $0.connectTimeout(Self.timeout)
+                }.get()
                 try await channel.close()
             } else {
                 try await handshake(target)

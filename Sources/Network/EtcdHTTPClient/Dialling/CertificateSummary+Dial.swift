@@ -25,11 +25,12 @@ extension CertificateSummary {
             promise.fail(error)
             return promise.futureResult
         }
-        let bootstrap = ClientBootstrap(group: loop).connectTimeout(timeout)
-            .channelInitializer { channel in
-                channel.eventLoop.makeCompletedFuture { try addHandlers(channel) }
-            }
-        bootstrap.dial(address, on: loop).whenComplete { result in
+        ClientBootstrap.dial(address, on: loop) { bootstrap in
+            bootstrap.connectTimeout(timeout)
+                .channelInitializer { channel in
+                    channel.eventLoop.makeCompletedFuture { try addHandlers(channel) }
+                }
+        }.whenComplete { result in
             switch result {
             case .failure(let error): promise.fail(error)
             case .success(let channel):

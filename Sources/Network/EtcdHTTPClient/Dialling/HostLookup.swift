@@ -34,15 +34,19 @@ private struct Resolved: Resolver, Sendable {
 }
 
 extension ClientBootstrap {
+    /// Sets the options and handlers of a new bootstrap. Called on any thread.
+    package typealias Setup = @Sendable (ClientBootstrap) -> ClientBootstrap
+
     /// Connects by TCP, and fails with `HTTPClientError` only. The timeout begins after the lookup,
-    /// which may take seconds to pass over a name server that is down. Consumes the bootstrap.
-    package func dial(_ host: String, port: Int, on loop: any EventLoop)
-        -> EventLoopFuture<any Channel>
-    {
-        dial(.tcp(host: host, port: port, isSecure: false), on: loop)
+    /// which may take seconds to pass over a name server that is down.
+    package static func dial(
+        _ host: String, port: Int, on loop: any EventLoop, setup: @escaping Setup
+    ) -> EventLoopFuture<any Channel> {
+        dial(.tcp(host: host, port: port, isSecure: false), on: loop, setup: setup)
     }
 
-    func dial(_ address: HTTPClientAddress, on loop: any EventLoop) -> EventLoopFuture<any Channel>
+    static func dial(_ address: HTTPClientAddress, on loop: any EventLoop, setup: @escaping Setup)
+        -> EventLoopFuture<any Channel>
     {
         let connected: EventLoopFuture<any Channel>
         switch address {
@@ -52,9 +56,12 @@ extension ClientBootstrap {
                 ? loop.makeSucceededFuture([host])
                 : HostLookup.shared.result(for: host, on: loop) { HostAddresses.lookUp(host) }
                     .flatMapResult { $0 }
-            nonisolated(unsafe) let bootstrap = withTCPOptions().resolver(Resolved(found: found))
-            connected = found.flatMap { _ in bootstrap.connect(host: host, port: port) }
-        case .unix(let path, _): connected = connect(unixDomainSocketPath: path)
+            connected = found.flatMap { _ in
+                setup(ClientBootstrap(group: loop)).withTCPOptions()
+                    .resolver(Resolved(found: found)).connect(host: host, port: port)
+            }
+        case .unix(let path, _):
+            connected = setup(ClientBootstrap(group: loop)).connect(unixDomainSocketPath: path)
         case .proxied: preconditionFailure("the address to dial is that of the proxy")
         }
         return connected.flatMapErrorThrowing { throw HTTPClientPool.dialError($0, address) }

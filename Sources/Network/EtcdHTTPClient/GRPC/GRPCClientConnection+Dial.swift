@@ -27,23 +27,23 @@ extension GRPCClientConnection {
             return loop.makeFailedFuture(GRPCStatus(.invalidArgument, reason))
         }
         let ready = loop.makePromise(of: NIOLoopBound<GRPCClientConnection>.self)
-        let bootstrap = ClientBootstrap(group: loop)
-            .connectTimeout(settings.dialTimeout)
-            .channelInitializer { channel in
-                channel.eventLoop.makeCompletedFuture {
-                    let pipeline = channel.pipeline.syncOperations
-                    if let proxy { try pipeline.addHandler(ProxyTunnel(proxy, to: address)) }
-                    if let host = serverName(of: address), let tls {
-                        try tls.addClientHandlers(to: pipeline, for: host)
+        ClientBootstrap.dial(proxy?.address ?? address, on: loop) { bootstrap in
+            bootstrap.connectTimeout(settings.dialTimeout)
+                .channelInitializer { channel in
+                    channel.eventLoop.makeCompletedFuture {
+                        let pipeline = channel.pipeline.syncOperations
+                        if let proxy { try pipeline.addHandler(ProxyTunnel(proxy, to: address)) }
+                        if let host = serverName(of: address), let tls {
+                            try tls.addClientHandlers(to: pipeline, for: host)
+                        }
+                        try pipeline.addHandler(
+                            GRPCClientConnection(
+                                address, settings, loop: loop,
+                                dialDeadline: .now() + settings.dialTimeout,
+                                ready: ready))
                     }
-                    try pipeline.addHandler(
-                        GRPCClientConnection(
-                            address, settings, loop: loop,
-                            dialDeadline: .now() + settings.dialTimeout,
-                            ready: ready))
                 }
-            }
-        bootstrap.dial(proxy?.address ?? address, on: loop).whenComplete { result in
+        }.whenComplete { result in
             switch result {
             case .failure(let error):
                 let subject = proxy == nil ? "" : "\(address.description): HTTPS_PROXY: "

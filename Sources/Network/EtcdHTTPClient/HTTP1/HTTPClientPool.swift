@@ -69,9 +69,9 @@ final class HTTPClientPool {
             let reason = "dial \(address.description): there are no settings for TLS"
             return done(.failure(HTTPClientError(.badAddress, reason)))
         }
-        var bootstrap = ClientBootstrap(group: loop)
-            .connectTimeout(timeout)
-            .channelInitializer { [tls] channel in
+        let done = NIOLoopBound(done, eventLoop: loop)
+        ClientBootstrap.dial(dialled, on: loop) { [tls, localAddress] bootstrap in
+            let bootstrap = bootstrap.connectTimeout(timeout).channelInitializer { channel in
                 channel.eventLoop.makeCompletedFuture {
                     let pipeline = channel.pipeline.syncOperations
                     if case .proxied(let proxy, let server) = address {
@@ -90,9 +90,9 @@ final class HTTPClientPool {
                         HTTPClientConnection(address: address, channel: channel))
                 }
             }
-        if case .tcp = dialled, let localAddress { bootstrap = bootstrap.bind(to: localAddress) }
-        let done = NIOLoopBound(done, eventLoop: loop)
-        bootstrap.dial(dialled, on: loop).flatMapThrowing { channel in
+            guard case .tcp = dialled, let localAddress else { return bootstrap }
+            return bootstrap.bind(to: localAddress)
+        }.flatMapThrowing { channel in
             let handler = try channel.pipeline.syncOperations.handler(
                 type: HTTPClientConnection.self)
             return NIOLoopBound(handler, eventLoop: channel.eventLoop)
