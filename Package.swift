@@ -4,76 +4,24 @@
 
 import PackageDescription
 
-/// Whether the fuzzers are built (scripts/fuzz.sh); otherwise their seeds are a test.
-let fuzzes = Context.environment["ETCD_SWIFT_FUZZ"] != nil
-let sanitizers = "-sanitize=fuzzer,address"
-/// For our modules only; in libraries, the sanitizer checks just the calls of `memcpy` and the
-/// like. Assertions stay on, because they check the bounds of unsafe buffers.
-let fuzzing: [SwiftSetting] =
-    fuzzes ? [.unsafeFlags([sanitizers, "-O", "-assert-config", "Debug"])] : []
+let package = Package(
+    name: "etcd-swift",
+    products: [.executable(name: "etcd-swift", targets: ["etcd-swift"])],
+    dependencies: [
+        .package(url: "https://github.com/apple/swift-collections", from: "1.6.0"),
+        .package(url: "https://github.com/apple/swift-nio", from: "2.101.2"),
+        .package(url: "https://github.com/apple/swift-nio-ssl", from: "2.37.6"),
+        .package(url: "https://github.com/apple/swift-certificates", from: "1.21.1"),
+        .package(url: "https://github.com/apple/swift-asn1", from: "1.7.4"),
+        .package(url: "https://github.com/apple/swift-log", from: "1.16.2"),
+        .package(url: "https://github.com/apple/swift-crypto", from: "4.5.2"),
+        .package(url: "https://github.com/apple/swift-system", from: "1.8.1"),
+        .package(
+            url: "https://github.com/swift-server/swift-service-lifecycle", from: "2.13.0"),
+    ]
+)
 
-let settings: [SwiftSetting] = [
-    .swiftLanguageMode(.v6),
-    .enableUpcomingFeature("ExistentialAny"),
-    .enableUpcomingFeature("MemberImportVisibility"),
-    .enableUpcomingFeature("InternalImportsByDefault"),
-    .treatAllWarnings(as: .error),
-    // What SwiftPM does by itself leaves out whatever is `package`: 10 to 15 % of a put.
-    .unsafeFlags(["-cross-module-optimization"], .when(configuration: .release)),
-]
-
-/// Whether the portable program is built (scripts/build.sh). It contains all its libraries, so that
-/// it runs on every Linux of its architecture and in every container.
-let isPortable = Context.environment["ETCD_SWIFT_PORTABLE"] != nil
-
-let staticLinking: [LinkerSetting] = [
-    // What Foundation's static library needs; the compiler names the dynamic one's needs only.
-    .linkedLibrary("_FoundationCollections"), .linkedLibrary("_FoundationCShims"),
-    .unsafeFlags([
-        "-static-executable", "-Xclang-linker", "-static-pie",
-        // The C library starts threads by the system call clone3, and by clone if that fails with
-        // ENOSYS. Docker before 20.10.10 lets it fail with EPERM. `revoke` is a function of the C
-        // library that does nothing but fail with ENOSYS.
-        "-Xlinker", "--defsym=__clone3=revoke",
-        // 2 MB less for the addresses that the program corrects when it starts.
-        "-Xlinker", "--pack-dyn-relocs=relr",
-        // For a start without /proc (CProcess/program.c).
-        "-Xlinker", "--wrap=swift_copyAuxiliaryExecutablePath",
-        "-Xlinker", "--wrap=_dispatch_workq_worker_register",
-        // From this record, scripts/libraries.py makes the list of the libraries.
-        "-Xlinker", "--why-extract=\(Context.packageDirectory)/.build/linked-archives.tsv",
-    ]),
-]
-
-/// BoringSSL's check of the key usage, whose callers get a function of ours instead
-/// (EtcdTLS/CertificateSignature.swift). The last definition only makes the link fail if another
-/// release of swift-nio-ssl has no function of this name; gold, the default linker, cannot do that.
-let keyUsageCheck =
-    "_ZN4bssl13CNIOBoringSSL24ssl_cert_check_key_usageEPK6cbs_stNS0_15ssl_key_usage_tE"
-let keyUsageReplacement = LinkerSetting.unsafeFlags([
-    "-use-ld=lld", "-Xlinker", "--wrap=\(keyUsageCheck)",
-    "-Xlinker", "--defsym=__wrap_\(keyUsageCheck)=etcd_accept_any_key_usage",
-    "-Xlinker", "--defsym=etcd_replaced_key_usage_check=__real_\(keyUsageCheck)",
-])
-
-/// - Parameter isSmall: whether the size of the code matters more than its speed.
-func module(
-    _ name: String, _ dependencies: [Target.Dependency] = [], exclude: [String] = [],
-    isSmall: Bool = false, linkerSettings: [LinkerSetting]? = nil
-) -> Target {
-    let small = SwiftSetting.unsafeFlags(["-Osize"], .when(configuration: .release))
-    return .target(
-        name: name, dependencies: dependencies, exclude: exclude,
-        swiftSettings: settings + fuzzing + (isSmall ? [small] : []),
-        linkerSettings: linkerSettings)
-}
-
-func tests(_ name: String, _ dependencies: [Target.Dependency], exclude: [String] = []) -> Target {
-    .testTarget(
-        name: name, dependencies: ["TestSupport"] + dependencies,
-        exclude: exclude, swiftSettings: settings)
-}
-
+// Short names for the products of the dependencies.
 let heap = Target.Dependency.product(name: "HeapModule", package: "swift-collections")
 let deque = Target.Dependency.product(name: "DequeModule", package: "swift-collections")
 let nio: [Target.Dependency] = [
@@ -93,28 +41,7 @@ let nioTesting = Target.Dependency.product(name: "NIOEmbedded", package: "swift-
 let logging = Target.Dependency.product(name: "Logging", package: "swift-log")
 let signals = Target.Dependency.product(name: "UnixSignals", package: "swift-service-lifecycle")
 
-let package = Package(
-    name: "etcd-swift",
-    products: [.executable(name: "etcd-swift", targets: ["etcd-swift"])],
-    dependencies: [
-        .package(url: "https://github.com/apple/swift-collections", from: "1.6.0"),
-        .package(url: "https://github.com/apple/swift-nio", from: "2.101.2"),
-        .package(url: "https://github.com/apple/swift-nio-ssl", from: "2.37.6"),
-        .package(url: "https://github.com/apple/swift-certificates", from: "1.21.1"),
-        .package(url: "https://github.com/apple/swift-asn1", from: "1.7.4"),
-        .package(url: "https://github.com/apple/swift-log", from: "1.16.2"),
-        .package(url: "https://github.com/apple/swift-crypto", from: "4.5.2"),
-        .package(url: "https://github.com/apple/swift-system", from: "1.8.1"),
-        .package(
-            url: "https://github.com/swift-server/swift-service-lifecycle", from: "2.13.0"),
-    ]
-)
-
-/// Adds targets, each of which is in the subfolder of `path` that has its name.
-@MainActor func folder(_ path: String, _ targets: [Target]) {
-    for target in targets where target.path == nil { target.path = "\(path)/\(target.name)" }
-    package.targets += targets
-}
+// MARK: - Targets
 
 // Declarations of Linux and of Debian's libraries, and the little code that must be C.
 folder(
@@ -204,7 +131,7 @@ folder(
                 "RuntimeCore", logging,
             ]),
         module(
-            "EtcdServer",
+            "EtcdReplica",
             [
                 "Bolt", "EtcdAuth", "EtcdBackend", "EtcdBackupPolicy", "EtcdLease", "EtcdMVCC",
                 "EtcdMembership", "EtcdProto", "EtcdStateMachine", "EtcdV2Store", "EtcdWAL", "Raft",
@@ -214,21 +141,21 @@ folder(
             "EtcdRequests",
             [
                 "EtcdAuth", "EtcdBackend", "EtcdBackupPolicy", "EtcdLease", "EtcdMVCC",
-                "EtcdMembership", "EtcdProto", "EtcdServer", "EtcdStateMachine", "EtcdV2Store",
+                "EtcdMembership", "EtcdProto", "EtcdReplica", "EtcdStateMachine", "EtcdV2Store",
                 "Protobuf", "Raft", "RuntimeCore", deque, logging,
             ]),
         module(
             "EtcdDataDirectory",
             [
                 "Bolt", "EtcdAuth", "EtcdBackend", "EtcdBackupPolicy", "EtcdLease", "EtcdMVCC",
-                "EtcdMembership", "EtcdProto", "EtcdServer", "EtcdStateMachine", "EtcdWAL",
+                "EtcdMembership", "EtcdProto", "EtcdReplica", "EtcdStateMachine", "EtcdWAL",
                 "Protobuf", "Raft", "RuntimeCore", logging,
             ], isSmall: true),
         module(
             "EtcdAdmission",
             [
                 "EtcdAuth", "EtcdDataDirectory", "EtcdMVCC", "EtcdMembership", "EtcdProto",
-                "EtcdRequests", "EtcdServer", "EtcdStateMachine", "Raft", "RuntimeCore", logging,
+                "EtcdRequests", "EtcdReplica", "EtcdStateMachine", "Raft", "RuntimeCore", logging,
             ], isSmall: true),
     ])
 
@@ -276,12 +203,13 @@ folder(
     "Sources/APIs",
     [
         module(
-            "EtcdFrontEnd", ["EtcdRequests", "EtcdServer", "EtcdStateMachine", "RuntimeCore"] + nio),
+            "EtcdRequestDispatch",
+            ["EtcdRequests", "EtcdReplica", "EtcdStateMachine", "RuntimeCore"] + nio),
         module(
             "EtcdGRPC",
             [
-                "EtcdAuth", "EtcdBackend", "EtcdClient", "EtcdFrontEnd", "EtcdHTTPServer",
-                "EtcdMVCC", "EtcdMembership", "EtcdNet", "EtcdProto", "EtcdRequests", "EtcdServer",
+                "EtcdAuth", "EtcdBackend", "EtcdClient", "EtcdRequestDispatch", "EtcdHTTPServer",
+                "EtcdMVCC", "EtcdMembership", "EtcdNet", "EtcdProto", "EtcdRequests", "EtcdReplica",
                 "EtcdStateMachine", "EtcdTLS", "JSON", "Protobuf", "Raft", "RuntimeCore", logging,
                 .product(name: "Crypto", package: "swift-crypto"),
             ] + nio),
@@ -289,17 +217,18 @@ folder(
         module(
             "EtcdHTTP",
             [
-                "EtcdAuth", "EtcdConsole", "EtcdDataDirectory", "EtcdFrontEnd", "EtcdHTTPServer",
+                "EtcdAuth", "EtcdConsole", "EtcdDataDirectory", "EtcdRequestDispatch",
+                "EtcdHTTPServer",
                 "EtcdMembership",
-                "EtcdNet", "EtcdProto", "EtcdRequests", "EtcdServer", "EtcdStateMachine",
+                "EtcdNet", "EtcdProto", "EtcdRequests", "EtcdReplica", "EtcdStateMachine",
                 "EtcdV2Store", "JSON", "Protobuf", "Raft", "RuntimeCore", "RuntimePosix", logging,
             ] + nio),
         module(
             "EtcdPeerServices",
             [
-                "EtcdBackend", "EtcdDataDirectory", "EtcdFrontEnd", "EtcdGRPC", "EtcdHTTP",
+                "EtcdBackend", "EtcdDataDirectory", "EtcdRequestDispatch", "EtcdGRPC", "EtcdHTTP",
                 "EtcdHTTPClient", "EtcdMVCC", "EtcdMembership",
-                "EtcdNet", "EtcdProto", "EtcdRequests", "EtcdServer", "EtcdStateMachine",
+                "EtcdNet", "EtcdProto", "EtcdRequests", "EtcdReplica", "EtcdStateMachine",
                 "EtcdTransport", "Raft", "RuntimeCore", "RuntimePosix",
             ] + nio, isSmall: true),
         module(
@@ -312,7 +241,7 @@ folder(
         module(
             "EtcdGRPCProxy",
             [
-                "EtcdClient", "EtcdFrontEnd", "EtcdGRPC", "EtcdHTTPClient", "EtcdHTTPServer",
+                "EtcdClient", "EtcdRequestDispatch", "EtcdGRPC", "EtcdHTTPClient", "EtcdHTTPServer",
                 "EtcdNet", "EtcdProto", "EtcdTLS", "JSON", "Protobuf", "RuntimeCore", deque,
                 logging,
             ] + nio, isSmall: true),
@@ -329,22 +258,22 @@ folder(
         module(
             "EtcdAudit",
             [
-                "EtcdConfig", "EtcdFrontEnd", "EtcdLogging", "JSON", "RuntimeCore",
+                "EtcdConfig", "EtcdRequestDispatch", "EtcdLogging", "JSON", "RuntimeCore",
                 "RuntimePosix", logging,
             ], isSmall: true),
         module(
-            "EtcdService",
+            "EtcdProcessSupport",
             [
                 "EtcdConfig", "EtcdHTTPClient", "EtcdHTTPServer", "EtcdLogging", "EtcdNet",
                 "EtcdTLS", "RuntimeCore", "RuntimePosix", "Systemd", logging, signals,
             ] + nio, isSmall: true),
         module(
-            "EtcdStartup",
+            "EtcdAdmissionIO",
             [
                 "EtcdAdmission", "EtcdAuth", "EtcdBackend", "EtcdClient", "EtcdConfig",
                 "EtcdDataDirectory", "EtcdDiscovery", "EtcdGRPC", "EtcdHTTPClient",
                 "EtcdHTTPServer", "EtcdMembership", "EtcdNet", "EtcdPeerServices", "EtcdProto",
-                "EtcdRequests", "EtcdServer", "EtcdService", "EtcdStateMachine", "EtcdTLS",
+                "EtcdRequests", "EtcdReplica", "EtcdProcessSupport", "EtcdStateMachine", "EtcdTLS",
                 "EtcdTransport", "Raft", "RuntimeCore", "RuntimePosix", logging,
             ] + nio, isSmall: true),
     ])
@@ -399,25 +328,28 @@ folder(
             [
                 "EtcdClient", "EtcdConfig", "EtcdDataDirectory", "EtcdDiscovery", "EtcdGRPCProxy",
                 "EtcdHTTPClient", "EtcdHTTPServer", "EtcdLogging", "EtcdMembership", "EtcdNet",
-                "EtcdProxy", "EtcdService", "EtcdStartup", "EtcdTLS", "EtcdTransport",
+                "EtcdProxy", "EtcdProcessSupport", "EtcdAdmissionIO", "EtcdTLS", "EtcdTransport",
                 "RuntimeCore", "RuntimePosix", logging,
             ] + nio, isSmall: true),
         module(
-            "EtcdDaemon",
+            "EtcdMemberCommand",
             [
                 "EtcdAdmission", "EtcdAudit", "EtcdAuth", "EtcdBackend", "EtcdBackup",
                 "EtcdBackupPolicy", "EtcdClient", "EtcdCommandLine", "EtcdConfig",
-                "EtcdDataDirectory", "EtcdDiagnosis", "EtcdFrontEnd", "EtcdGRPC", "EtcdGRPCProxy",
+                "EtcdDataDirectory", "EtcdDiagnosis", "EtcdRequestDispatch", "EtcdGRPC",
+                "EtcdGRPCProxy",
                 "EtcdHTTP", "EtcdHTTPClient", "EtcdHTTPServer", "EtcdLogging", "EtcdMVCC",
                 "EtcdMembership", "EtcdNet", "EtcdPeerServices", "EtcdProto", "EtcdProxyCommands",
-                "EtcdRequests", "EtcdServer", "EtcdService", "EtcdStartup", "EtcdStateMachine",
+                "EtcdRequests", "EtcdReplica", "EtcdProcessSupport", "EtcdAdmissionIO",
+                "EtcdStateMachine",
                 "EtcdTLS", "EtcdTransport", "EtcdWAL", "Raft", "RuntimeCore", "RuntimePosix",
                 logging, signals,
             ] + nio, isSmall: true),
         .executableTarget(
             name: "etcd-swift",
             dependencies: [
-                "CProcess", "EtcdConfig", "EtcdCtl", "EtcdDaemon", "EtcdDiagnosis", "EtcdDiscovery",
+                "CProcess", "EtcdConfig", "EtcdCtl", "EtcdMemberCommand", "EtcdDiagnosis",
+                "EtcdDiscovery",
                 "EtcdHelmHook", "EtcdProxyCommands", "EtcdTools", "RuntimePosix",
             ] + (isPortable ? ["CAllocator"] : []),
             swiftSettings: settings, linkerSettings: isPortable ? staticLinking : []),
@@ -438,14 +370,16 @@ folder(
         module(
             "LoneMember",
             [
-                "EtcdDataDirectory", "EtcdFrontEnd", "EtcdMembership", "EtcdProto", "EtcdRequests",
-                "EtcdServer", "EtcdStateMachine", "Raft", "RuntimeCore", "Simulator", "TestSupport",
+                "EtcdDataDirectory", "EtcdRequestDispatch", "EtcdMembership", "EtcdProto",
+                "EtcdRequests",
+                "EtcdReplica", "EtcdStateMachine", "Raft", "RuntimeCore", "Simulator",
+                "TestSupport",
                 nioTesting,
             ]),
         .executableTarget(
             name: "EmbeddedReplica",
             dependencies: [
-                "EtcdDataDirectory", "EtcdMembership", "EtcdProto", "EtcdRequests", "EtcdServer",
+                "EtcdDataDirectory", "EtcdMembership", "EtcdProto", "EtcdRequests", "EtcdReplica",
                 "EtcdStateMachine", "Raft", "RuntimeCore", "RuntimePosix", "TestSupport", logging,
             ], swiftSettings: settings),
     ])
@@ -458,7 +392,7 @@ folder(
             [
                 "EtcdAdmission", "EtcdAuth", "EtcdBackend", "EtcdBackupPolicy", "EtcdDataDirectory",
                 "EtcdLease", "EtcdMVCC", "EtcdMembership", "EtcdProto", "EtcdRequests",
-                "EtcdServer", "EtcdStateMachine", "EtcdV2Store", "EtcdWAL", "Raft", "RuntimeCore",
+                "EtcdReplica", "EtcdStateMachine", "EtcdV2Store", "EtcdWAL", "Raft", "RuntimeCore",
                 "TestSupport", heap, logging,
             ]),
         .executableTarget(
@@ -468,7 +402,7 @@ folder(
             "SimulationTests",
             [
                 "EtcdAdmission", "EtcdDataDirectory", "EtcdMembership", "EtcdProto", "EtcdRequests",
-                "EtcdServer", "EtcdStateMachine", "EtcdWAL", "RuntimeCore", "RuntimePosix",
+                "EtcdReplica", "EtcdStateMachine", "EtcdWAL", "RuntimeCore", "RuntimePosix",
                 "Simulator",
             ]),
     ])
@@ -523,15 +457,15 @@ folder(
         tests(
             "EtcdAdmissionTests",
             [
-                "EtcdAdmission", "EtcdDataDirectory", "EtcdMembership", "EtcdServer",
+                "EtcdAdmission", "EtcdDataDirectory", "EtcdMembership", "EtcdReplica",
                 "EtcdStateMachine", "Raft", "RuntimeCore", logging,
             ]),
         tests("EtcdMembershipTests", ["EtcdMembership", "Raft", "RuntimeCore"]),
         tests(
-            "EtcdServerTests",
+            "EtcdReplicaTests",
             [
                 "EtcdAuth", "EtcdBackend", "EtcdBackupPolicy", "EtcdDataDirectory", "EtcdLease",
-                "EtcdMVCC", "EtcdMembership", "EtcdProto", "EtcdRequests", "EtcdServer",
+                "EtcdMVCC", "EtcdMembership", "EtcdProto", "EtcdRequests", "EtcdReplica",
                 "EtcdStateMachine", "EtcdV2Store", "EtcdWAL", "Raft", "RuntimeCore", "Simulator",
                 logging,
             ]),
@@ -578,31 +512,34 @@ folder(
     "Tests/APIs",
     [
         tests(
-            "EtcdFrontEndTests",
+            "EtcdRequestDispatchTests",
             [
-                "EtcdFrontEnd", "EtcdMembership", "EtcdProto", "EtcdRequests", "EtcdServer",
+                "EtcdRequestDispatch", "EtcdMembership", "EtcdProto", "EtcdRequests", "EtcdReplica",
                 "EtcdStateMachine", "Raft", "RuntimeCore", "Simulator", nioTesting,
             ] + nio),
         tests(
             "EtcdGRPCTests",
             [
-                "EtcdFrontEnd", "EtcdGRPC", "EtcdHTTPServer", "EtcdMVCC", "EtcdNet", "EtcdProto",
-                "EtcdRequests", "EtcdServer", "EtcdStateMachine", "HTTPTestSupport", "LoneMember",
+                "EtcdRequestDispatch", "EtcdGRPC", "EtcdHTTPServer", "EtcdMVCC", "EtcdNet",
+                "EtcdProto",
+                "EtcdRequests", "EtcdReplica", "EtcdStateMachine", "HTTPTestSupport", "LoneMember",
                 "Protobuf", "Raft", "RuntimeCore", "Simulator", nioTesting,
             ] + nio),
         tests(
             "EtcdHTTPTests",
             [
-                "EtcdAuth", "EtcdDataDirectory", "EtcdFrontEnd", "EtcdHTTP", "EtcdHTTPServer",
-                "EtcdMembership", "EtcdProto", "EtcdRequests", "EtcdServer", "EtcdStateMachine",
+                "EtcdAuth", "EtcdDataDirectory", "EtcdRequestDispatch", "EtcdHTTP",
+                "EtcdHTTPServer",
+                "EtcdMembership", "EtcdProto", "EtcdRequests", "EtcdReplica", "EtcdStateMachine",
                 "EtcdV2Store", "HTTPTestSupport", "JSON", "Protobuf", "Raft", "RuntimeCore",
                 "Simulator", nioTesting,
             ] + nio),
         tests(
             "EtcdPeerServicesTests",
             [
-                "EtcdFrontEnd", "EtcdMembership", "EtcdNet", "EtcdPeerServices", "EtcdRequests",
-                "EtcdServer", "EtcdStateMachine", "EtcdTransport", "Raft", "Simulator", nioTesting,
+                "EtcdRequestDispatch", "EtcdMembership", "EtcdNet", "EtcdPeerServices",
+                "EtcdRequests",
+                "EtcdReplica", "EtcdStateMachine", "EtcdTransport", "Raft", "Simulator", nioTesting,
             ] + nio),
         tests(
             "EtcdProxyTests",
@@ -628,18 +565,21 @@ folder(
             ["EtcdConfig", "EtcdLogging", "RuntimeCore", "RuntimePosix", logging]),
         tests(
             "EtcdAuditTests",
-            ["EtcdAudit", "EtcdConfig", "EtcdFrontEnd", "RuntimeCore", "RuntimePosix"]),
+            ["EtcdAudit", "EtcdConfig", "EtcdRequestDispatch", "RuntimeCore", "RuntimePosix"]),
         tests(
-            "EtcdServiceTests",
+            "EtcdProcessSupportTests",
             [
-                "EtcdHTTPServer", "EtcdLogging", "EtcdService", "RuntimeCore", "RuntimePosix",
+                "EtcdHTTPServer", "EtcdLogging", "EtcdProcessSupport", "RuntimeCore",
+                "RuntimePosix",
                 "Systemd", logging,
             ]),
         tests(
-            "EtcdStartupTests",
+            "EtcdAdmissionIOTests",
             [
-                "EtcdAdmission", "EtcdDataDirectory", "EtcdMembership", "EtcdNet", "EtcdService",
-                "EtcdStartup", "EtcdStateMachine", "Raft", "RuntimeCore", "Simulator", nioTesting,
+                "EtcdAdmission", "EtcdDataDirectory", "EtcdMembership", "EtcdNet",
+                "EtcdProcessSupport",
+                "EtcdAdmissionIO", "EtcdStateMachine", "Raft", "RuntimeCore", "Simulator",
+                nioTesting,
             ] + nio),
     ])
 
@@ -668,20 +608,22 @@ folder(
     "Tests/Program",
     [
         tests(
-            "EtcdDaemonTests",
+            "EtcdMemberCommandTests",
             [
-                "EtcdConfig", "EtcdDaemon", "EtcdDataDirectory", "EtcdHTTPClient", "EtcdHTTPServer",
+                "EtcdConfig", "EtcdMemberCommand", "EtcdDataDirectory", "EtcdHTTPClient",
+                "EtcdHTTPServer",
                 "EtcdLogging", "EtcdMembership", "EtcdNet", "EtcdProto", "EtcdProxyCommands",
-                "EtcdRequests", "EtcdServer", "EtcdService", "EtcdStateMachine", "EtcdWAL", "Raft",
+                "EtcdRequests", "EtcdReplica", "EtcdProcessSupport", "EtcdStateMachine", "EtcdWAL",
+                "Raft",
                 "RuntimeCore", "RuntimePosix", "Simulator", logging,
             ] + nio)
     ])
 
 let fuzzed: [Target.Dependency] =
     [
-        "Bolt", "EtcdAuth", "EtcdBackend", "EtcdDataDirectory", "EtcdFrontEnd", "EtcdGRPC",
+        "Bolt", "EtcdAuth", "EtcdBackend", "EtcdDataDirectory", "EtcdRequestDispatch", "EtcdGRPC",
         "EtcdHTTP", "EtcdHTTPClient", "EtcdHTTPServer", "EtcdMVCC", "EtcdMembership", "EtcdNet",
-        "EtcdProto", "EtcdRequests", "EtcdServer", "EtcdStateMachine", "EtcdTLS", "EtcdTransport",
+        "EtcdProto", "EtcdRequests", "EtcdReplica", "EtcdStateMachine", "EtcdTLS", "EtcdTransport",
         "EtcdWAL", "JSON", "LoneMember", "Raft", "RuntimeCore", "Simulator", nioTesting,
     ] + nio
 if fuzzes {
@@ -709,4 +651,99 @@ if Context.environment["ETCD_SWIFT_BENCH"] != nil {
                 path: "Tests/Benchmarks/LoadGenerator",
                 swiftSettings: settings),
         ])
+}
+
+// MARK: - Functions that declare targets
+
+/// Adds targets, each of which is in the subfolder of `path` that has its name.
+@MainActor func folder(_ path: String, _ targets: [Target]) {
+    for target in targets where target.path == nil { target.path = "\(path)/\(target.name)" }
+    package.targets += targets
+}
+
+/// Returns a Swift library target with our compiler settings.
+/// - Parameter isSmall: whether the size of the code matters more than its speed.
+func module(
+    _ name: String, _ dependencies: [Target.Dependency] = [], exclude: [String] = [],
+    isSmall: Bool = false, linkerSettings: [LinkerSetting]? = nil
+) -> Target {
+    let small = SwiftSetting.unsafeFlags(["-Osize"], .when(configuration: .release))
+    return .target(
+        name: name, dependencies: dependencies, exclude: exclude,
+        swiftSettings: settings + fuzzing + (isSmall ? [small] : []),
+        linkerSettings: linkerSettings)
+}
+
+/// Returns a test target, which also depends on `TestSupport`.
+func tests(_ name: String, _ dependencies: [Target.Dependency], exclude: [String] = []) -> Target {
+    .testTarget(
+        name: name, dependencies: ["TestSupport"] + dependencies,
+        exclude: exclude, swiftSettings: settings)
+}
+
+// MARK: - Compiler settings
+
+/// Whether the fuzzers are built (scripts/fuzz.sh); otherwise their seeds are a test.
+nonisolated var fuzzes: Bool { Context.environment["ETCD_SWIFT_FUZZ"] != nil }
+
+nonisolated var sanitizers: String { "-sanitize=fuzzer,address" }
+
+/// For our modules only; in libraries, the sanitizer checks just the calls of `memcpy` and the
+/// like. Assertions stay on, because they check the bounds of unsafe buffers.
+nonisolated var fuzzing: [SwiftSetting] {
+    fuzzes ? [.unsafeFlags([sanitizers, "-O", "-assert-config", "Debug"])] : []
+}
+
+/// The compiler settings of all our targets.
+nonisolated var settings: [SwiftSetting] {
+    [
+        .swiftLanguageMode(.v6),
+        .enableUpcomingFeature("ExistentialAny"),
+        .enableUpcomingFeature("MemberImportVisibility"),
+        .enableUpcomingFeature("InternalImportsByDefault"),
+        .treatAllWarnings(as: .error),
+        // By default, SwiftPM does not inline `package` code, which costs 10 to 15 % of a put.
+        .unsafeFlags(["-cross-module-optimization"], .when(configuration: .release)),
+    ]
+}
+
+/// Whether the portable program is built (scripts/build.sh). It contains all its libraries, so that
+/// it runs on every Linux of its architecture and in every container.
+nonisolated var isPortable: Bool { Context.environment["ETCD_SWIFT_PORTABLE"] != nil }
+
+// MARK: - Linker settings
+
+/// Links the portable program as one static, position-independent executable.
+nonisolated var staticLinking: [LinkerSetting] {
+    [
+        // The compiler links only the dependencies of dynamic Foundation, so these are missing.
+        .linkedLibrary("_FoundationCollections"), .linkedLibrary("_FoundationCShims"),
+        .unsafeFlags([
+            "-static-executable", "-Xclang-linker", "-static-pie",
+            // The C library starts threads by the system call clone3, and by clone if that fails
+            // with ENOSYS. Docker before 20.10.10 lets it fail with EPERM. `revoke` is a function
+            // of the C library that does nothing but fail with ENOSYS.
+            "-Xlinker", "--defsym=__clone3=revoke",
+            // Packed relocations make the program 2 MB smaller.
+            "-Xlinker", "--pack-dyn-relocs=relr",
+            // For a start without /proc (CProcess/program.c).
+            "-Xlinker", "--wrap=swift_copyAuxiliaryExecutablePath",
+            "-Xlinker", "--wrap=_dispatch_workq_worker_register",
+            // From this record, scripts/libraries.py makes the list of the libraries.
+            "-Xlinker", "--why-extract=\(Context.packageDirectory)/.build/linked-archives.tsv",
+        ]),
+    ]
+}
+
+/// Replaces BoringSSL's check of a certificate's key usage with a function of ours
+/// (EtcdTLS/CertificateSignature.swift). The last definition only makes the link fail if another
+/// release of swift-nio-ssl has no function of this name; gold, the default linker, cannot do that.
+nonisolated var keyUsageReplacement: LinkerSetting {
+    let keyUsageCheck =
+        "_ZN4bssl13CNIOBoringSSL24ssl_cert_check_key_usageEPK6cbs_stNS0_15ssl_key_usage_tE"
+    return .unsafeFlags([
+        "-use-ld=lld", "-Xlinker", "--wrap=\(keyUsageCheck)",
+        "-Xlinker", "--defsym=__wrap_\(keyUsageCheck)=etcd_accept_any_key_usage",
+        "-Xlinker", "--defsym=etcd_replaced_key_usage_check=__real_\(keyUsageCheck)",
+    ])
 }

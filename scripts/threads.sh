@@ -6,8 +6,8 @@ cd "$(dirname "$0")/.."
 # The tests in which threads share something; the simulator has only one. Models and fuzzing of
 # single threads would take hours.
 concurrent='EtcdBackendTests.(Concurrency|Defragment|Replacement)|StoreConcurrency|BoundedExecutor'
-concurrent+='|EtcdClientTests|EtcdDaemonTests|EtcdFrontEndTests|EtcdProxyTests|EtcdTransportTests'
-concurrent+='|EtcdAuditTests|EtcdLoggingTests|EtcdPeerServicesTests|EtcdServiceTests|EtcdStartupTests'
+concurrent+='|EtcdClientTests|EtcdMemberCommandTests|EtcdRequestDispatchTests|EtcdProxyTests|EtcdTransportTests'
+concurrent+='|EtcdAuditTests|EtcdLoggingTests|EtcdPeerServicesTests|EtcdProcessSupportTests|EtcdAdmissionIOTests'
 concurrent+='|LockedTests|ThreadPoolTests|concurrentRevocation'
 concurrent+='|ReadTransactionTests|ListenerTests|HTTPClient|GatewaySocketTests'
 export TSAN_OPTIONS="suppressions=$PWD/Tests/Support/ThreadSanitizer/suppressions.txt"

@@ -1,12 +1,12 @@
 //  The gRPC proxy: its services, pages and background work.
 
 package import EtcdClient
-import EtcdFrontEnd
 import EtcdGRPC
 package import EtcdHTTPClient
 package import EtcdHTTPServer
 package import EtcdNet
 import EtcdProto
+import EtcdRequestDispatch
 package import EtcdTLS
 package import Logging
 import NIOCore

@@ -1,7 +1,7 @@
 //  Passes events of the peer transport to the roles.
 
 package import EtcdMembership
-package import EtcdServer
+package import EtcdReplica
 package import EtcdTransport
 package import Raft
 package import RuntimeCore
@@ -48,7 +48,7 @@ package struct TransportConnectivity: PeerConnectivity {
 
     package func release(of id: MemberID) -> SemanticVersion? { transport.program(of: id)?.release }
 
-    package func history(of id: MemberID) -> HistoryID? { transport.program(of: id)?.history }
+    package func lineage(of id: MemberID) -> LineageID? { transport.program(of: id)?.lineage }
 
     package func v2Keys(of id: MemberID) -> PeerV2Keys {
         guard let program = transport.program(of: id) else { return .unknown }

@@ -1,13 +1,13 @@
 //  Sends requests to the peer ports of other members.
 
 package import EtcdDataDirectory
-import EtcdFrontEnd
 import EtcdGRPC
 import EtcdHTTP
 import EtcdHTTPClient
 package import EtcdMembership
 package import EtcdNet
 package import EtcdProto
+import EtcdRequestDispatch
 package import EtcdRequests
 import EtcdStateMachine
 package import EtcdTransport
@@ -26,7 +26,7 @@ package struct PeerRelay: QueryRelay, PromotionRelay, PeerStatusSource {
     ) {
         client = PeerServiceClient(
             client: queries.client, clusterID: handler.members.clusterID,
-            history: { handler.v3.historyID }, loops: loops.all)
+            lineage: { handler.v3.lineageID }, loops: loops.all)
         self.queries = queries
         self.transport = transport
         limit = .milliseconds(Int64(clamping: handler.requestTimeoutMilliseconds))

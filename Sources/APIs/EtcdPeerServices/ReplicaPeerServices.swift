@@ -1,9 +1,9 @@
 //  Handles requests of other members apart from Raft messages: leases, promotions, hashes.
 
-package import EtcdFrontEnd
 import EtcdMVCC
 package import EtcdMembership
 package import EtcdProto
+package import EtcdRequestDispatch
 package import EtcdRequests
 import EtcdStateMachine
 package import EtcdTransport

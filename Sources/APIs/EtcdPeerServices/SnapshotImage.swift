@@ -1,7 +1,7 @@
 //  Sends pinned databases with the peer transport.
 
 import EtcdBackend
-package import EtcdServer
+package import EtcdReplica
 package import EtcdTransport
 package import Raft
 

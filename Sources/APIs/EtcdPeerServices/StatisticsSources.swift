@@ -2,7 +2,7 @@
 
 package import EtcdHTTP
 import EtcdMembership
-package import EtcdServer
+package import EtcdReplica
 package import EtcdTransport
 import Raft
 package import RuntimeCore

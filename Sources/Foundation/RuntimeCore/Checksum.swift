@@ -86,7 +86,8 @@ package enum CRC32C {
         /// of the first, advanced over a lane of zeros, xor that of the second.
         static func advance(_ register: UInt32, over buffer: UnsafeRawBufferPointer) -> UInt32 {
             guard var next = buffer.baseAddress else { return register }
-            var (register, rest) = (register, buffer.count)
+            var register = register
+            var rest = buffer.count
             while rest >= 3 * laneBytes {
                 let lanes = crc32c_advance_lanes(register, next, laneBytes)
                 register = skipLane(skipLane(lanes.first) ^ lanes.second) ^ lanes.third

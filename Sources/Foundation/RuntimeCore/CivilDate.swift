@@ -45,9 +45,14 @@ package struct CivilDate: Equatable, Sendable {
         _ year: Int, _ month: Int, _ day: Int, _ hour: Int, _ minute: Int, _ second: Int,
         nanosecond: Int = 0, offset: Int = 0
     ) {
-        (self.year, self.month, self.day) = (year, month, day)
-        (self.hour, self.minute, self.second) = (hour, minute, second)
-        (self.nanosecond, self.offset) = (nanosecond, offset)
+        self.year = year
+        self.month = month
+        self.day = day
+        self.hour = hour
+        self.minute = minute
+        self.second = second
+        self.nanosecond = nanosecond
+        self.offset = offset
         let normalized = CivilDate(
             unixSeconds: unixSeconds, nanosecond: nanosecond, offset: offset)
         if normalized != self { return nil }

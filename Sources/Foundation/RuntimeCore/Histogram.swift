@@ -30,7 +30,8 @@ package final class Histogram: Sendable {
 
     package func observe(_ value: Double) {
         buckets[bounds.firstIndex { value <= $0 } ?? bounds.count].add()
-        var (isAdded, old) = (false, sum.load(ordering: .relaxed))
+        var isAdded = false
+        var old = sum.load(ordering: .relaxed)
         while !isAdded {
             (isAdded, old) = sum.weakCompareExchange(
                 expected: old, desired: old + value, ordering: .relaxed)

@@ -26,7 +26,9 @@ package struct URLParts {
             rest = rest[colon...].dropFirst()
             hasAuthority = rest.hasPrefix("//")
         } else {
-            (scheme, schemeError, hasAuthority) = ("", nil, false)
+            scheme = ""
+            schemeError = nil
+            hasAuthority = false
         }
         let authority = hasAuthority ? rest.dropFirst(2).prefix { $0 != "/" } : rest.prefix(0)
         let at = authority.lastIndex(of: "@")

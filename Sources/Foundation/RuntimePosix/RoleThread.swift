@@ -89,7 +89,8 @@ package final class RoleThread: Sendable {
     /// The processor time that the thread has used, in nanoseconds; 0 unless it runs.
     package var processorNanoseconds: UInt64 {
         content.withLock { content in
-            var (id, time) = (clockid_t(), timespec())
+            var id = clockid_t()
+            var time = timespec()
             guard let thread = content.thread, pthread_getcpuclockid(thread, &id) == 0,
                 clock_gettime(id, &time) == 0
             else { return 0 }
@@ -121,7 +122,8 @@ package final class RoleThread: Sendable {
             let due = step.run()
             if isLast { return }
             let isWanted = turn.withLock { turn in
-                (turn.step, turn.due) = (step, due)
+                turn.step = step
+                turn.due = due
                 return turn.isWanted
             }
             let now = clock.monotonic().nanoseconds

@@ -18,7 +18,8 @@ package enum ThreadCheck {
     private static func attempt(_ count: Int) -> (started: Int, code: Int32) {
         var ends: [Int32] = [0, 0]
         guard pipe(&ends) == 0 else { return (0, errno) }
-        let (readEnd, writeEnd) = (ends[0], ends[1])
+        let readEnd = ends[0]
+        let writeEnd = ends[1]
         var threads: [pthread_t] = []
         var code: Int32 = 0
         while code == 0, threads.count < count {

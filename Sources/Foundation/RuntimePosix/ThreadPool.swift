@@ -73,7 +73,8 @@ package final class ThreadPool: BackgroundPool {
     }
 
     private func run() {
-        let (waker, clock) = (ThreadWaker(), SystemClock())
+        let waker = ThreadWaker()
+        let clock = SystemClock()
         var idleSince: Instant?
         while true {
             let idleTime = idleSince.map { clock.monotonic().nanoseconds(since: $0) } ?? 0

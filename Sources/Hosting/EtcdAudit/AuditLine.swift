@@ -1,7 +1,7 @@
 //  The format of the audit log: one JSON object per line, of less than 32 KiB whatever the request.
 
-import EtcdFrontEnd
 import EtcdLogging
+import EtcdRequestDispatch
 import JSON
 import RuntimeCore
 

@@ -4,7 +4,7 @@
 //  Anonymous requests have a budget, so that they cause neither.
 
 package import EtcdConfig
-package import EtcdFrontEnd
+package import EtcdRequestDispatch
 import Glibc
 package import Logging
 package import RuntimeCore
@@ -79,7 +79,8 @@ package final class AuditLog: AuditTrail {
             } else {
                 lose(summarized)
             }
-            (summarized, summarizedHosts) = (0, [:])
+            summarized = 0
+            summarizedHosts = [:]
         }
     }
 

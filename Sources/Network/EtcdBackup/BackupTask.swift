@@ -15,23 +15,23 @@ package struct BackupTask {
         /// The members that the alarm CORRUPT names; 0 stands for all of them.
         package let suspects: @Sendable () -> [UInt64]
         /// Returns the member's history, with all writes acknowledged before.
-        package let history: @Sendable () async throws -> BackupHistory
+        package let lineage: @Sendable () async throws -> BackupLineage
         /// Puts a request into the log.
-        package let propose: @Sendable (HistoryBranch) -> Void
+        package let propose: @Sendable (LineageBranch) -> Void
         /// Returns the present state.
         package let open: @Sendable () async throws -> BackupImage
 
         package init(
             slot: @escaping @Sendable () -> (position: Int, voters: Int)?,
             suspects: @escaping @Sendable () -> [UInt64] = { [] },
-            propose: @escaping @Sendable (HistoryBranch) -> Void = { _ in },
-            history: @escaping @Sendable () async throws -> BackupHistory,
+            propose: @escaping @Sendable (LineageBranch) -> Void = { _ in },
+            lineage: @escaping @Sendable () async throws -> BackupLineage,
             open: @escaping @Sendable () async throws -> BackupImage
         ) {
             self.slot = slot
             self.suspects = suspects
             self.propose = propose
-            self.history = history
+            self.lineage = lineage
             self.open = open
         }
     }
@@ -89,12 +89,13 @@ package struct BackupTask {
     ) async throws -> BackupProcedure.Event? {
         switch query {
         case .list: return .backups(try await store.backups())
-        case .readHistory: return .history(try await member.history())
+        case .readLineage: return .lineage(try await member.lineage())
         case .openDatabase:
             let opened = try await member.open()
             image = opened
             return .opened(
-                size: opened.size + BackupTransfer.digestBytes, damage: try await opened.check())
+                size: opened.size + BackupTransfer.digestBytes, corruption: try await opened.check()
+            )
         case .save(let name):
             guard let opened = image else { preconditionFailure("the database is not open") }
             let file = try await save(opened, as: name)

@@ -79,12 +79,12 @@ extension BackupStore {
         _ file: StoredFile, receive: (_ offset: Int, _ bytes: [UInt8]) throws -> Void = { _, _ in }
     ) async throws(BackupError) -> [UInt8] {
         let place = "\(url)/\(file.name)"
-        func damage(_ reason: String) -> BackupError {
-            BackupError("\(place) is damaged: \(reason)", kind: .damaged)
+        func corruption(_ reason: String) -> BackupError {
+            BackupError("\(place) is damaged: \(reason)", kind: .corrupted)
         }
         let end = file.size - BackupTransfer.digestBytes
         guard end > 0, end % BackupTransfer.sectorBytes == 0 else {
-            throw damage("\(file.size) bytes are not a database with its SHA-256")
+            throw corruption("\(file.size) bytes are not a database with its SHA-256")
         }
         var digest = SHA256()
         var offset = 0
@@ -93,7 +93,7 @@ extension BackupStore {
             let count = min(BackupTransfer.partBytes, end - offset)
             let bytes = try await read(file.name, at: offset, count: count)
             guard bytes.count == count else {
-                throw damage("it ends at byte \(offset + bytes.count)")
+                throw corruption("it ends at byte \(offset + bytes.count)")
             }
             digest.update(data: bytes)
             do {
@@ -106,7 +106,7 @@ extension BackupStore {
         let computed = Array(digest.finalize())
         let stored = try await read(file.name, at: end, count: BackupTransfer.digestBytes)
         guard stored == computed else {
-            throw damage("its SHA-256 does not match")
+            throw corruption("its SHA-256 does not match")
         }
         return computed
     }

@@ -211,7 +211,7 @@ struct S3Bucket: BackupStore {
         return BackupError(
             "\(url): \(request.method) \(request.path): "
                 + (["status \(response.status)"] + details).joined(separator: ": "),
-            kind: isFull ? .full : response.status == 416 ? .damaged : .other)
+            kind: isFull ? .full : response.status == 416 ? .corrupted : .other)
     }
 
     /// Returns the content of the first element of this name.

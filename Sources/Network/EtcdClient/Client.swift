@@ -137,7 +137,8 @@ package final class Client: Sendable {
     /// Logs in now instead of before the first call, if the settings have a user.
     package func logIn(until deadline: NIODeadline) async throws(GRPCStatus) {
         let done = ClientStream<AuthenticateResponse>(loop: loop) { [loop, core] in
-            let (inbox, channel) = (Inbox<AuthenticateResponse>(loop: loop), core.value.channel)
+            let inbox = Inbox<AuthenticateResponse>(loop: loop)
+            let channel = core.value.channel
             let timer = loop.assumeIsolated().scheduleTask(deadline: deadline) {
                 channel.settings.onTimeout?(AuthenticateRequest.method, channel.balancer.fault)
                 inbox.end(.deadlineExceeded)

@@ -32,9 +32,11 @@ struct EndpointSyntax {
             default: address = String(place)
             }
         } else if !rest.isEmpty, first == "unix" || first == "unixs" {
-            (scheme, address) = (String(first), String(rest.dropFirst()))
+            scheme = String(first)
+            address = String(rest.dropFirst())
         } else {
-            (scheme, address) = ("", Self.hostAndPort(String(text)))
+            scheme = ""
+            address = Self.hostAndPort(String(text))
         }
     }
 
@@ -45,7 +47,8 @@ struct EndpointSyntax {
     /// Replaces an empty host by this machine, and the name of a port by its number.
     private static func hostAndPort(_ text: String) -> String {
         guard let colon = text.lastIndex(of: ":"), !text.hasSuffix("]") else { return text }
-        let (host, port) = (String(text[..<colon]), String(text[colon...].dropFirst()))
+        let host = String(text[..<colon])
+        let port = String(text[colon...].dropFirst())
         guard let number = UInt16(port) ?? self.port(ofService: port.lowercased()) else {
             return text
         }

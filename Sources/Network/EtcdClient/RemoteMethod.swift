@@ -65,7 +65,8 @@ package struct RemoteMethod: Sendable, Hashable {
 
     fileprivate func with(isRepeatable: Bool = true, needsLeader: Bool = true) -> Self {
         var method = self
-        (method.isRepeatable, method.needsLeader) = (isRepeatable, needsLeader)
+        method.isRepeatable = isRepeatable
+        method.needsLeader = needsLeader
         return method
     }
 }
@@ -156,7 +157,8 @@ extension LeaseKeepAliveRequest: ClientRequest {
     package typealias Response = LeaseKeepAliveResponse
     package static let method = {
         var single = RemoteMethod.keepAlive
-        (single.shape, single.endsWithResponse) = (.unary, true)
+        single.shape = .unary
+        single.endsWithResponse = true
         return single
     }()
 }

@@ -70,7 +70,9 @@ package enum ServiceRecords {
         var records: [ServiceRecord] = []
         var target = [CChar](repeating: 0, count: Int(NS_MAXDNAME))
         for number in 0..<Int32(UInt16.max) {
-            var (priority, weight, port): (Int32, Int32, Int32) = (0, 0, 0)
+            var priority: Int32 = 0
+            var weight: Int32 = 0
+            var port: Int32 = 0
             let kind = resolver_srv(
                 response, Int32(response.count), number, &priority, &weight, &port, &target)
             if kind < 0 { break }

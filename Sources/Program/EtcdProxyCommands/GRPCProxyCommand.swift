@@ -7,8 +7,8 @@ import EtcdHTTPClient
 import EtcdHTTPServer
 import EtcdLogging
 import EtcdNet
+import EtcdProcessSupport
 import EtcdProxy
-import EtcdService
 import EtcdTLS
 import Glibc
 import Logging

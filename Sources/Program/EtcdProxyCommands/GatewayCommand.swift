@@ -5,8 +5,8 @@ import EtcdHTTPClient
 import EtcdHTTPServer
 import EtcdLogging
 import EtcdNet
+import EtcdProcessSupport
 import EtcdProxy
-import EtcdService
 import Glibc
 import Logging
 import RuntimeCore

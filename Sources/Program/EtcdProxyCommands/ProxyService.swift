@@ -1,14 +1,14 @@
 //  A running proxy of the v2 API: its components, with their start and stop.
 
+import EtcdAdmissionIO
 package import EtcdConfig
 import EtcdDataDirectory
 import EtcdHTTPClient
 import EtcdHTTPServer
 import EtcdMembership
 import EtcdNet
+package import EtcdProcessSupport
 import EtcdProxy
-package import EtcdService
-import EtcdStartup
 import EtcdTLS
 import EtcdTransport
 import Glibc
@@ -48,7 +48,8 @@ package final class ProxyService: Sendable {
         starting config: ServerConfig, peerURLs: [String]? = nil, systemd: ServiceManager,
         logger: Logger
     ) async throws {
-        (self.systemd, self.logger) = (systemd, logger)
+        self.systemd = systemd
+        self.logger = logger
         logger.info("proxy: this proxy supports v2 API only!")
         let ports = try ReservedPorts(
             config, servesPeers: false, inherited: systemd.inheritedSockets, logger: logger)
@@ -107,7 +108,8 @@ package final class ProxyService: Sendable {
                 metadata: ["host": "\(listener.localAddress)"])
         }
         systemd.ready(status: "v2 proxy (\(config.proxy.mode.rawValue))")
-        (self.tls, connections) = (tls, [listing, forwarding])
+        self.tls = tls
+        connections = [listing, forwarding]
     }
 
     /// Returns the peer URLs for the first request for the member list.

@@ -1,7 +1,7 @@
 //  The entry point: runs a subcommand or the daemon, and exits with its exit code.
 
 import EtcdConfig
-import EtcdDaemon
+import EtcdMemberCommand
 import Glibc
 import RuntimePosix
 

@@ -40,7 +40,7 @@ package struct RevisionTimes: ProtobufMessage {
     package static let entriesMax = 1_000
 
     package var entries: [RevisionTime] = []
-    /// The text of the member's `HistoryID`, in the response to a request without entries.
+    /// The text of the member's `LineageID`, in the response to a request without entries.
     package var history = ""
 
     package init() {}

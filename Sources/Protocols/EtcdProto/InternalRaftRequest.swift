@@ -82,7 +82,9 @@ package struct InternalRaftRequest: Sendable, Hashable {
 
     /// Decodes the data of a log entry. Byte fields of the request are slices of `bytes`.
     package init(decoding bytes: Bytes) throws(ProtobufError) {
-        var (header, ownID, kind): (RequestHeader?, UInt64, Kind?) = (nil, 0, nil)
+        var header: RequestHeader? = nil
+        var ownID: UInt64 = 0
+        var kind: Kind? = nil
         var reader = MessageReader(bytes, .stored)
         reader.next()
         while reader.number != 0 {

@@ -28,7 +28,8 @@ package struct LeaseTimes: ProtobufMessage {
         package init() {}
 
         package init(lease: Int64, milliseconds: Int64) {
-            (self.lease, self.milliseconds) = (lease, milliseconds)
+            self.lease = lease
+            self.milliseconds = milliseconds
         }
 
         package mutating func visit<V: FieldVisitor>(_ visitor: inout V) {
@@ -46,7 +47,8 @@ package struct LeaseTimes: ProtobufMessage {
     package init() {}
 
     package init(appliedIndex: UInt64, leases: [Remaining]) {
-        (self.appliedIndex, self.leases) = (appliedIndex, leases)
+        self.appliedIndex = appliedIndex
+        self.leases = leases
     }
 
     package mutating func visit<V: FieldVisitor>(_ visitor: inout V) {

@@ -202,7 +202,8 @@ package struct HashKVRequest: ProtobufMessage {
     package init() {}
 
     package init(revision: Int64 = 0, comparison: UInt64 = 0) {
-        (self.revision, self.comparison) = (revision, comparison)
+        self.revision = revision
+        self.comparison = comparison
     }
 
     package mutating func visit<V: FieldVisitor>(_ visitor: inout V) {

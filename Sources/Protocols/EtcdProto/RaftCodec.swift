@@ -151,7 +151,8 @@ extension Snapshot {
     }
 
     package convenience init(decoding bytes: Bytes) throws(ProtobufError) {
-        var (metadata, data) = (SnapshotMetadata(index: 0, term: 0), Bytes.empty)
+        var metadata = SnapshotMetadata(index: 0, term: 0)
+        var data = Bytes.empty
         var reader = ProtobufReader(bytes)
         while let field = try reader.next() {
             switch field {

@@ -105,7 +105,7 @@ package struct WALSnapshot: Sendable, Hashable {
 }
 
 /// The member and cluster to which a log belongs.
-package struct LogMetadata: Sendable, Hashable {
+package struct WALMetadata: Sendable, Hashable {
     package var nodeID: UInt64
     package var clusterID: UInt64
 
@@ -120,7 +120,7 @@ package struct LogMetadata: Sendable, Hashable {
     }
 
     package init(decoding bytes: Bytes) throws(ProtobufError) {
-        var metadata = LogMetadata(nodeID: 0, clusterID: 0)
+        var metadata = WALMetadata(nodeID: 0, clusterID: 0)
         var reader = ProtobufReader(bytes)
         while let field = try reader.next() {
             switch field {

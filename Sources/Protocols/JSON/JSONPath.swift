@@ -27,10 +27,12 @@ package struct JSONPath: Sendable, Hashable {
             for _ in 0..<step { try? reader.skipValue() }
             _ = try? reader.next()
         }
-        var (line, column) = (1, 1)
+        var line = 1
+        var column = 1
         for byte in document[root..<reader.tokenStart].array {
             if byte == UInt8(ascii: "\n") {
-                (line, column) = (line + 1, 1)
+                line = line + 1
+                column = 1
             } else if byte & 0xC0 != 0x80 {
                 column += 1
             }

@@ -169,7 +169,8 @@ package enum ProtobufJSON {
                 for shift: UInt32 in [16, 8, 0] {
                     output.append(UInt8(truncatingIfNeeded: group >> shift))
                 }
-                (group, digits) = (0, 0)
+                group = 0
+                digits = 0
             }
         }
         if padding > 0, digits == 0 || digits + padding != 4 { return nil }
@@ -188,8 +189,10 @@ package enum ProtobufJSON {
     /// padding if the length of the text is a multiple of four, otherwise without. Returns `nil`
     /// for other text.
     package static func readProtoBase64(_ text: Bytes) -> Bytes? {
-        var (digits, padding) = (0, 0)
-        var (isStandard, isForURLs) = (false, false)
+        var digits = 0
+        var padding = 0
+        var isStandard = false
+        var isForURLs = false
         for byte in text.array {
             switch byte {
             case 0x0A, 0x0D: continue

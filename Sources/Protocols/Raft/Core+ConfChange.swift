@@ -126,7 +126,9 @@ extension Core {
     /// because none of them could be elected otherwise.
     var transferCandidates: [MemberID] {
         guard raftState == .leader else { return [] }
-        let (own, applied, configuration) = (id, log.applied, tracker.configuration)
+        let own = id
+        let applied = log.applied
+        let configuration = tracker.configuration
         let ahead = tracker.members.filter {
             $0.id != own && $0.recentActive && $0.match > applied
                 && configuration.isVoter($0.id)

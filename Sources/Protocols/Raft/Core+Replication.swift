@@ -314,7 +314,8 @@ extension Core {
 
     mutating func reportConflict() {
         guard raftState == .follower, leader != .none, conflictingTerm != term else { return }
-        (conflictingTerm, refusesSnapshots) = (term, true)
+        conflictingTerm = term
+        refusesSnapshots = true
         events.append(.conflictingLeader(leader, term: term))
     }
 

@@ -7,7 +7,7 @@
 //  2. An id that is offered for a new cluster has never voted: the offer is withdrawn, durably,
 //     before the roles start.
 //  3. A process that has opened its files enters neither `empty`, where logs are created, nor
-//     `damaged`, where files are replaced. It restarts instead.
+//     `corrupted`, where files are replaced. It restarts instead.
 //  4. A round that is run again has changed no file but the record, whose changes can be repeated.
 //  5. The record is always valid (`AdmissionRecord.isValid`).
 //
@@ -91,7 +91,7 @@ package struct Admission: Procedure {
         /// The files are open, and the peers are asked whether they contradict them.
         case unverified(Verification)
         /// The files cannot be used as they are.
-        case damaged(Repair)
+        case corrupted(Repair)
         /// The roles run.
         case member(MemberWatch)
         /// The roles are about to stop.
@@ -184,19 +184,21 @@ package struct Admission: Procedure {
         case .starting(hasResumed: true): try round.examineDirectory()
         case .empty(let part): try step(part, State.empty)
         case .unverified(let part): try step(part, State.unverified)
-        case .damaged(let part): try step(part, State.damaged)
+        case .corrupted(let part): try step(part, State.corrupted)
         case .member(let part): try step(part, State.member)
-        case .stopping(let reason): .stop(try round.recordDamage(behind: reason))
+        case .stopping(let reason): .stop(try round.recordCorruption(behind: reason))
         }
     }
 
     private mutating func enter(_ next: State) {
         precondition(local.opened == nil, "the files are open")
         switch (state, next) {
-        case (.starting, .starting), (.starting, .empty), (.starting, .damaged): break
+        case (.starting, .starting), (.starting, .empty), (.starting, .corrupted): break
         case (.starting, .unverified(let part)), (.empty, .unverified(let part)):
             local.status.withLock {
-                ($0.state, $0.opened, $0.offer) = (.unverified, part.opened, nil)
+                $0.state = .unverified
+                $0.opened = part.opened
+                $0.offer = nil
             }
         default: preconditionFailure("no transition leads from \(state) to \(next)")
         }
@@ -206,9 +208,13 @@ package struct Admission: Procedure {
     private func admit() throws {
         guard case .unverified = state else { preconditionFailure("the files are not verified") }
         let record = local.record
-        precondition(record.damage == nil && record.phase != .emptying, "the files are damaged")
+        precondition(record.corruption == nil && record.phase != .emptying, "the files are damaged")
         precondition(record.founder == nil, "the id is still on offer")
-        local.status.withLock { ($0.state, $0.obstacle, $0.reason) = (.member, nil, "") }
+        local.status.withLock {
+            $0.state = .member
+            $0.situation = nil
+            $0.reason = ""
+        }
     }
 
     /// Logs the notice when it is new, and again each minute.
@@ -220,7 +226,7 @@ package struct Admission: Procedure {
             byMilliseconds: max(milliseconds, min(hashing, Self.reminderMilliseconds)))
         let previous = local.status.withLock { status in
             status.reason = notice?.reason ?? ""
-            return exchange(&status.obstacle, with: notice?.obstacle)
+            return exchange(&status.situation, with: notice?.situation)
         }
         if notice == nil, previous != nil, local.isServing {
             round.reminders = [:]
@@ -229,7 +235,7 @@ package struct Admission: Procedure {
         guard let notice, round.isDue(notice.subject) else { return .wait }
         local.recordConflict(notice)
         round.reminders[notice.subject] = now.advanced(byMilliseconds: Self.reminderMilliseconds)
-        var metadata = local.settings.platform.logFields(for: notice.reason, notice.obstacle)
+        var metadata = local.settings.platform.logFields(for: notice.reason, notice.situation)
         metadata.merge(notice.metadata) { $1 }
         metadata["reason"] = "\(notice.reason)"
         local.logger.log(level: notice.level, notice.message, metadata: metadata)
@@ -246,7 +252,7 @@ protocol AdmissionState: Sendable {
 
 /// Why a member waits.
 struct Notice: Sendable {
-    let obstacle: Obstacle
+    let situation: Situation
     let message: Logger.Message
     let reason: String
     /// Equal for notices that differ only in details, such as the revision of a peer.
@@ -254,8 +260,10 @@ struct Notice: Sendable {
     var level = Logger.Level.warning
     var metadata: Logger.Metadata = [:]
 
-    init(_ obstacle: Obstacle, _ message: Logger.Message, reason: String) {
-        (self.obstacle, self.message, self.reason) = (obstacle, message, reason)
+    init(_ situation: Situation, _ message: Logger.Message, reason: String) {
+        self.situation = situation
+        self.message = message
+        self.reason = reason
         subject = reason
     }
 
@@ -280,7 +288,8 @@ struct Notice: Sendable {
         let urls = missing.flatMap(\.peerURLs)
         let reason = urls.isEmpty ? "they have elected no leader" : survey.problems(at: urls)
         var notice = Notice(.noMajority, "waiting for a majority of the members", reason: reason)
-        (notice.level, notice.metadata) = (.info, ["not-connected": .array(urls.map { "\($0)" })])
+        notice.level = .info
+        notice.metadata = ["not-connected": .array(urls.map { "\($0)" })]
         return notice
     }
 }
@@ -291,24 +300,24 @@ package enum StopReason: Sendable {
     case removed(String)
     case failed(BootstrapError)
     /// The files cannot be used, and the process restarts to repair them.
-    case damaged(String)
+    case corrupted(String)
     /// The files have changed, and the process restarts to use them.
     case repaired
     /// Most members have another history. The process restarts to close its client ports.
-    case otherHistory
+    case otherLineage
 
     package var restarts: Bool {
         switch self {
         case .signal, .removed, .failed: false
-        case .damaged, .repaired, .otherHistory: true
+        case .corrupted, .repaired, .otherLineage: true
         }
     }
 
     var isRemoval: Bool {
         switch self {
         case .removed: true
-        case .failed(let error): error.obstacle == .removed
-        case .signal, .damaged, .repaired, .otherHistory: false
+        case .failed(let error): error.situation == .removed
+        case .signal, .corrupted, .repaired, .otherLineage: false
         }
     }
 }
@@ -316,10 +325,10 @@ package enum StopReason: Sendable {
 extension Platform {
     /// Returns the fields of the log that lead from the reason for a wait or an exit to the next
     /// step.
-    package func logFields(for reason: String, _ obstacle: Obstacle?) -> Logger.Metadata {
+    package func logFields(for reason: String, _ situation: Situation?) -> Logger.Metadata {
         var fields = Logger.Metadata()
-        fields["situation"] = obstacle.map { "\($0.rawValue)" }
-        fields["recommended"] = (obstacle == .removed ? rejoinAdvice : advice(for: reason)).map {
+        fields["situation"] = situation.map { "\($0.rawValue)" }
+        fields["recommended"] = (situation == .removed ? rejoinAdvice : advice(for: reason)).map {
             "\($0)"
         }
         return fields

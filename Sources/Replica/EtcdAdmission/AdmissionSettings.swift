@@ -33,7 +33,8 @@ package struct AdmissionSettings: Sendable {
     package var platform = Platform.host
 
     package init(directory: DataDirectory, newcomer: Newcomer) {
-        (self.directory, self.newcomer) = (directory, newcomer)
+        self.directory = directory
+        self.newcomer = newcomer
     }
 
     var name: String { newcomer.name }
@@ -54,6 +55,6 @@ extension Cluster {
         throw BootstrapError(
             description: "membership: too many learner members in cluster: it has \(count), but "
                 + "--max-learners is \(limit). Set the value that the other members have, at "
-                + "least \(count)", obstacle: .wrongSettings)
+                + "least \(count)", situation: .wrongSettings)
     }
 }

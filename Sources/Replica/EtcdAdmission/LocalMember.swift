@@ -3,8 +3,8 @@
 package import EtcdDataDirectory
 import EtcdMembership
 import EtcdProto
+package import EtcdReplica
 package import EtcdRequests
-package import EtcdServer
 import EtcdStateMachine
 package import Logging
 package import Raft
@@ -13,17 +13,20 @@ package import RuntimeCore
 /// A member whose files are open, and whose replica exists. Its roles may not run yet.
 package struct OpenedMember: Sendable {
     package let replica: Replica
-    package let summary: LogSummary
+    package let summary: WALSummary
     let handler: RequestHandler
     let peers: any PeerConnectivity
     private let timeline: Timeline?
 
     package init(
-        _ replica: Replica, summary: LogSummary, handler: RequestHandler,
+        _ replica: Replica, summary: WALSummary, handler: RequestHandler,
         peers: any PeerConnectivity, timeline: Timeline?
     ) {
-        (self.replica, self.summary, self.handler) = (replica, summary, handler)
-        (self.peers, self.timeline) = (peers, timeline)
+        self.replica = replica
+        self.summary = summary
+        self.handler = handler
+        self.peers = peers
+        self.timeline = timeline
     }
 
     var id: MemberID { replica.members.localID }
@@ -41,12 +44,12 @@ package struct OpenedMember: Sendable {
     var startedAlone: Bool { summary.cluster.members.voters.map(\.id) == [id] }
 
     /// Whether the cluster is known to have begun without data, and not with a restore.
-    var beganEmpty: Bool { replica.v3.historyID.origin == History.emptyOrigin }
+    var beganEmpty: Bool { replica.v3.lineageID.origin == Lineage.emptyOrigin }
 
     /// Returns false if the peer is known to be of another cluster or history.
-    func sharesHistory(with peer: PeerReport) -> Bool {
+    func sharesLineage(with peer: PeerReport) -> Bool {
         (peer.clusterID == 0 || peer.clusterID == clusterID)
-            && !peer.holdings.history.differs(from: replica.v3.historyID)
+            && !peer.dataSummary.lineage.differs(from: replica.v3.lineageID)
     }
 
     /// Returns those of these peer URLs that no member has.
@@ -54,8 +57,8 @@ package struct OpenedMember: Sendable {
         Set(urls).subtracting(cluster.members.flatMap(\.peerURLs))
     }
 
-    var holdings: Holdings {
-        Holdings(replica, start: summary, changedAt: timeline?.lastChange?.time ?? 0)
+    var dataSummary: DataSummary {
+        DataSummary(replica, start: summary, changedAt: timeline?.lastChange?.time ?? 0)
     }
 }
 
@@ -69,15 +72,15 @@ package final class LocalMember: Sendable {
         var changes = 0
         /// As in the record, unless that could not be written.
         var abstention: AdmissionRecord.Abstention?
-        var obstacle: Obstacle?
+        var situation: Situation?
         /// The details of the last wait.
         var reason = ""
         var hasTriedJoin = false
         /// Why a learner that is to vote cannot be promoted.
-        var promotionObstacle: Obstacle?
+        var promotionObstacle: Situation?
         var offer: FoundingOffer?
         /// Those of the damaged files.
-        var holdings = Holdings()
+        var dataSummary = DataSummary()
         var opened: OpenedMember?
         var hasFinding = false
         /// Whether this process has found itself at the peer URLs of its member.
@@ -110,8 +113,11 @@ package final class LocalMember: Sendable {
         _ settings: AdmissionSettings, files: any FileSystem & Sendable, clock: any Clock,
         seed: UInt64, logger: Logger
     ) {
-        (self.settings, self.clock, self.logger) = (settings, clock, logger)
-        (fileSystem, process) = (files, seed | 1)
+        self.settings = settings
+        self.clock = clock
+        self.logger = logger
+        fileSystem = files
+        process = seed | 1
         self.files = RepairFiles(settings.directory, in: files)
     }
 
@@ -119,7 +125,7 @@ package final class LocalMember: Sendable {
     package var record: AdmissionRecord { status.withLock { $0.record } }
     package var opened: OpenedMember? { status.withLock { $0.opened } }
     /// Why the member waits, if it does.
-    package var obstacle: Obstacle? { status.withLock { $0.obstacle ?? $0.promotionObstacle } }
+    package var situation: Situation? { status.withLock { $0.situation ?? $0.promotionObstacle } }
     /// From a finding of damage until the member serves again.
     package var isRepairing: Bool { status.withLock { $0.hasFinding || $0.record.phase != .idle } }
     /// Whether a restart of the process must ignore `--force-new-cluster`. The operator has meant
@@ -210,15 +216,15 @@ package final class LocalMember: Sendable {
 
     /// Records the notice if it is about other data. The log has it in any case.
     func recordConflict(_ notice: Notice) {
-        if notice.obstacle == .otherData { try? update { $0.conflict = notice.reason } }
+        if notice.situation == .otherData { try? update { $0.conflict = notice.reason } }
     }
 
     /// Why no files may be replaced, whatever the peers say.
-    var prohibition: (obstacle: Obstacle, reason: String)? {
-        if !settings.repairs { return (.damaged, "--auto-repair is false") }
+    var prohibition: (situation: Situation, reason: String)? {
+        if !settings.repairs { return (.corrupted, "--auto-repair is false") }
         if !record.allowsRepair(limit: settings.repairLimit, at: unixSeconds) {
             return (
-                .damaged,
+                .corrupted,
                 "it has reached --auto-repair-limit, \(settings.repairLimit) in 24 hours; replace "
                     + "its disk, or raise the limit"
             )
@@ -253,7 +259,7 @@ package final class LocalMember: Sendable {
         let status = status.withLock { $0 }
         if status.isServing, status.state == .member { return nil }
         return MemberWait(
-            activity(status), obstacle: status.obstacle ?? status.promotionObstacle,
+            activity(status), situation: status.situation ?? status.promotionObstacle,
             reason: status.reason)
     }
 
@@ -279,20 +285,25 @@ package final class LocalMember: Sendable {
     package func report(for caller: MemberID, of clusterID: UInt64) -> PeerReport {
         let status = status.withLock { $0 }
         var report = PeerReport()
-        (report.state, report.process, report.offer) = (status.state, process, status.offer)
-        (report.holdings, report.obstacle, report.canWrite) = (
-            status.holdings, status.obstacle, false
-        )
+        report.state = status.state
+        report.process = process
+        report.offer = status.offer
+        report.dataSummary = status.dataSummary
+        report.situation = status.situation
+        report.canWrite = false
         // A volume may have been mounted since the last round.
         if status.offer != nil, (try? Bootstrap.hasLog(settings.directory, in: fileSystem)) != false
         {
             report.offer = nil
         }
         guard let opened = status.opened else { return report }
-        let (cluster, replica) = (opened.cluster, opened.replica.status)
-        (report.member, report.clusterID) = (opened.id, opened.clusterID)
-        (report.members, report.removed) = (cluster.members, cluster.removed)
-        report.holdings = opened.holdings
+        let cluster = opened.cluster
+        let replica = opened.replica.status
+        report.member = opened.id
+        report.clusterID = opened.clusterID
+        report.members = cluster.members
+        report.removed = cluster.removed
+        report.dataSummary = opened.dataSummary
         if replica.abstains || status.state == .unverified && status.record.abstention != nil {
             report.state = .behind
         }
@@ -317,7 +328,7 @@ package final class LocalMember: Sendable {
         text.gauge(
             "etcd_swift_repair_last_timestamp_seconds",
             "When the last repair began; 0 if there was none.", Double(record.times.last ?? 0))
-        let situation = wait?.obstacle?.rawValue
+        let situation = wait?.situation?.rawValue
         text.family(
             "etcd_swift_waiting",
             "1 while this member serves no clients, with the situation in which it waits.",
@@ -337,7 +348,7 @@ package final class LocalMember: Sendable {
         text.family(
             "etcd_swift_other_history",
             "1 for each peer with data which this member does not continue.", type: "gauge",
-            waiting.map { ("member=\(Self.label($0.title)),holds=\"\($0.holdings)\"", 1) })
+            waiting.map { ("member=\(Self.label($0.title)),holds=\"\($0.dataSummary)\"", 1) })
     }
 
     private static func label(_ name: String) -> String {

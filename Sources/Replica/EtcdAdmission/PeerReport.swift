@@ -3,7 +3,7 @@
 
 package import EtcdDataDirectory
 package import EtcdMembership
-package import EtcdServer
+package import EtcdReplica
 package import Raft
 import RuntimeCore
 
@@ -20,7 +20,9 @@ package struct Question: Sendable, Hashable {
         urls: [String], member: MemberID = .none, clusterID: UInt64 = 0,
         identifiesEtcd: Bool = false
     ) {
-        (self.urls, self.member, self.clusterID) = (urls, member, clusterID)
+        self.urls = urls
+        self.member = member
+        self.clusterID = clusterID
         self.identifiesEtcd = identifiesEtcd
     }
 }
@@ -54,11 +56,11 @@ package enum MemberState: String, Sendable {
     case needsNewID
 
     /// The state of a member that has stopped with this finding.
-    init(_ damage: StorageDamage) {
+    init(_ corruption: StorageCorruption) {
         self =
-            switch damage.evidence {
+            switch corruption.evidence {
             case .shortLog: .hasShortLog
-            default: damage.part == .log ? .needsNewID : .needsDatabase
+            default: corruption.part == .log ? .needsNewID : .needsDatabase
             }
     }
 }
@@ -86,11 +88,11 @@ package struct PeerReport: Sendable {
     package var members: [Member] = []
     package var removed: [MemberID] = []
     package var offer: FoundingOffer?
-    package var holdings = Holdings()
+    package var dataSummary = DataSummary()
     /// Whether it has a leader, and a disk that takes writes. That is assumed of etcd.
     package var canWrite = true
     /// Why it waits, if it does.
-    package var obstacle: Obstacle?
+    package var situation: Situation?
     /// What it knows the caller to have stored.
     package var acknowledgement: Acknowledgement?
     /// The bytes that it has received from each peer since its start.
@@ -100,14 +102,16 @@ package struct PeerReport: Sendable {
 
     /// The report of a member of etcd, which tells nothing but its list of members.
     package init(ofEtcd cluster: RunningCluster?, at url: String) {
-        (self.url, clusterID, members) = (url, cluster?.clusterID ?? 0, cluster?.members ?? [])
+        self.url = url
+        clusterID = cluster?.clusterID ?? 0
+        members = cluster?.members ?? []
     }
 
     package var isEtcd: Bool { process == 0 }
     package var isRunning: Bool { state == .member && !members.isEmpty }
     /// Whether it is replacing its member, and waits for nothing but other members.
     package var isLeaving: Bool {
-        (state == .needsNewID || state == .empty) && obstacle ?? .noMajority == .noMajority
+        (state == .needsNewID || state == .empty) && situation ?? .noMajority == .noMajority
     }
 
     package var cluster: RunningCluster? {
@@ -147,15 +151,15 @@ extension PeerReport {
         for id in removed { lines.add("removed", id.rawValue) }
         lines.add("offer", offer?.id.rawValue)
         lines.add("offer-settings", offer?.settings)
-        lines.add("history", holdings.history.text)
-        lines.add("keys", holdings.keys)
-        lines.add("revision", holdings.revision)
-        lines.add("changed", holdings.changedAt)
-        lines.add("term", holdings.end?.term.rawValue)
-        lines.add("index", holdings.end?.index.rawValue)
-        lines.add("last-term", holdings.lastTerm.rawValue)
+        lines.add("history", dataSummary.lineage.text)
+        lines.add("keys", dataSummary.keys)
+        lines.add("revision", dataSummary.revision)
+        lines.add("changed", dataSummary.changedAt)
+        lines.add("term", dataSummary.end?.term.rawValue)
+        lines.add("index", dataSummary.end?.index.rawValue)
+        lines.add("last-term", dataSummary.lastTerm.rawValue)
         lines.add("writes", canWrite)
-        lines.add("situation", obstacle?.rawValue)
+        lines.add("situation", situation?.rawValue)
         lines.add("your-term", acknowledgement?.term.rawValue)
         lines.add("your-index", acknowledgement?.index.rawValue)
         for (id, bytes) in receivedBytes.sorted(by: { $0.key < $1.key }) {
@@ -168,22 +172,26 @@ extension PeerReport {
     package init?(text: String, from url: String) {
         let lines = NamedLines(text: text)
         guard let state = MemberState(rawValue: lines["state"] ?? "") else { return nil }
-        (self.url, self.state, process) = (url, state, max(1, lines["process"] ?? 1))
-        (member, clusterID) = (MemberID(lines["member"] ?? UInt64(0)), lines["cluster"] ?? 0)
+        self.url = url
+        self.state = state
+        process = max(1, lines["process"] ?? 1)
+        member = MemberID(lines["member"] ?? UInt64(0))
+        clusterID = lines["cluster"] ?? 0
         members = (try? parseMemberList(Bytes(lines["members"] ?? ""))) ?? []
         removed = lines.all("removed").compactMap { UInt64($0) }.map { MemberID($0) }
         if let id: UInt64 = lines["offer"], id != 0 {
             offer = FoundingOffer(id: MemberID(id), settings: lines["offer-settings"] ?? 0)
         }
-        holdings.history = HistoryID(text: lines["history"] ?? "")
-        (holdings.keys, holdings.revision) = (lines["keys"], lines["revision"] ?? 0)
-        holdings.changedAt = max(0, lines["changed"] ?? 0)
+        dataSummary.lineage = LineageID(text: lines["history"] ?? "")
+        dataSummary.keys = lines["keys"]
+        dataSummary.revision = lines["revision"] ?? 0
+        dataSummary.changedAt = max(0, lines["changed"] ?? 0)
         if let term: UInt64 = lines["term"], let index: UInt64 = lines["index"] {
-            holdings.end = LogEnd(term: Term(term), index: LogIndex(index))
+            dataSummary.end = LogEnd(term: Term(term), index: LogIndex(index))
         }
-        holdings.lastTerm = Term(lines["last-term"] ?? UInt64(0))
+        dataSummary.lastTerm = Term(lines["last-term"] ?? UInt64(0))
         canWrite = lines["writes"] ?? false
-        obstacle = Obstacle(rawValue: lines["situation"] ?? "")
+        situation = Situation(rawValue: lines["situation"] ?? "")
         if let term: UInt64 = lines["your-term"], let index: UInt64 = lines["your-index"],
             term < Self.termLimit
         {

@@ -32,7 +32,10 @@ struct Round: Sendable {
     var settings: AdmissionSettings { local.settings }
 
     mutating func begin(at now: Instant) {
-        (self.now, callers, record, responses) = (now, local.callers, local.record, [:])
+        self.now = now
+        callers = local.callers
+        record = local.record
+        responses = [:]
         reminders = reminders.filter { now < $0.value }
         changes = local.status.withLock { $0.changes }
     }
@@ -107,7 +110,7 @@ struct Round: Sendable {
         return peers.map { peer in
             var peer = peer
             if let revision = hashes[peer.url]?.header?.revision {
-                peer.holdings.revision = revision
+                peer.dataSummary.revision = revision
             }
             return peer
         }
@@ -115,7 +118,7 @@ struct Round: Sendable {
 
     /// Returns whether none of these peers has had the keys of this member at its revision; `nil`
     /// if none has a hash that can be compared with `hash`.
-    func hasOwnKeys(_ own: Holdings, hash: HashKVResponse?, against peers: [PeerReport]) throws
+    func hasOwnKeys(_ own: DataSummary, hash: HashKVResponse?, against peers: [PeerReport]) throws
         -> Bool?
     {
         // Without keys there is nothing to keep, and the hash of etcd depends on its release.
@@ -127,10 +130,10 @@ struct Round: Sendable {
 
     /// Returns the notice of a member whose files conflict with these peers: what each side holds,
     /// and the command for each choice.
-    func conflict(of own: Holdings, with peers: [PeerReport]) throws -> Notice {
+    func conflict(of own: DataSummary, with peers: [PeerReport]) throws -> Notice {
         let isLogged = isDue(Notice.otherData(against: peers, reason: "").subject)
         let counted = isLogged ? try addingRevisions(to: peers) : peers
-        let theirs = counted.map { "\($0.title) has \($0.holdings)" }.joined(separator: "; ")
+        let theirs = counted.map { "\($0.title) has \($0.dataSummary)" }.joined(separator: "; ")
         let place = Remedy.flags(of: settings.directory)
         return .otherData(
             against: peers,

@@ -8,7 +8,7 @@ package struct BackupError: Error, Sendable, Hashable, CustomStringConvertible {
         /// The store has no room.
         case full
         /// The store responds, but the file is not intact.
-        case damaged
+        case corrupted
         case other
     }
 
@@ -25,7 +25,7 @@ package struct BackupError: Error, Sendable, Hashable, CustomStringConvertible {
     /// Keeps the reason of another error.
     package init(_ place: String, _ error: any Error) {
         let cause = (error as? FileError)?.kind
-        let kind: Kind = cause == .noSpace ? .full : cause == .inputOutput ? .damaged : .other
+        let kind: Kind = cause == .noSpace ? .full : cause == .inputOutput ? .corrupted : .other
         self = error as? BackupError ?? BackupError("\(place): \(error)", kind: kind)
     }
 }

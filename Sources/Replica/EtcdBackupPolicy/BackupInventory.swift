@@ -33,11 +33,11 @@ struct BackupInventory: Sendable {
     /// Takes over a list of the store.
     mutating func update(
         _ backups: [StoredBackup], line: BackupLine?, others: [BackupLine],
-        _ history: BackupHistory,
+        _ lineage: BackupLineage,
         at now: WallTime
     ) {
         reportMissing(from: backups, line: line, at: now)
-        reportOthers(others, history)
+        reportOthers(others, lineage)
         liveLines = liveLines.filter { now < $0.value.advanced(bySeconds: 86_400) }
         own = line?.backups ?? []
     }
@@ -118,7 +118,7 @@ struct BackupInventory: Sendable {
             lost.remove(backup.name)
             return
         }
-        if error.kind == .damaged {
+        if error.kind == .corrupted {
             report(backup, "an earlier backup cannot be used", ["error": "\(error)"])
         } else {
             logger.warning("cannot read an earlier backup", metadata: ["error": "\(error)"])
@@ -151,13 +151,13 @@ struct BackupInventory: Sendable {
 
     /// Reports each other line once, and again if this cluster's revision was higher in it. That
     /// remains true when this member overtakes it.
-    private mutating func reportOthers(_ others: [BackupLine], _ history: BackupHistory) {
+    private mutating func reportOthers(_ others: [BackupLine], _ lineage: BackupLineage) {
         for line in others {
             guard let highest = line.backups.max(by: { $0.name.revision < $1.name.revision })?.name
             else { continue }
             let fields: Logger.Metadata = [
                 "url": "\(settings.url)/\(highest)", "line": "\(line.id)",
-                "backup-revision": "\(highest.revision)", "revision": "\(history.revision)",
+                "backup-revision": "\(highest.revision)", "revision": "\(lineage.revision)",
             ]
             if let known = otherLines.first(where: { $0.id == line.id }) {
                 if known.newest.order < line.newest.order {
@@ -168,7 +168,7 @@ struct BackupInventory: Sendable {
                     "found backups of another line of history; only `snapshot remove` removes them",
                     metadata: fields)
             }
-            if history.isBehind(highest), linesAhead.insert(line.id).inserted {
+            if lineage.isBehind(highest), linesAhead.insert(line.id).inserted {
                 logger.error(
                     "revision went back: a backup has writes that this cluster lacks",
                     metadata: fields)

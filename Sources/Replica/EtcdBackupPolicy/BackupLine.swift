@@ -25,17 +25,20 @@ extension StoredBackup {
 
 /// The number that names the backups of a history: a request to change it, or its record in the
 /// database. It is taken from the history's id, and changes when a copy continues by itself.
-package struct HistoryBranch: Sendable, Hashable {
+package struct LineageBranch: Sendable, Hashable {
     /// 0 if the next backup needs a new one.
     package let value: UInt32
     /// Of a request, the last entry that its sender knew; of the record, the entry that set it.
     package let index: UInt64
 
-    package init(_ value: UInt32, index: UInt64) { (self.value, self.index) = (value, index) }
+    package init(_ value: UInt32, index: UInt64) {
+        self.value = value
+        self.index = index
+    }
 }
 
 /// A member's place in the history of its cluster.
-package struct BackupHistory: Sendable {
+package struct BackupLineage: Sendable {
     let cluster: UInt64
     let member: UInt64
     let index: UInt64

@@ -25,8 +25,8 @@ package struct BackupProcedure: Procedure {
     package enum Query: Sendable {
         /// Response: `backups`.
         case list
-        /// Read the member's history, with all writes acknowledged before. Response: `history`.
-        case readHistory
+        /// Read the member's history, with all writes acknowledged before. Response: `lineage`.
+        case readLineage
         /// Pin the present state of the database, and check it. Response: `opened`.
         case openDatabase
         /// Save that state, read it back, and remove the file if it differs. After a success,
@@ -39,16 +39,16 @@ package struct BackupProcedure: Procedure {
         /// Response: `done`.
         case remove(StoredFile)
         /// Put this request into the log. No response.
-        case propose(HistoryBranch)
+        case propose(LineageBranch)
     }
 
     package enum Event: ProcedureEvent {
         case wake
         case done
         case backups([StoredBackup])
-        case history(BackupHistory)
+        case lineage(BackupLineage)
         /// The size that the backup will have, and the errors in the database.
-        case opened(size: Int, damage: [String])
+        case opened(size: Int, corruption: [String])
         case saved(StoredFile)
         /// `nil` if it is not known.
         case free(bytes: Int?)
@@ -78,7 +78,7 @@ package struct BackupProcedure: Procedure {
     /// The response for which the procedure waits.
     private enum Phase {
         case idle, listing
-        case readingHistory([StoredBackup])
+        case readingLineage([StoredBackup])
         /// If it is not intact, this member makes the backup of this name.
         case checkingNewest(StoredBackup, otherwise: BackupName, member: UInt64)
         case opening(Draft)
@@ -169,17 +169,17 @@ package struct BackupProcedure: Procedure {
             return beginAttempt()
         case (.listing, .backups(let backups)):
             // After the list, so that it is not older than any backup of this cluster in it.
-            return request(.readHistory, .readingHistory(backups))
-        case (.readingHistory(let backups), .history(let history)):
-            return examine(backups, history)
+            return request(.readLineage, .readingLineage(backups))
+        case (.readingLineage(let backups), .lineage(let lineage)):
+            return examine(backups, lineage)
         case (.checkingNewest(let newest, let name, let member), _):
             inventory.noteCheck(of: newest, error: error)
             guard error == nil else { return open(name, of: member) }
             return owesRemoval ? removeExpired() : complete()
-        case (.opening(var draft), .opened(let size, let damage)):
-            if let first = damage.first {
+        case (.opening(var draft), .opened(let size, let corruption)):
+            if let first = corruption.first {
                 return fail(
-                    "the database of this member has \(damage.count) errors, such as: \(first)")
+                    "the database of this member has \(corruption.count) errors, such as: \(first)")
             }
             draft.size = size
             return save(draft)
@@ -221,7 +221,8 @@ package struct BackupProcedure: Procedure {
     private mutating func beginAttempt() -> Step {
         attempt.time = now.wall
         guard let (position, voters) = slot() else { return sleepBriefly() }
-        (attempt.position, attempt.voters) = (position, voters)
+        attempt.position = position
+        attempt.voters = voters
         noteSuspects()
         let start = schedule.start(of: attempt.time)
         isAlone = now.monotonic >= aloneAt
@@ -274,10 +275,10 @@ package struct BackupProcedure: Procedure {
     // MARK: Lines
 
     /// Finds the member's line, and in it the backup of the interval.
-    private mutating func examine(_ backups: [StoredBackup], _ history: BackupHistory) -> Step {
+    private mutating func examine(_ backups: [StoredBackup], _ lineage: BackupLineage) -> Step {
         let lines = BackupLine.all(in: backups)
-        let line = lines.first { $0.id == history.line }
-        let name = history.name(at: attempt.time, process: process)
+        let line = lines.first { $0.id == lineage.line }
+        let name = lineage.name(at: attempt.time, process: process)
         let names = line?.backups.map(\.name) ?? []
         let inherited = self.inherited ?? Set(backups.map(\.name))
         if self.inherited == nil {
@@ -286,34 +287,34 @@ package struct BackupProcedure: Procedure {
         }
         self.inherited = inherited
         hasTwin = names.contains {
-            $0.isMade(by: history.member) && $0.writer != name.writer && !inherited.contains($0)
+            $0.isMade(by: lineage.member) && $0.writer != name.writer && !inherited.contains($0)
         }
         let isOlder =
-            !hasTwin && names.contains { $0.index > history.index || history.isBehind($0) }
-        if history.branch == 0 || isOlder || sharedLine == history.line {
-            return beginLine(history)
+            !hasTwin && names.contains { $0.index > lineage.index || lineage.isBehind($0) }
+        if lineage.branch == 0 || isOlder || sharedLine == lineage.line {
+            return beginLine(lineage)
         }
-        branch = history.branch
-        let others = lines.filter { $0.id != history.line }
+        branch = lineage.branch
+        let others = lines.filter { $0.id != lineage.line }
         let start = schedule.start(of: attempt.time)
         if completed == nil, inventory.own.isEmpty {
             metrics.note(newest: line?.backups.last { $0.name.time < start })
         }
-        inventory.update(backups, line: line, others: others, history, at: attempt.time)
+        inventory.update(backups, line: line, others: others, lineage, at: attempt.time)
         guard let newest = line?.newest, schedule.start(of: newest.name.time) == start,
             !isSuspect(newest), !hasTwin
-        else { return open(name, of: history.member) }
+        else { return open(name, of: lineage.member) }
         // Its maker may have stopped before the check, or failed to remove it after the check.
         return request(
-            .check(newest.file), .checkingNewest(newest, otherwise: name, member: history.member))
+            .check(newest.file), .checkingNewest(newest, otherwise: name, member: lineage.member))
     }
 
     /// Proposes a branch, and tries again when the log should have it.
-    private mutating func beginLine(_ history: BackupHistory) -> Step {
-        if history.branch != 0 || branch == 0 { branch = .random(in: 1 ... .max, using: &random) }
+    private mutating func beginLine(_ lineage: BackupLineage) -> Step {
+        if lineage.branch != 0 || branch == 0 { branch = .random(in: 1 ... .max, using: &random) }
         let next = min(now.wall.advanced(bySeconds: 1), schedule.slot(1, of: 9, from: now.wall))
         return sleep(
-            until: next, after: .ask(.propose(HistoryBranch(branch, index: history.index))))
+            until: next, after: .ask(.propose(LineageBranch(branch, index: lineage.index))))
     }
 
     /// Leaves a line that a twin uses, too. Neither knows which of them is the copy, so each saves
@@ -322,7 +323,8 @@ package struct BackupProcedure: Procedure {
         logger.error(
             "a copy of this member uses the same backup URL; beginning a new line of history",
             metadata: ["url": "\(settings.url)", "line": "\(line)"])
-        (sharedLine, completed) = (line, nil)
+        sharedLine = line
+        completed = nil
         return sleepBriefly()
     }
 

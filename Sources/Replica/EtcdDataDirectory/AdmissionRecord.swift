@@ -39,7 +39,7 @@ package struct AdmissionRecord: Sendable, Equatable {
     package var rejoin: Rejoin?
     package var replacement: Replacement?
     /// Damage in the present files, with which the member must not start.
-    package var damage: StorageDamage?
+    package var corruption: StorageCorruption?
     package internal(set) var phase = Phase.idle
     /// The number of repairs that have begun, which names the folder of the last one.
     package internal(set) var count: UInt32 = 0
@@ -65,7 +65,8 @@ package struct AdmissionRecord: Sendable, Equatable {
         let offersOrReturns = founder == nil || rejoin == nil
         let knowsItsPlace = phase != .emptying || rejoin != nil
         let hasOwnEvidence =
-            phase == .emptying || damage?.evidence != .superseded && damage?.evidence != .shortLog
+            phase == .emptying
+            || corruption?.evidence != .superseded && corruption?.evidence != .shortLog
         return offersOrReturns && knowsItsPlace && hasOwnEvidence
     }
 
@@ -80,8 +81,8 @@ package struct AdmissionRecord: Sendable, Equatable {
     }
 
     /// Whether the finding only shows that a rebuilt database has not reached the last snapshot.
-    package func isInterruptedRebuild(_ damage: StorageDamage) -> Bool {
-        phase == .rebuilding && damage.part == .database && damage.evidence == .mismatch
+    package func isInterruptedRebuild(_ corruption: StorageCorruption) -> Bool {
+        phase == .rebuilding && corruption.part == .database && corruption.evidence == .mismatch
     }
 }
 
@@ -103,8 +104,10 @@ package struct Rejoin: Sendable, Hashable {
     package var hasBegun = false
 
     package init(formerID: MemberID, clusterID: UInt64, peerURLs: [String], isLearner: Bool) {
-        (self.formerID, self.clusterID) = (formerID, clusterID)
-        (self.peerURLs, self.isLearner) = (peerURLs, isLearner)
+        self.formerID = formerID
+        self.clusterID = clusterID
+        self.peerURLs = peerURLs
+        self.isLearner = isLearner
     }
 }
 
@@ -119,7 +122,9 @@ package struct Replacement: Sendable, Hashable {
     let voters: Int
 
     package init(setting: String, lost: MemberID, voters: Int) {
-        (self.setting, self.lost, self.voters) = (setting, lost, voters)
+        self.setting = setting
+        self.lost = lost
+        self.voters = voters
     }
 
     /// Whether the cluster lacks a voter in place of a removed one. Without a record, the sign of
@@ -181,9 +186,9 @@ extension AdmissionRecord {
         lines.add("replace", replacement?.setting)
         lines.add("replace-id", replacement?.lost.rawValue)
         lines.add("replace-voters", replacement?.voters)
-        lines.add("damage", damage)
-        lines.add("damage-part", damage?.part.rawValue)
-        lines.add("unreadable", damage.map { $0.evidence == .unreadable })
+        lines.add("damage", corruption)
+        lines.add("damage-part", corruption?.part.rawValue)
+        lines.add("unreadable", corruption.map { $0.evidence == .unreadable })
         lines.add("phase", phase.rawValue)
         lines.add("repairs", count)
         for time in times { lines.add("repair-time", time) }
@@ -210,12 +215,12 @@ extension AdmissionRecord {
                 voters: lines["replace-voters"] ?? 0)
         }
         // Earlier releases have also recorded what peers had said, with their term.
-        if let part = StorageDamage.Part(rawValue: lines["damage-part"] ?? ""),
+        if let part = StorageCorruption.Part(rawValue: lines["damage-part"] ?? ""),
             lines.all("peers-term").isEmpty
         {
-            let evidence: StorageDamage.Evidence =
+            let evidence: StorageCorruption.Evidence =
                 lines["unreadable"] == true ? .unreadable : .mismatch
-            damage = StorageDamage(part, lines["damage"] ?? "", evidence: evidence)
+            corruption = StorageCorruption(part, lines["damage"] ?? "", evidence: evidence)
         }
         phase = Phase(rawValue: lines["phase"] ?? "") ?? .idle
         count = lines["repairs"] ?? 0

@@ -17,17 +17,19 @@ package struct MemberWait: Sendable, Hashable {
 
     package let activity: Activity
     /// `nil` while the process needs nobody.
-    package let obstacle: Obstacle?
+    package let situation: Situation?
     /// As in its log; may be empty.
     package var reason: String
 
-    package init(_ activity: Activity, obstacle: Obstacle?, reason: String = "") {
-        (self.activity, self.obstacle, self.reason) = (activity, obstacle, reason)
+    package init(_ activity: Activity, situation: Situation?, reason: String = "") {
+        self.activity = activity
+        self.situation = situation
+        self.reason = reason
     }
 
     /// One line: the activity, the situation or `-`, and the reason.
     package var text: String {
-        "\(activity.rawValue) \(obstacle?.rawValue ?? "-") \(Self.printable(reason[...]))"
+        "\(activity.rawValue) \(situation?.rawValue ?? "-") \(Self.printable(reason[...]))"
     }
 
     /// Returns `nil` for an unknown activity.
@@ -37,7 +39,7 @@ package struct MemberWait: Sendable, Hashable {
             return nil
         }
         self.init(
-            activity, obstacle: Obstacle(rawValue: String(words[1])),
+            activity, situation: Situation(rawValue: String(words[1])),
             reason: Self.printable(words.dropFirst(2).first ?? ""))
     }
 

@@ -3,7 +3,7 @@
 import EtcdAuth
 import EtcdLease
 package import EtcdProto
-import EtcdServer
+import EtcdReplica
 package import EtcdStateMachine
 import Raft
 package import RuntimeCore

@@ -1,7 +1,7 @@
 //  etcd's log messages about rejected clients, and about changes of v2 users.
 
 package import EtcdAuth
-import EtcdServer
+import EtcdReplica
 import EtcdStateMachine
 import Logging
 package import RuntimeCore

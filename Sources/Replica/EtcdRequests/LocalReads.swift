@@ -1,7 +1,7 @@
 //  When a read of this member's state may be served, and on which threads.
 
 import EtcdMembership
-import EtcdServer
+import EtcdReplica
 package import EtcdStateMachine
 package import Raft
 import RuntimeCore

@@ -3,7 +3,7 @@
 import EtcdAuth
 import EtcdMembership
 import EtcdProto
-import EtcdServer
+import EtcdReplica
 package import EtcdStateMachine
 package import Raft
 package import RuntimeCore

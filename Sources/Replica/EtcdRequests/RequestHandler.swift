@@ -3,7 +3,7 @@
 import EtcdMVCC
 package import EtcdMembership
 package import EtcdProto
-package import EtcdServer
+package import EtcdReplica
 package import EtcdStateMachine
 import Raft
 package import RuntimeCore
@@ -72,8 +72,8 @@ package final class RequestHandler: Sendable {
     package var writeFault: String? {
         let health = status.health(
             at: clock.monotonic(), stallMilliseconds: requestTimeoutMilliseconds)
-        if health.contains(.damaged), let damage = status.damage {
-            return "the \(damage.part.rawValue) is damaged"
+        if health.contains(.corrupted), let corruption = status.corruption {
+            return "the \(corruption.part.rawValue) is damaged"
         }
         if health.contains(.full) { return "the disk is full" }
         // The time since the last tick does not count: the process may just have been paused.

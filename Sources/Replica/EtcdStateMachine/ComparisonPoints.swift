@@ -22,7 +22,8 @@ package struct ComparisonPoint: Sendable {
 
     /// Reads all leases, users and v2 keys, but no v3 keys.
     init(at index: LogIndex, _ v3: V3State, _ v2State: V2State) {
-        (self.index, revision) = (index, v3.store.reader.currentRevision)
+        self.index = index
+        revision = v3.store.reader.currentRevision
         var sums: [String: UInt32] = ["leases": 0, "users": 0]
         func add(_ bytes: Bytes, to part: String) {
             sums[part] = CRC32C.extend(sums[part] ?? 0, with: bytes)

@@ -109,7 +109,8 @@ extension V2State {
                     : min(status.lastChange, present.index) > present.lastChange
                 guard isNewer else { return [] }
                 status.lastChange = min(status.lastChange, present.index)
-                (status.index, status.term) = (present.index, present.term)
+                status.index = present.index
+                status.term = present.term
                 status.outdate()
                 ClusterRecords.match(membership, in: saved)
             }

@@ -22,7 +22,7 @@ package final class V3ReadState: Sendable {
     package let comparisons = ComparisonPoints()
     private let downgradeState = Locked(DowngradeState())
     private let schema = Locked<SemanticVersion?>(nil)
-    fileprivate let historyRecord = Locked(HistoryRecord())
+    fileprivate let lineageRecord = Locked(LineageRecord())
     /// Closed watch streams whose `.close` found the queue of the apply role full.
     private let lostCloses = Locked<[UInt64]>([])
 
@@ -40,13 +40,13 @@ package final class V3ReadState: Sendable {
 
     package var downgrade: DowngradeState { downgradeState.withLock { $0 } }
 
-    package var history: History { historyRecord.withLock { $0.history } }
-    package var historyID: HistoryID { history.id }
+    package var lineage: Lineage { lineageRecord.withLock { $0.lineage } }
+    package var lineageID: LineageID { lineage.id }
 
     /// Whether the database has come from a peer, and no comparison has confirmed it since.
-    package var isCopy: Bool { historyRecord.withLock { $0.isCopy } }
+    package var isCopy: Bool { lineageRecord.withLock { $0.isCopy } }
     /// Durable with the next commit.
-    package func confirmCopy() { historyRecord.withLock { $0.isCopy = false } }
+    package func confirmCopy() { lineageRecord.withLock { $0.isCopy = false } }
 
     /// The release whose schema the database has; `nil` until it is known.
     package var schemaVersion: SemanticVersion? { schema.withLock { $0 } }
@@ -140,8 +140,8 @@ package final class V3State {
     package var holdsCommits = false
     private let mark: AppliedMark
     /// Other threads read it from `views`.
-    package var history = History() {
-        didSet { views.historyRecord.withLock { $0.history = history } }
+    package var lineage = Lineage() {
+        didSet { views.lineageRecord.withLock { $0.lineage = lineage } }
     }
 
     package static var buckets: [Bucket] {
@@ -197,9 +197,9 @@ package final class V3State {
             for each in store.leaseAttachments() { lessor.attach(each.key, to: each.lease) }
         }
         alarms.recover(from: backend)
-        let record = HistoryRecord(in: backend)
-        views.historyRecord.withLock { $0 = record }
-        history = record.history
+        let record = LineageRecord(in: backend)
+        views.lineageRecord.withLock { $0 = record }
+        lineage = record.lineage
         views.set(DatabaseRecords.downgrade(in: backend))
         views.set(schemaVersion: DatabaseRecords.schemaVersion(in: backend))
         // Their readers would take a damaged page for missing records.
@@ -208,14 +208,14 @@ package final class V3State {
         ] {
             backend.scan(bucket, from: .empty, to: nil) { _, _ in true }
         }
-        try rejectDamage()
+        try rejectCorruption()
         noteApplied(appliedIndex, appliedTerm)
         mark.confState = confState
     }
 
     /// A corrupt page reads like the end of its bucket, so that records would be missing.
-    private func rejectDamage() throws(BackendError) {
-        if let damage = backend.views.damage { throw damage }
+    private func rejectCorruption() throws(BackendError) {
+        if let corruption = backend.views.corruption { throw corruption }
     }
 
     private func installHook() {
@@ -226,22 +226,25 @@ package final class V3State {
         backend.beforeCommit = { [unowned backend, views] in
             guard mark.index.rawValue > 0 else { return }
             DatabaseRecords.setApplied(mark.index, mark.term, mark.confState, in: backend)
-            views.historyRecord.withLock { $0 }.write(at: mark.index, in: backend)
+            views.lineageRecord.withLock { $0 }.write(at: mark.index, in: backend)
         }
     }
 
     // MARK: progress
 
     package func noteApplied(_ index: LogIndex, _ term: Term) {
-        if index > appliedIndex { (appliedIndex, appliedTerm) = (index, term) }
+        if index > appliedIndex {
+            appliedIndex = index
+            appliedTerm = term
+        }
         mark.index = appliedIndex
         mark.term = appliedTerm
     }
 
     /// Continues the history with the next entry.
-    func noteInHistory(_ entry: Entry) {
-        if entry.index == 1, appliedIndex == 0 { history.id.origin = History.emptyOrigin }
-        if history.isChanged(by: entry) { history.note(entry) }
+    func noteInLineage(_ entry: Entry) {
+        if entry.index == 1, appliedIndex == 0 { lineage.id.origin = Lineage.emptyOrigin }
+        if lineage.isChanged(by: entry) { lineage.note(entry) }
     }
 
     package func set(_ confState: ConfState) {
@@ -278,7 +281,7 @@ package final class V3State {
         for bucket in AuthStore.buckets {
             backend.scan(bucket, from: .empty, to: nil) { _, _ in true }
         }
-        try rejectDamage()
+        try rejectCorruption()
         // Before the keys, so that no client can read them with the previous permissions.
         try auth.recover(from: backend)
         try store.restore()
@@ -287,7 +290,7 @@ package final class V3State {
         holdsCommits = false
         appliedIndex = DatabaseRecords.appliedIndex(in: backend)
         appliedTerm = DatabaseRecords.appliedTerm(in: backend)
-        HistoryRecord.markCopy(backend)
+        LineageRecord.markCopy(backend)
         try recoverSideState()
     }
 }

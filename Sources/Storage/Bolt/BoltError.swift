@@ -10,7 +10,7 @@ package enum BoltError: Error, Sendable, Equatable, CustomStringConvertible {
     /// Not a file of this format, or of an unknown version.
     case notDatabase(path: String, reason: String)
     /// A page violates the format; nothing was changed.
-    case damaged(path: String, page: UInt64, reason: String)
+    case corrupted(path: String, page: UInt64, reason: String)
     /// A sync failed earlier, so the content of the device is unknown and nothing more is written.
     case abandoned(path: String)
 
@@ -18,7 +18,7 @@ package enum BoltError: Error, Sendable, Equatable, CustomStringConvertible {
         switch self {
         case .file(let error): "\(error)"
         case .notDatabase(let path, let reason): "\(path) is not a database: \(reason)"
-        case .damaged(let path, let page, let reason): "\(path), page \(page): \(reason)"
+        case .corrupted(let path, let page, let reason): "\(path), page \(page): \(reason)"
         case .abandoned(let path): "\(path) is no longer written after a failed sync"
         }
     }

@@ -149,8 +149,10 @@ package struct BucketView: Sendable {
             if current.isLeaf {
                 guard let place = current.lowerBound(key) else { break }
                 guard place.isExact else { return nil }
-                (hint.leaf, hint.index) = (current, place.index)
-                (hint.reference, hint.isVerified) = (reference, false)
+                hint.leaf = current
+                hint.index = place.index
+                hint.reference = reference
+                hint.isVerified = false
                 return current.element(place.index)
             }
             guard let index = current.childIndex(key) else { break }

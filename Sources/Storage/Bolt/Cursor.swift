@@ -6,7 +6,7 @@ import RuntimeCore
 ///
 /// `key` and `value` point into the file's pages and are valid while the read transaction exists,
 /// so the caller must retain it. A damaged page ends the iteration like the end of the bucket, and
-/// is reported in `ReadTransactions.damage`.
+/// is reported in `ReadTransactions.corruption`.
 package struct Cursor: Sendable {
     /// A branch on the path to the leaf. Stores the page number, because a cursor is `Sendable`.
     private struct Step {

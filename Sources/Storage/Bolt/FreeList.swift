@@ -97,7 +97,7 @@ struct FreeListLoader {
             try visit(rest, readsLeaves: isDirectory, take)
             level = below
         }
-        if !level.isEmpty { throw transaction.damaged(level[0].number, "the tree is too deep") }
+        if !level.isEmpty { throw transaction.corrupted(level[0].number, "the tree is too deep") }
         return buckets
     }
 
@@ -134,20 +134,20 @@ struct FreeListLoader {
     }
 
     private mutating func mark(_ run: PageRun) throws(BoltError) {
-        guard used.insert(run) else { throw transaction.damaged(run.first, "used twice") }
+        guard used.insert(run) else { throw transaction.corrupted(run.first, "used twice") }
     }
 
     /// - Returns: whether it is a leaf.
     private mutating func mark(treePage number: UInt64) throws(BoltError) -> Bool {
         guard number >= Format.firstTreePage, number < highWater else {
-            throw transaction.damaged(number, "outside of the file")
+            throw transaction.corrupted(number, "outside of the file")
         }
         let (identity, flags, overflow) = try header(of: number)
         guard identity == number, flags == Format.leafFlag || flags == Format.branchFlag else {
-            throw transaction.damaged(number, "not a page of a tree")
+            throw transaction.corrupted(number, "not a page of a tree")
         }
         guard number + overflow < highWater else {
-            throw transaction.damaged(number, "reaches outside of the file")
+            throw transaction.corrupted(number, "reaches outside of the file")
         }
         try mark(PageRun(first: number, count: Int(overflow) + 1))
         return flags == Format.leafFlag

@@ -15,14 +15,17 @@ package struct PageScrub: Sendable {
     package init() {}
 
     /// Verifies the meta pages, the directory, and about `count` bytes of the buckets. Waits for
-    /// the disk. Damage is also reported in `ReadTransactions.damage`.
+    /// the disk. Damage is also reported in `ReadTransactions.corruption`.
     package mutating func advance(by count: Int, in state: ReadTransaction) throws(BoltError) {
         try verifyMetaPages(state)
         var roots: [(name: Bytes, page: PageReference)] = []
         try collect(state.meta.root, into: &roots, depth: 0, state)
         let end = bytes + count
         for (name, root) in roots where name >= bucket {
-            if name != bucket { (bucket, key) = (name, .empty) }
+            if name != bucket {
+                bucket = name
+                key = .empty
+            }
             guard try visit(root, until: end, depth: 0, state) else { return }
         }
         isComplete = true
@@ -36,7 +39,7 @@ package struct PageScrub: Sendable {
             if page.withUnsafeBytes({ Meta(page: $0) }) != expected,
                 state.live[storedMeta: slot] == expected
             {
-                throw state.damaged(UInt64(slot), "not the meta page that was written")
+                throw state.corrupted(UInt64(slot), "not the meta page that was written")
             }
         }
     }
@@ -45,7 +48,7 @@ package struct PageScrub: Sendable {
         throws(BoltError) -> PageSummary
     {
         guard depth < Format.depthMax else {
-            throw state.damaged(reference.number, "the tree is too deep")
+            throw state.corrupted(reference.number, "the tree is too deep")
         }
         let page = try state.read(reference, fromDevice: true, withKeys: true)
         bytes += page.bytes

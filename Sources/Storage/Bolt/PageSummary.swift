@@ -63,7 +63,7 @@ extension ReadTransaction {
         let page = content.withUnsafeBytes {
             PageSummary(reference, in: $0[...], of: space, withKeys: withKeys)
         }
-        guard let page else { throw damaged(number, Format.invalidPage) }
+        guard let page else { throw corrupted(number, Format.invalidPage) }
         return page
     }
 }

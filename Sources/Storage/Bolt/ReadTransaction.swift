@@ -7,7 +7,7 @@ package import RuntimeCore
 /// Can be used on any thread. It stays readable after later commits, after the database got a new
 /// mapping, and after the database was closed. While it exists, its pages are not reused, so the
 /// file may grow. Reads of a damaged page return no data and report the page in
-/// `ReadTransactions.damage`.
+/// `ReadTransactions.corruption`.
 package final class ReadTransaction: Sendable {
     /// The id of the transaction that committed this state.
     package let transactionID: UInt64
@@ -66,13 +66,13 @@ package final class ReadTransaction: Sendable {
     }
 
     func report(_ page: UInt64, _ reason: String) {
-        live.report(.damaged(path: path, page: page, reason: reason))
+        live.report(.corrupted(path: path, page: page, reason: reason))
     }
 
     /// Reports damage, and returns the error for it.
-    func damaged(_ page: UInt64, _ reason: String) -> BoltError {
+    func corrupted(_ page: UInt64, _ reason: String) -> BoltError {
         report(page, reason)
-        return .damaged(path: path, page: page, reason: reason)
+        return .corrupted(path: path, page: page, reason: reason)
     }
 
     // MARK: File image
@@ -126,9 +126,10 @@ package final class ReadTransaction: Sendable {
     /// - Parameter fromDevice: whether to bypass the system's page cache.
     func bytes(of run: PageRun, fromDevice: Bool = false) throws(BoltError) -> [UInt8] {
         guard run.first < meta.highWater, run.end <= meta.highWater else {
-            throw damaged(run.first, "reaches outside of the file")
+            throw corrupted(run.first, "reaches outside of the file")
         }
-        let (offset, count) = (Int(run.first) * meta.pageSize, run.count * meta.pageSize)
+        let offset = Int(run.first) * meta.pageSize
+        let count = run.count * meta.pageSize
         var bytes: [UInt8] = []
         try requireBytes(count, at: offset) { () throws(FileError) in
             bytes =
@@ -149,10 +150,10 @@ package final class ReadTransaction: Sendable {
             filled = try read()
         } catch {
             guard error.kind == .inputOutput else { throw .file(error) }
-            throw damaged(UInt64(offset / meta.pageSize), "unreadable: \(error.reason)")
+            throw corrupted(UInt64(offset / meta.pageSize), "unreadable: \(error.reason)")
         }
         guard filled == count else {
-            throw damaged(UInt64((offset + filled) / meta.pageSize), "the file ends before it")
+            throw corrupted(UInt64((offset + filled) / meta.pageSize), "the file ends before it")
         }
     }
 

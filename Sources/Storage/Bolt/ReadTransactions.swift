@@ -10,7 +10,7 @@ final class OpenReadTransactions: Sendable {
     private struct State {
         /// Ascending; one entry per read transaction object. Always contains the latest state.
         var transactions: [(id: UInt64, highWater: UInt64)] = []
-        var damage: BoltError?
+        var corruption: BoltError?
         var storedMetas: [Meta?] = [nil, nil]
     }
 
@@ -43,10 +43,10 @@ final class OpenReadTransactions: Sendable {
 
     /// Records the first damage; ignores later ones.
     func report(_ error: BoltError) {
-        state.withLock { if $0.damage == nil { $0.damage = error } }
+        state.withLock { if $0.corruption == nil { $0.corruption = error } }
     }
 
-    var damage: BoltError? { state.withLock { $0.damage } }
+    var corruption: BoltError? { state.withLock { $0.corruption } }
 }
 
 /// Returns the latest committed state to readers on any thread.
@@ -67,7 +67,7 @@ package final class ReadTransactions: Sendable {
     package var openCount: Int { max(0, live.count - 1) }
 
     /// The first damaged page that a reader found; the reader got no data for it.
-    package var damage: BoltError? { live.damage }
+    package var corruption: BoltError? { live.corruption }
 
     /// Called by the writer: from now on `pin` returns `transaction`.
     func publish(_ transaction: ReadTransaction) {

@@ -18,7 +18,7 @@ final class Workspace {
     }
 
     func fail(_ page: UInt64, _ reason: String) {
-        if failure == nil { failure = .damaged(path: path, page: page, reason: reason) }
+        if failure == nil { failure = .corrupted(path: path, page: page, reason: reason) }
     }
 
     /// Parses a page of the file. Returns nil, and fails the transaction, if it is damaged.
@@ -223,12 +223,14 @@ final class Tree {
 
     /// Returns the page with this number if the path to `key` contains it, and it is unchanged.
     func unchangedPage(_ number: UInt64, on key: UnsafeRawBufferPointer) -> Page? {
-        var (node, current) = (root.node, root.page.number)
+        var node = root.node
+        var current = root.page.number
         for _ in 0..<Format.depthMax {
             if let branch = node {
                 if branch.isLeaf { return nil }
                 let child = branch.children[branch.childIndex(key)]
-                (node, current) = (child.node, child.page.number)
+                node = child.node
+                current = child.page.number
             } else {
                 guard let page = workspace.space.unverifiedPage(current) else { return nil }
                 if current == number { return page }
@@ -263,7 +265,7 @@ final class Tree {
         func visit(_ child: inout Child, depth: Int) throws(BoltError) {
             let number = child.page.number
             guard depth < Format.depthMax else {
-                throw base.damaged(number, "the tree is too deep")
+                throw base.corrupted(number, "the tree is too deep")
             }
             if child.node == nil {
                 let page = try base.read(child.page)

@@ -40,7 +40,7 @@ package struct UnlockedReader {
     }
 
     private func invalid(_ page: UInt64) -> BoltError {
-        .damaged(path: file.path, page: page, reason: "invalid, or changed while it was read")
+        .corrupted(path: file.path, page: page, reason: "invalid, or changed while it was read")
     }
 
     /// Returns a page with its overflow pages.

@@ -21,7 +21,8 @@ package final class VerifiedImage: Sendable {
         guard state.hasChecksums else { return count }
         let all = try pagesInUse()
         func start(_ page: PageReference) -> Int { Int(page.number) * state.meta.pageSize - offset }
-        var (low, high) = (0, all.count)
+        var low = 0
+        var high = all.count
         while low < high {
             let middle = (low + high) >> 1
             if start(all[middle]) < 0 { low = middle + 1 } else { high = middle }
@@ -31,7 +32,7 @@ package final class VerifiedImage: Sendable {
             if PageSummary(page, in: rest, of: state.space) != nil { continue }
             // Unless the page continues in the next part, this copy of it is damaged.
             guard try state.read(page).bytes > rest.count else {
-                throw state.damaged(page.number, Format.invalidPage)
+                throw state.corrupted(page.number, Format.invalidPage)
             }
         }
         return count
@@ -68,7 +69,7 @@ package final class VerifiedImage: Sendable {
         var level = [root]
         while true {
             guard level.allSatisfy({ $0.number < highWater }) else {
-                throw state.damaged(root.number, "its tree reaches outside of the file")
+                throw state.corrupted(root.number, "its tree reaches outside of the file")
             }
             found += level
             // All leaves of a tree have the same depth.
@@ -79,7 +80,7 @@ package final class VerifiedImage: Sendable {
             for page in level {
                 below += try state.read(page).children
                 guard found.count + below.count < highWater else {
-                    throw state.damaged(root.number, "its tree uses pages twice")
+                    throw state.corrupted(root.number, "its tree uses pages twice")
                 }
             }
             if isLast { return below }

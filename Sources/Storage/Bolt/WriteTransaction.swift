@@ -235,7 +235,8 @@ package final class WriteTransaction {
         // The directory is staged last, because it contains the new roots of the buckets.
         staging.rebalance(directory)
         let root = staging.spill(directory)
-        (meta.rootPage, meta.rootChecksum) = (root.number, root.checksum)
+        meta.rootPage = root.number
+        meta.rootChecksum = root.checksum
         workspace.verifyParsedPages()
         if meta.transactionID == Format.transactionIDMax {
             workspace.fail(meta.transactionID % 2, "the transaction id is too large")
@@ -259,7 +260,7 @@ package final class WriteTransaction {
         guard let base, !base.hasChecksums else { return }
         for name in base.bucketNames { try existing(name).addChecksums(from: base) }
         try directory.addChecksums(from: base)
-        if let damage = database.readTransactions.damage { throw damage }
+        if let corruption = database.readTransactions.corruption { throw corruption }
     }
 
     /// Whether the bucket has no root in the directory yet.
@@ -310,7 +311,7 @@ package final class WriteTransaction {
             do throws(BoltError) {
                 try stage(finished)
             } catch {
-                if case .damaged = error { database.readTransactions.live.report(error) }
+                if case .corrupted = error { database.readTransactions.live.report(error) }
                 rollback()
                 throw error
             }

@@ -72,7 +72,7 @@ extension Backend {
     /// compact file on any thread. Only one job at a time.
     package func beginDefragment() throws(BackendError) -> DefragmentJob {
         guard job == nil else { throw .defragmentationRunning }
-        if let damage = views.damage { throw damage }
+        if let corruption = views.corruption { throw corruption }
         jobsBegun += 1
         let temporary = "\(path).tmp.\(view.snapshot.transactionID).\(jobsBegun)"
         try withFileErrors { () throws(FileError) in

@@ -264,7 +264,7 @@ package final class Backend {
         _ end: (WriteTransaction, (CommitPart) -> Void) throws(BoltError) -> PendingSync?
     ) throws(BackendError) -> PendingSync? {
         // A reader that found a damaged page got no data, and pending writes may depend on that.
-        if let damage = views.damage { throw damage }
+        if let corruption = views.corruption { throw corruption }
         if directoryIsUnsynced { try syncDirectory() }
         let buffer = view.buffer
         return try withDatabaseErrors { () throws(BoltError) in

@@ -35,7 +35,7 @@ package enum BackendError: Error, Sendable, Equatable, CustomStringConvertible {
             self = .file(
                 FileError(
                     kind: .inputOutput, operation: "write", path: path, reason: "\(error)"))
-        case .notDatabase, .damaged:
+        case .notDatabase, .corrupted:
             self = .corrupt("\(error)")
         }
     }

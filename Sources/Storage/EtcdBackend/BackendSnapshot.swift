@@ -17,7 +17,7 @@ package final class BackendSnapshot: Sendable {
     /// Fills `target` with the image from `offset` on and returns the number of bytes, which is
     /// smaller only at the end. Uses system calls, so that memory use does not depend on the image.
     ///
-    /// - Throws: instead of returning a damaged page, which then appears in `BackendViews.damage`.
+    /// - Throws: if a page is corrupt. The error then also appears in `BackendViews.corruption`.
     package func readImage(at offset: Int, into target: UnsafeMutableRawBufferPointer)
         throws(BackendError) -> Int
     {
@@ -29,7 +29,7 @@ package final class BackendSnapshot: Sendable {
     /// Returns the errors in the pages of this state; empty if it is consistent. Reads all pages.
     package func check() -> [String] {
         let problems = snapshot.check()
-        // Only this sets `BackendViews.damage`.
+        // Only this sets `BackendViews.corruption`.
         if !problems.isEmpty { try? verify() }
         return problems
     }

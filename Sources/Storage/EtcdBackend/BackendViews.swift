@@ -72,8 +72,8 @@ package final class BackendViews: Sendable {
 
     /// The first damaged page that a reader found and got no data for. All commits fail from then
     /// on.
-    package var damage: BackendError? {
-        state.read { $0.registry }.damage.map { BackendError($0) }
+    package var corruption: BackendError? {
+        state.read { $0.registry }.corruption.map { BackendError($0) }
     }
 
     /// Called by the writer: sets the result of `view`.

@@ -102,7 +102,7 @@ package final class DefragmentJob: Sendable {
     func catchUp(_ copy: Database) throws(BackendError) {
         // Reading a damaged page looks like the end of the bucket, so the copy may be incomplete
         // and may lack buckets that are written to now.
-        if let damage = registry.damage { throw BackendError(damage) }
+        if let corruption = registry.corruption { throw BackendError(corruption) }
         var rest = try journal.take()[...]
         while !rest.isEmpty {
             try withDatabaseErrors { () throws(BoltError) in

@@ -14,7 +14,7 @@ package struct LeaseView: Sendable, Hashable {
 }
 
 /// The outcome of a keep-alive.
-package enum LeaseRenewal: Sendable, Hashable {
+package enum KeepAliveOutcome: Sendable, Hashable {
     /// The lease has its full TTL again.
     case renewed(ttl: Int64)
     /// The same, but the log may contain a checkpoint with less time. The caller must propose this

@@ -11,8 +11,10 @@ extension Lessor {
     /// in the same second, some expire later.
     package func promote(term: UInt64, extendMilliseconds: UInt64, now: Instant) {
         state.withLock { state in
-            (state.isPrimary, state.isHandedOver) = (true, false)
-            (state.promotion, state.lastCheck) = ((term, now), now)
+            state.isPrimary = true
+            state.isHandedOver = false
+            state.promotion = (term, now)
+            state.lastCheck = now
             let full = state.leases.map { id, lease in
                 let deadline = now.advanced(byMilliseconds: extendMilliseconds)
                     .advanced(bySeconds: lease.startingTTL)
@@ -40,7 +42,7 @@ extension Lessor {
     /// Renews a lease for its full TTL.
     ///
     /// - Parameter term: the term that this member leads. The lessor may lag behind it.
-    package func renew(_ id: Int64, term: UInt64, now: Instant) -> LeaseRenewal {
+    package func renew(_ id: Int64, term: UInt64, now: Instant) -> KeepAliveOutcome {
         state.withLock { state in
             guard state.isPrimary, state.promotion?.term == term else { return .notPrimary }
             guard let index = state.leases.index(forKey: id) else { return .notFound }
@@ -117,9 +119,14 @@ extension Lessor {
 extension Lease {
     /// Gives the lease the deadline of a promotion.
     fileprivate mutating func restart(until deadline: Instant, now: Instant) {
-        (self.deadline, expiryEntry, renewedAt) = (deadline, deadline, now)
-        (isRestarted, graceMilliseconds, revocationRetry) = (true, 0, nil)
-        (hasProposedCheckpoint, checkpointEntry) = (false, .never)
+        self.deadline = deadline
+        expiryEntry = deadline
+        renewedAt = now
+        isRestarted = true
+        graceMilliseconds = 0
+        revocationRetry = nil
+        hasProposedCheckpoint = false
+        checkpointEntry = .never
     }
 
     /// Returns false if the lease has expired.
@@ -130,7 +137,8 @@ extension Lease {
         // renewal.
         deadline = max(deadline, now.advanced(bySeconds: ttl))
         renewedAt = max(renewedAt, now)
-        (isRestarted, graceMilliseconds) = (false, 0)
+        isRestarted = false
+        graceMilliseconds = 0
         return true
     }
 

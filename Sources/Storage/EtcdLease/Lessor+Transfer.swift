@@ -66,7 +66,8 @@ extension Lease {
         let grace = min(max(full - left, 0), full)
         let inherited = now.advanced(byMilliseconds: UInt64(left + grace))
         guard inherited < deadline else { return false }
-        (deadline, graceMilliseconds) = (inherited, UInt32(grace))
+        deadline = inherited
+        graceMilliseconds = UInt32(grace)
         return true
     }
 }

@@ -48,7 +48,10 @@ struct V2History {
 
     /// Restores the start of a saved history whose events were all too large to be saved.
     mutating func noteRemoved(before index: UInt64) {
-        if count == 0, index > 0 { (startIndex, lastIndex) = (index, index - 1) }
+        if count == 0, index > 0 {
+            startIndex = index
+            lastIndex = index - 1
+        }
     }
 
     mutating func append(_ event: V2Event) {

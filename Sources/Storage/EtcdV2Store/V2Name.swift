@@ -64,7 +64,8 @@ extension Bytes {
         _ left: UnsafeBufferPointer<UInt8>, _ right: UnsafeBufferPointer<UInt8>
     ) -> Int {
         let count = min(left.count, right.count)
-        let (a, b) = (UnsafeRawBufferPointer(left), UnsafeRawBufferPointer(right))
+        let a = UnsafeRawBufferPointer(left)
+        let b = UnsafeRawBufferPointer(right)
         var position = 0
         while position + 8 <= count {
             let difference =

@@ -28,7 +28,7 @@ struct SegmentPreparation {
     /// The number of segments taken so far; its parity determines the name of the next file.
     private var taken = 0
 
-    private func path(_ number: Int, in directory: LogDirectory) -> String {
+    private func path(_ number: Int, in directory: WALDirectory) -> String {
         "\(directory.path)/\(number % 2).tmp"
     }
 
@@ -51,7 +51,7 @@ struct SegmentPreparation {
 
     /// Runs one step of the allocation, unless that is complete. After an error, nothing is
     /// prepared.
-    mutating func allocate(in directory: LogDirectory, segmentBytes: Int) throws(FileError) {
+    mutating func allocate(in directory: WALDirectory, segmentBytes: Int) throws(FileError) {
         if current == nil { try begin(in: directory) }
         guard var candidate = current, !isAllocated(to: segmentBytes) else { return }
         do throws(FileError) {
@@ -73,7 +73,7 @@ struct SegmentPreparation {
 
     /// Runs one step of the preparation: the zeros follow the allocation. After an error, nothing
     /// is prepared.
-    mutating func advance(in directory: LogDirectory, segmentBytes: Int) throws(FileError) {
+    mutating func advance(in directory: WALDirectory, segmentBytes: Int) throws(FileError) {
         try allocate(in: directory, segmentBytes: segmentBytes)
         guard isAllocated(to: segmentBytes), var candidate = current,
             candidate.zeroedBytes < segmentBytes
@@ -93,7 +93,7 @@ struct SegmentPreparation {
         current = candidate
     }
 
-    private mutating func begin(in directory: LogDirectory) throws(FileError) {
+    private mutating func begin(in directory: WALDirectory) throws(FileError) {
         if let spare {
             current = spare
             self.spare = nil
@@ -101,7 +101,7 @@ struct SegmentPreparation {
         }
         let path = path(taken, in: directory)
         let file = try directory.fileSystem.open(
-            path, .replace, permissions: LogDirectory.filePermissions)
+            path, .replace, permissions: WALDirectory.filePermissions)
         current = Candidate(path: path, file: file, isReused: false)
         do throws(FileError) {
             try file.lock()
@@ -113,7 +113,7 @@ struct SegmentPreparation {
 
     /// Returns the prepared file, even if it is incomplete: the rest is then allocated, and reads
     /// as zeros, too. The caller owns the file from now on.
-    mutating func take(in directory: LogDirectory, segmentBytes: Int) throws(FileError)
+    mutating func take(in directory: WALDirectory, segmentBytes: Int) throws(FileError)
         -> Candidate
     {
         if current == nil { try begin(in: directory) }
@@ -138,12 +138,12 @@ struct SegmentPreparation {
     /// The rename is durable before the content is overwritten: a crash must not leave a segment of
     /// zeros.
     /// - Returns: false if the file is not needed; it is unchanged then.
-    mutating func recycle(_ path: String, in directory: LogDirectory) throws(FileError) -> Bool {
+    mutating func recycle(_ path: String, in directory: WALDirectory) throws(FileError) -> Bool {
         guard spare == nil else { return false }
         let isNext = current == nil
         let newPath = self.path(isNext ? taken : taken + 1, in: directory)
         let file = try directory.fileSystem.open(
-            path, .readWrite, permissions: LogDirectory.filePermissions)
+            path, .readWrite, permissions: WALDirectory.filePermissions)
         do throws(FileError) {
             try file.lock()
             try directory.fileSystem.rename(path, to: newPath)
@@ -158,7 +158,7 @@ struct SegmentPreparation {
     }
 
     /// Removes the prepared files. If that fails, the next start does it.
-    mutating func discard(in directory: LogDirectory) {
+    mutating func discard(in directory: WALDirectory) {
         close()
         for candidate in [current, spare] {
             guard let candidate else { continue }

@@ -19,11 +19,11 @@ package final class Snapshotter {
     /// The latest file that is recorded in the log, which a start would use.
     private(set) var newestInLog: String?
     /// The files that `loadNewest` could not decode.
-    private var damaged: Set<String> = []
+    private var corrupted: Set<String> = []
 
     /// - Parameter directory: must exist.
     package init(fileSystem: any FileSystem, directory: String) {
-        let place = LogDirectory(fileSystem: fileSystem, path: directory)
+        let place = WALDirectory(fileSystem: fileSystem, path: directory)
         self.fileSystem = fileSystem
         self.directory = place.path
     }
@@ -101,12 +101,12 @@ package final class Snapshotter {
                 let path = "\(directory)/\(name)"
                 if name.hasPrefix(Snapshotter.temporaryPrefix) || name.hasPrefix("db.tmp") {
                     try fileSystem.remove(path)
-                } else if damaged.contains(name) {
+                } else if corrupted.contains(name) {
                     try fileSystem.rename(path, to: path + ".broken")
                 }
             }
         }
-        damaged = []
+        corrupted = []
     }
 
     /// Returns the latest usable snapshot that is among the records of the log, or `nil`. Changes
@@ -131,7 +131,7 @@ package final class Snapshotter {
                 let path = "\(directory)/\(name)"
                 let content = Bytes(try fileSystem.contents(of: path))
                 guard let snapshot = Snapshotter.decode(content) else {
-                    damaged.insert(name)
+                    corrupted.insert(name)
                     continue
                 }
                 if snapshot.data.isEmpty { continue }
@@ -155,11 +155,13 @@ package final class Snapshotter {
     }
 
     /// Returns all snapshot files, latest first, with their content or error. Changes nothing.
-    package func survey() throws(WALError) -> [(path: String, content: Result<Snapshot, Damage>)] {
+    package func survey() throws(WALError) -> [(
+        path: String, content: Result<Snapshot, Corruption>
+    )] {
         try withFileErrors { () throws(FileError) in
             let names = try fileSystem.list(directory)
                 .filter { $0.hasSuffix(Snapshotter.suffix) }.sorted(by: >)
-            var files: [(path: String, content: Result<Snapshot, Damage>)] = []
+            var files: [(path: String, content: Result<Snapshot, Corruption>)] = []
             for name in names {
                 let path = "\(directory)/\(name)"
                 let content = Bytes(try fileSystem.contents(of: path))
@@ -170,27 +172,29 @@ package final class Snapshotter {
     }
 
     /// Why a snapshot file cannot be used.
-    package struct Damage: Error, Sendable, CustomStringConvertible {
+    package struct Corruption: Error, Sendable, CustomStringConvertible {
         package let description: String
     }
 
-    private static func examine(_ content: Bytes, named name: String) -> Result<Snapshot, Damage> {
-        if content.isEmpty { return .failure(Damage(description: "the file is empty")) }
+    private static func examine(_ content: Bytes, named name: String) -> Result<
+        Snapshot, Corruption
+    > {
+        if content.isEmpty { return .failure(Corruption(description: "the file is empty")) }
         guard let envelope = try? SnapshotEnvelope(decoding: content), !envelope.data.isEmpty else {
-            return .failure(Damage(description: "not a snapshot file, or cut off"))
+            return .failure(Corruption(description: "not a snapshot file, or cut off"))
         }
         let crc = CRC32C.checksum(envelope.data)
         guard envelope.crc == crc else {
             return .failure(
-                Damage(description: "checksum \(envelope.crc), but the content has \(crc)"))
+                Corruption(description: "checksum \(envelope.crc), but the content has \(crc)"))
         }
         guard let snapshot = decode(content) else {
-            return .failure(Damage(description: "the content is no snapshot"))
+            return .failure(Corruption(description: "the content is no snapshot"))
         }
         let metadata = snapshot.metadata
         let wanted = HexPair.text(metadata.term.rawValue, metadata.index.rawValue, suffix: suffix)
         guard name == wanted else {
-            return .failure(Damage(description: "it contains the snapshot for \(wanted)"))
+            return .failure(Corruption(description: "it contains the snapshot for \(wanted)"))
         }
         return .success(snapshot)
     }

@@ -31,7 +31,7 @@ extension WAL {
         fileSystem: any FileSystem, directory: String, metadata: Bytes, entries: [Entry] = [],
         hardState: HardState = .initial, segmentBytes: Int
     ) throws(WALError) -> WAL {
-        let place = LogDirectory(fileSystem: fileSystem, path: directory)
+        let place = WALDirectory(fileSystem: fileSystem, path: directory)
         guard try !exists(fileSystem: fileSystem, directory: place.path) else {
             throw WALError(.exists, "\(place.path) holds a log already")
         }
@@ -48,9 +48,9 @@ extension WAL {
         let head = encoder.bytes
         let file = try withFileErrors { () throws(FileError) in
             try fileSystem.createDirectory(
-                place.path, permissions: LogDirectory.directoryPermissions)
+                place.path, permissions: WALDirectory.directoryPermissions)
             return try fileSystem.open(
-                temporary, .replace, permissions: LogDirectory.filePermissions)
+                temporary, .replace, permissions: WALDirectory.filePermissions)
         }
         do throws(FileError) {
             try file.lock()

@@ -19,10 +19,10 @@ package struct WALContents: Sendable {
 }
 
 /// A log that has been locked and read, but not changed. Confined to one thread.
-package final class ExaminedLog {
+package final class ExaminedWAL {
     package let contents: WALContents
-    fileprivate let place: LogDirectory
-    fileprivate let reader: LogReader
+    fileprivate let place: WALDirectory
+    fileprivate let reader: WALReader
     fileprivate let lastIndex: LogIndex
     /// Empty after they have been closed, or passed to a `WAL`.
     fileprivate var held: [HeldSegment]
@@ -30,7 +30,7 @@ package final class ExaminedLog {
     fileprivate let blank: String?
 
     fileprivate init(
-        _ contents: WALContents, in place: LogDirectory, reader: LogReader, lastIndex: LogIndex,
+        _ contents: WALContents, in place: WALDirectory, reader: WALReader, lastIndex: LogIndex,
         held: [HeldSegment], blank: String?
     ) {
         self.contents = contents
@@ -55,7 +55,7 @@ package final class ExaminedLog {
 }
 
 @available(*, unavailable)
-extension ExaminedLog: Sendable {}
+extension ExaminedWAL: Sendable {}
 
 extension WAL {
     /// Returns the snapshots that a member may start from: recorded in the log, and not after its
@@ -66,7 +66,7 @@ extension WAL {
     package static func validSnapshots(
         fileSystem: any FileSystem, directory: String, from index: LogIndex = 0
     ) throws(WALError) -> [WALSnapshot] {
-        let place = LogDirectory(fileSystem: fileSystem, path: directory)
+        let place = WALDirectory(fileSystem: fileSystem, path: directory)
         let names = try segmentNames(in: place)
         // Old segments may be partly purged, so use only the contiguous ones up to the end.
         var first = names.count - 1
@@ -100,17 +100,17 @@ extension WAL {
     package static func read(fileSystem: any FileSystem, directory: String, at start: WALSnapshot)
         throws(WALError) -> WALContents
     {
-        let place = LogDirectory(fileSystem: fileSystem, path: directory)
+        let place = WALDirectory(fileSystem: fileSystem, path: directory)
         let names = try neededSegments(in: place, from: start.index)
-        var recovery = LogRecovery(start: start)
+        var recovery = WALRecovery(start: start)
         return try withReader(of: names[...], in: place) { reader throws(WALError) in
             try recovery.read(&reader, in: place.path)
         }
     }
 
     private static func withReader<Value>(
-        of names: ArraySlice<SegmentName>, in place: LogDirectory,
-        _ body: (inout LogReader) throws(WALError) -> Value
+        of names: ArraySlice<SegmentName>, in place: WALDirectory,
+        _ body: (inout WALReader) throws(WALError) -> Value
     ) throws(WALError) -> Value {
         var files: [(path: String, file: any File)] = []
         defer { for (_, file) in files { file.close() } }
@@ -121,11 +121,11 @@ extension WAL {
                     path,
                     try withFileErrors { () throws(FileError) in
                         try place.fileSystem.open(
-                            path, .read, permissions: LogDirectory.filePermissions)
+                            path, .read, permissions: WALDirectory.filePermissions)
                     }
                 ))
         }
-        var reader = try LogReader(files)
+        var reader = try WALReader(files)
         return try body(&reader)
     }
 
@@ -135,19 +135,19 @@ extension WAL {
     /// - Parameter start: must be recorded in the log; index 0 for the beginning of the log.
     package static func examine(
         fileSystem: any FileSystem, directory: String, at start: WALSnapshot
-    ) throws(WALError) -> ExaminedLog {
-        let place = LogDirectory(fileSystem: fileSystem, path: directory)
+    ) throws(WALError) -> ExaminedWAL {
+        let place = WALDirectory(fileSystem: fileSystem, path: directory)
         let names = try neededSegments(in: place, from: start.index)
         var held: [HeldSegment] = []
         do throws(WALError) {
             for name in names { held.append(try place.hold(name)) }
-            var reader = try LogReader(held.map { ($0.path, $0.file) })
-            var recovery = LogRecovery(start: start)
+            var reader = try WALReader(held.map { ($0.path, $0.file) })
+            var recovery = WALRecovery(start: start)
             var contents = try recovery.read(&reader, in: place.path)
             let last = try withFileErrors { () throws(FileError) in try place.segments().last }
             let blank = last == names.last ? nil : last.map(place.path)
             if let blank { contents.invalidEnd = .corrupt(blank, at: 0, "the segment is blank") }
-            return ExaminedLog(
+            return ExaminedWAL(
                 contents, in: place, reader: reader, lastIndex: recovery.lastIndex, held: held,
                 blank: blank)
         } catch {
@@ -161,9 +161,11 @@ extension WAL {
     ///
     /// If the last write is torn by a power failure, copies the file to `{name}.broken` and removes
     /// that write. A blank last segment is renamed in the same way.
-    package static func open(_ log: ExaminedLog, segmentBytes: Int) throws(WALError) -> WAL {
+    package static func open(_ log: ExaminedWAL, segmentBytes: Int) throws(WALError) -> WAL {
         defer { log.close() }
-        let (place, reader, segment) = (log.place, log.reader, log.held[log.held.count - 1])
+        let place = log.place
+        let reader = log.reader
+        let segment = log.held[log.held.count - 1]
         let fileSystem = place.fileSystem
         try withFileErrors { () throws(FileError) in
             try fileSystem.syncAncestors(of: place.path)
@@ -191,7 +193,7 @@ extension WAL {
 
     /// Omits a last segment that is empty or has only zeros, as a disk leaves it that has kept the
     /// name of a new file but not its data. etcd starts with such a log.
-    static func segmentNames(in place: LogDirectory) throws(WALError) -> [SegmentName] {
+    static func segmentNames(in place: WALDirectory) throws(WALError) -> [SegmentName] {
         let names = try withFileErrors { () throws(FileError) in try place.segments() }
         guard let last = names.last else {
             throw WALError(.missing, "\(place.path) holds no log segment")
@@ -204,7 +206,7 @@ extension WAL {
     }
 
     /// Returns false after an error, which the reader of the segment meets again.
-    private static func isBlank(_ name: SegmentName, in place: LogDirectory) -> Bool {
+    private static func isBlank(_ name: SegmentName, in place: WALDirectory) -> Bool {
         let path = place.path(of: name)
         guard let file = try? place.fileSystem.open(path, .read, permissions: 0) else {
             return false
@@ -215,7 +217,7 @@ extension WAL {
     }
 
     /// Returns the segments from the last one that may contain the entry after `index`.
-    private static func neededSegments(in place: LogDirectory, from index: LogIndex)
+    private static func neededSegments(in place: WALDirectory, from index: LogIndex)
         throws(WALError) -> [SegmentName]
     {
         let names = try segmentNames(in: place)
@@ -241,11 +243,11 @@ extension WAL {
 
     /// Copies the file to another name, and removes the torn write. If new records overwrote only
     /// a part of it, the rest would look like damage later.
-    private static func repair(_ segment: HeldSegment, in place: LogDirectory, at offset: Int)
+    private static func repair(_ segment: HeldSegment, in place: WALDirectory, at offset: Int)
         throws(FileError)
     {
         let copy = try place.fileSystem.open(
-            segment.path + ".broken", .replace, permissions: LogDirectory.filePermissions)
+            segment.path + ".broken", .replace, permissions: WALDirectory.filePermissions)
         defer { copy.close() }
         let size = try segment.file.size()
         var position = 0

@@ -102,7 +102,7 @@ extension WAL {
     package static func segments(
         through sequence: UInt64, in directory: String, fileSystem: any FileSystem
     ) throws(FileError) -> [String] {
-        let place = LogDirectory(fileSystem: fileSystem, path: directory)
+        let place = WALDirectory(fileSystem: fileSystem, path: directory)
         return try place.segments().filter { $0.sequence <= sequence }.map(place.path)
     }
 

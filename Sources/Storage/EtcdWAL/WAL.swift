@@ -27,7 +27,7 @@ package final class WAL {
     /// from its peers.
     static let numberLimit: UInt64 = 3 << 61
 
-    let directory: LogDirectory
+    let directory: WALDirectory
     /// Repeated at the start of every segment.
     let metadata: Bytes
     /// A segment is full at this size.
@@ -54,7 +54,7 @@ package final class WAL {
     private(set) var failure: WALError?
 
     init(
-        directory: LogDirectory, metadata: Bytes, segmentBytes: Int, finished: [HeldSegment],
+        directory: WALDirectory, metadata: Bytes, segmentBytes: Int, finished: [HeldSegment],
         tail: Tail, checksum: UInt32, lastIndex: LogIndex, hardState: HardState
     ) {
         self.directory = directory
@@ -82,7 +82,7 @@ package final class WAL {
     ///
     /// - Parameter mustSync: whether all data written so far is durable on return. Otherwise a
     ///   crash may lose the batch, but only together with everything after it. Must be true for
-    ///   entries, a new term and a vote: `LogRemainder` relies on it.
+    ///   entries, a new term and a vote: `WALRemainder` relies on it.
     package func append(entries: [Entry], hardState: HardState?, mustSync: Bool)
         throws(WALError)
     {

@@ -40,7 +40,9 @@ package struct WALError: Error, Sendable, Equatable, CustomStringConvertible {
     package var isNoSpace: Bool { kind == .noSpace }
 
     /// Files are damaged or missing, so that another attempt would fail, too.
-    package var isDamage: Bool { kind == .corrupt || kind == .missing || kind == .snapshotNotFound }
+    package var isCorruption: Bool {
+        kind == .corrupt || kind == .missing || kind == .snapshotNotFound
+    }
 
     /// - Parameter path: the current path of the file; that in `error` may be outdated.
     init(_ error: FileError, path: String? = nil) {

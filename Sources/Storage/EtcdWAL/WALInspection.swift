@@ -5,12 +5,12 @@ package import Raft
 package import RuntimeCore
 
 /// A finding about a log or snapshot file, for operators.
-package struct StorageFinding: Sendable, Equatable {
+package struct FileProblem: Sendable, Equatable {
     package enum Severity: Sendable {
         /// A member starts anyway.
         case note
         /// A member does not start, or data is lost.
-        case damage
+        case corruption
     }
 
     package let severity: Severity
@@ -44,7 +44,7 @@ package struct WALInspection: Sendable {
 
     package fileprivate(set) var segments: [Segment] = []
     /// Identifies the member and cluster.
-    package fileprivate(set) var metadata: LogMetadata?
+    package fileprivate(set) var metadata: WALMetadata?
     /// The indexes of the first and last readable entries; 0 if there are none.
     package fileprivate(set) var firstIndex = LogIndex(0)
     package fileprivate(set) var lastIndex = LogIndex(0)
@@ -52,7 +52,7 @@ package struct WALInspection: Sendable {
     package fileprivate(set) var hardState = HardState.initial
     /// The snapshots recorded in the log, oldest first.
     package fileprivate(set) var snapshots: [WALSnapshot] = []
-    package fileprivate(set) var findings: [StorageFinding] = []
+    package fileprivate(set) var findings: [FileProblem] = []
 
     /// The snapshots that a member may start from.
     package var usableSnapshots: [WALSnapshot] {
@@ -68,7 +68,7 @@ extension WAL {
     package static func survey(fileSystem: any FileSystem, directory: String) throws(WALError)
         -> WALInspection
     {
-        let place = LogDirectory(fileSystem: fileSystem, path: directory)
+        let place = WALDirectory(fileSystem: fileSystem, path: directory)
         let names = try segmentNames(in: place)
         var files: [(path: String, file: any File)] = []
         defer { for (_, file) in files { file.close() } }
@@ -76,16 +76,16 @@ extension WAL {
             let path = place.path(of: name)
             try withFileErrors(path: path) { () throws(FileError) in
                 let file = try fileSystem.open(
-                    path, .read, permissions: LogDirectory.filePermissions)
+                    path, .read, permissions: WALDirectory.filePermissions)
                 files.append((path, file))
                 try file.lock()
             }
         }
-        var surveyor = LogSurveyor()
+        var surveyor = WALSurveyor()
         for (name, next) in zip(names, names.dropFirst()) where name.sequence + 1 != next.sequence {
             surveyor.note(
-                StorageFinding(
-                    .damage, path: place.path,
+                FileProblem(
+                    .corruption, path: place.path,
                     "no segment \(HexPair.digits(name.sequence + 1)) between \(name.text) and "
                         + next.text))
         }
@@ -99,7 +99,7 @@ extension WAL {
 }
 
 /// Reads the records and tracks the position.
-private struct LogSurveyor: LogRecordReceiver {
+private struct WALSurveyor: WALRecordReceiver {
     var survey = WALInspection()
     var metadata: Bytes?
     var hardState: HardState {
@@ -108,13 +108,13 @@ private struct LogSurveyor: LogRecordReceiver {
     }
     private var hasEntries = false
 
-    mutating func note(_ finding: StorageFinding) { survey.findings.append(finding) }
+    mutating func note(_ finding: FileProblem) { survey.findings.append(finding) }
 
     /// Reads records, starting with the first of `files`.
     ///
     /// - Returns: the number of completed files: all, or those up to the first damaged one.
     mutating func read(_ files: [(path: String, file: any File)]) throws(WALError) -> Int {
-        var reader = try LogReader(files)
+        var reader = try WALReader(files)
         let first = survey.segments.count
         func enter(_ segment: Int) {
             while survey.segments.count <= first + segment {
@@ -131,37 +131,37 @@ private struct LogSurveyor: LogRecordReceiver {
                 survey.segments[place].usedBytes = reader.offset
                 if let problem = take(record) {
                     note(
-                        StorageFinding(
-                            .damage, path: survey.segments[place].path,
+                        FileProblem(
+                            .corruption, path: survey.segments[place].path,
                             offset: reader.recordOffset, index: survey.lastIndex, problem))
                 }
             }
             try reader.checkEnd(hardState: hardState, lastIndex: survey.lastIndex)
         } catch {
             guard error.kind == .corrupt else { throw error }
-            let reason = reader.damage ?? error.description
+            let reason = reader.corruption ?? error.description
             if reader.isChainBroken {
                 // The checksum chain is broken between two segments, so the error is at the end of
                 // the first.
                 let before = survey.segments[first + reader.segment - 1]
                 note(
-                    StorageFinding(
-                        .damage, path: before.path, offset: before.usedBytes,
+                    FileProblem(
+                        .corruption, path: before.path, offset: before.usedBytes,
                         index: survey.lastIndex,
                         "records are missing or wrong up to the segment after it (\(reason))"))
                 return reader.segment
             }
             enter(reader.segment)
             note(
-                StorageFinding(
-                    .damage, path: survey.segments[first + reader.segment].path,
+                FileProblem(
+                    .corruption, path: survey.segments[first + reader.segment].path,
                     offset: reader.recordOffset, index: survey.lastIndex, reason))
             return reader.segment + 1
         }
         enter(files.count - 1)
         if let tear = reader.tear {
             note(
-                StorageFinding(
+                FileProblem(
                     .note, path: files[files.count - 1].path, offset: tear.offset,
                     index: survey.lastIndex,
                     tear.isInvalid
@@ -195,14 +195,14 @@ private struct LogSurveyor: LogRecordReceiver {
     }
 
     mutating func finish(in directory: String) {
-        survey.metadata = metadata.flatMap { try? LogMetadata(decoding: $0) }
+        survey.metadata = metadata.flatMap { try? WALMetadata(decoding: $0) }
         if survey.metadata == nil {
-            note(StorageFinding(.damage, path: directory, "the log has no metadata"))
+            note(FileProblem(.corruption, path: directory, "the log has no metadata"))
         }
         if survey.hardState.commit > survey.lastIndex {
             note(
-                StorageFinding(
-                    .damage, path: directory, index: survey.lastIndex,
+                FileProblem(
+                    .corruption, path: directory, index: survey.lastIndex,
                     "index \(survey.hardState.commit) is committed, but the log ends at "
                         + "\(survey.lastIndex)"))
         }

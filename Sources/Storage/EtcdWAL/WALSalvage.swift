@@ -5,29 +5,29 @@ package import Raft
 package import RuntimeCore
 
 /// The records of a log that have valid checksums, before and after any damage.
-package struct WALSalvage: LogRecordReceiver {
+package struct WALSalvage: WALRecordReceiver {
     var metadata: Bytes?
     package var hardState = HardState.initial
     /// In ascending order, with a gap for each lost record.
     package private(set) var entries: [Entry] = []
     /// The number of entries with a wrong checksum since the last intact one.
-    private var damagedCount: UInt64 = 0
+    private var corruptedCount: UInt64 = 0
 
     /// The member that wrote the log; `nil` if that record is lost.
     package var localID: MemberID? {
-        metadata.flatMap { try? LogMetadata(decoding: $0) }.map { MemberID($0.nodeID) }
+        metadata.flatMap { try? WALMetadata(decoding: $0) }.map { MemberID($0.nodeID) }
     }
 
     /// The cluster of that member; `nil` if the record is lost.
     package var clusterID: UInt64? {
-        metadata.flatMap { try? LogMetadata(decoding: $0) }?.clusterID
+        metadata.flatMap { try? WALMetadata(decoding: $0) }?.clusterID
     }
 
     /// Changes nothing, and skips what cannot be read. Empty if there is no log.
     ///
     /// - Parameter start: the entries up to this index are omitted.
     package init(fileSystem: any FileSystem, directory: String, after start: LogIndex) {
-        let place = LogDirectory(fileSystem: fileSystem, path: directory)
+        let place = WALDirectory(fileSystem: fileSystem, path: directory)
         let names = (try? place.segments()) ?? []
         for name in names.dropFirst(names.lastIndex { $0.firstIndex <= start } ?? 0) {
             try? read(place.path(of: name), in: fileSystem)
@@ -36,7 +36,7 @@ package struct WALSalvage: LogRecordReceiver {
     }
 
     private mutating func read(_ path: String, in fileSystem: any FileSystem) throws(FileError) {
-        let file = try fileSystem.open(path, .read, permissions: LogDirectory.filePermissions)
+        let file = try fileSystem.open(path, .read, permissions: WALDirectory.filePermissions)
         defer { file.close() }
         var reader = try SegmentReader(path: path, file: file)
         // A checksum continues that of the record before it, which may be damaged in its content or
@@ -54,7 +54,7 @@ package struct WALSalvage: LogRecordReceiver {
             {
                 _ = take(record)
             } else if record.kind == .entry {
-                damagedCount += 1
+                corruptedCount += 1
             }
             chain = (record.crc, computed)
             reader.accept(frame)
@@ -66,11 +66,11 @@ package struct WALSalvage: LogRecordReceiver {
         // The damaged entries came directly before this one. Intact entries with their indexes and
         // an earlier term are those of a former leader, which they have replaced.
         while let last = entries.last, last.term < entry.term,
-            entry.index.rawValue - last.index.rawValue <= damagedCount
+            entry.index.rawValue - last.index.rawValue <= corruptedCount
         {
             entries.removeLast()
         }
-        damagedCount = 0
+        corruptedCount = 0
         entries.append(entry)
         return nil
     }

@@ -80,7 +80,7 @@ struct HeldSegment {
 }
 
 /// The directory of a log.
-struct LogDirectory {
+struct WALDirectory {
     /// The permissions of etcd's log files and directories.
     static let filePermissions: UInt32 = 0o600
     static let directoryPermissions: UInt32 = 0o700
@@ -108,7 +108,7 @@ struct LogDirectory {
         let path = path(of: name)
         let file = try withFileErrors { () throws(FileError) in
             try fileSystem.open(
-                path, .readWrite, permissions: LogDirectory.filePermissions)
+                path, .readWrite, permissions: WALDirectory.filePermissions)
         }
         do throws(FileError) {
             try file.lock()

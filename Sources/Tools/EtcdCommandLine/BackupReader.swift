@@ -27,11 +27,12 @@ package struct BackupReader: Sendable {
         /// Its last revision; 0 for v2 keys.
         package var revision: Int64 = 0
         package let members: Set<UInt64>
-        /// The text of a `HistoryID`.
+        /// The text of a `LineageID`.
         package let history: String
 
         package init(members: Set<UInt64>, history: String) {
-            (self.members, self.history) = (members, history)
+            self.members = members
+            self.history = history
         }
     }
 

@@ -107,7 +107,8 @@ package enum ClientFlags {
             throw ToolError(
                 "empty string is passed to --\(flag) option", exitCode: ToolExit.badArguments)
         }
-        let (certificate, key) = (invocation.text("cert"), invocation.text("key"))
+        let certificate = invocation.text("cert")
+        let key = invocation.text("key")
         if certificate.isEmpty != key.isEmpty {
             throw ToolError(
                 "KeyFile and CertFile must both be present[key: \(key), cert: \(certificate)]",

@@ -17,7 +17,8 @@ package struct ClientPages: Sendable {
 
     /// - Parameter timeout: for each page.
     package init(_ settings: ClientSettings, timeout: TimeAmount) throws(TLSError) {
-        (self.settings, self.timeout) = (settings, timeout)
+        self.settings = settings
+        self.timeout = timeout
         var options = settings.tls
         options.dials = true
         http = HTTPClient(loops: loop, tls: try TLSContext(options))

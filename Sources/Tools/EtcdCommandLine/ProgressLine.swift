@@ -66,7 +66,10 @@ package final class ProgressLine: Sendable {
     ///   - done: the amount so far.
     ///   - total: 0 if it is not known.
     package func advance(to done: Int, of total: Int) {
-        state.withLock { ($0.done, $0.total) = (done, total) }
+        state.withLock {
+            $0.done = done
+            $0.total = total
+        }
     }
 
     /// Removes the line.

@@ -171,7 +171,8 @@ enum ChildProcess {
 
 extension ChildProcess.Failure {
     fileprivate init(waitStatus status: Int32) {
-        let (signal, code) = (status & 0x7F, status >> 8 & 0xFF)
+        let signal = status & 0x7F
+        let code = status >> 8 & 0xFF
         if signal == 0 {
             self.init(description: "exit status \(code)", exitCode: code, hasRun: true)
         } else {

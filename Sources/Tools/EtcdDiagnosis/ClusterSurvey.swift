@@ -185,9 +185,8 @@ struct ClusterSurvey: Sendable {
             found.gaps.append(missing)
             found.hasAllMembers = false
             for contact in contacts {
-                let (id, url) = (
-                    contact.status.header?.memberID ?? 0, settings.origin(contact.endpoint)
-                )
+                let id = contact.status.header?.memberID ?? 0
+                let url = settings.origin(contact.endpoint)
                 if listed.contains(where: { $0.id == id }) { continue }
                 listed.append(
                     ClusterMember(
@@ -267,7 +266,8 @@ struct ClusterSurvey: Sendable {
         member.clientURLs = listed.clientURLs
         member.peerURLs = listed.peerURLs
         func note(_ contact: Contact) {
-            (member.endpoint, member.status) = (contact.endpoint, contact.status)
+            member.endpoint = contact.endpoint
+            member.status = contact.status
             member.isSeenWithoutLogin = contact.refusal != nil
         }
         contacts.first { $0.status.header?.memberID == listed.id }.map(note)

@@ -57,7 +57,7 @@ enum DirectoryMeasurement {
         let inspection = try DataDirectoryInspection(directory)
         found.remedy = inspection.remedy?.description
         found.damages = inspection.findings
-            .filter { $0.severity == .damage }.map { "\($0.path): \($0.text)" }
+            .filter { $0.severity == .corruption }.map { "\($0.path): \($0.text)" }
         if found.damages.isEmpty {
             try await measure(
                 directory, BackendQuota(setting: config?.quotaBackendBytes ?? 0), &found)

@@ -26,7 +26,7 @@ struct MetricsReading: Sendable {
     /// The ids of the connected members; `nil` if the page names no peer.
     private(set) var activePeers: Set<UInt64>?
     /// The peers that have another history, and what each of them holds.
-    private(set) var otherHistories: [(member: String, holdings: String)] = []
+    private(set) var otherLineages: [(member: String, dataSummary: String)] = []
     /// The members whose keys were not those of a majority in the last comparison.
     private(set) var differingMembers: [UInt64] = []
 
@@ -50,7 +50,7 @@ struct MetricsReading: Sendable {
                 activePeers = peers
             }
             if name == "etcd_swift_other_history", let member = Self.label("member", in: line) {
-                otherHistories.append((member, Self.label("holds", in: line) ?? ""))
+                otherLineages.append((member, Self.label("holds", in: line) ?? ""))
             }
             if name == "etcd_swift_hash_mismatch", value > 0,
                 let id = Self.label("member_id", in: line).flatMap({ UInt64($0, radix: 16) })
@@ -94,7 +94,8 @@ struct MetricsReading: Sendable {
         var status = StatusResponse(version: serverVersion ?? "")
         status.header = ResponseHeader(
             memberID: memberID, revision: number("debugging_mvcc_current_revision"))
-        (status.leader, status.isLearner) = (hasLeader > 0 ? 1 : 0, number("server_is_learner") > 0)
+        status.leader = hasLeader > 0 ? 1 : 0
+        status.isLearner = number("server_is_learner") > 0
         status.dbSize = number("mvcc_db_total_size_in_bytes")
         status.dbSizeInUse = number("mvcc_db_total_size_in_use_in_bytes")
         status.raftIndex = UInt64(number("server_proposals_committed_total"))
@@ -122,7 +123,8 @@ struct MemberMetrics: Sendable {
     /// The observations between the two readings if there are enough, otherwise all since the start
     /// of the member.
     func recent(_ name: String, atLeast count: Double) -> MetricsReading.Histogram {
-        let (all, before) = (latest.histogram(name), earlier.histogram(name))
+        let all = latest.histogram(name)
+        let before = earlier.histogram(name)
         guard all.count - before.count >= count else { return all }
         return MetricsReading.Histogram(
             count: all.count - before.count,

@@ -20,7 +20,8 @@ struct WaitSurvey: Sendable {
     private let pages: ClientPages
 
     init(_ settings: ClientSettings, pages: ClientPages) {
-        (self.settings, self.pages) = (settings, pages)
+        self.settings = settings
+        self.pages = pages
     }
 
     /// - Parameter silent: the endpoints of the command line that have not responded.
@@ -50,7 +51,7 @@ struct WaitSurvey: Sendable {
         for case (let endpoint, let wait?) in zip(unlisted, local) {
             // Its peers know no client URL of it, or may not tell that, but report the same wait.
             func isSame(_ other: MemberWait?) -> Bool {
-                other?.activity == wait.activity && other?.obstacle == wait.obstacle
+                other?.activity == wait.activity && other?.situation == wait.situation
             }
             if let place = found.members.firstIndex(where: { !$0.hasStarted && isSame($0.wait) }) {
                 found.members[place].name = endpoint

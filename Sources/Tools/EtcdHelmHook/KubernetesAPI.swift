@@ -28,9 +28,11 @@ struct KubernetesAPI: Sendable {
         origin = "https://\(host.contains(":") ? "[\(host)]" : host):\(port)"
         token = String(decoding: try PosixFileSystem().readToEnd("\(account)/token"), as: UTF8.self)
         var options = TLSOptions()
-        (options.trustedCAFile, options.dials) = ("\(account)/ca.crt", true)
+        options.trustedCAFile = "\(account)/ca.crt"
+        options.dials = true
         client = HTTPClient(loops: loop, tls: try TLSContext(options))
-        (self.namespace, self.loop) = (namespace, loop)
+        self.namespace = namespace
+        self.loop = loop
     }
 
     /// Returns the objects of a Helm release, with the StatefulSet that it is to get.
@@ -57,7 +59,8 @@ struct KubernetesAPI: Sendable {
     ///
     /// It has no labels, by which Argo CD would take it for an object to prune.
     func createSecret(_ name: String, with pair: SelfSignedCertificate) async throws(Objection) {
-        let (certificate, key) = (JSONValue.quoted(pair.certificate), JSONValue.quoted(pair.key))
+        let certificate = JSONValue.quoted(pair.certificate)
+        let key = JSONValue.quoted(pair.key)
         _ = try await send(
             "api/v1", "secrets", method: "POST",
             body: """

@@ -15,7 +15,10 @@ struct Objection: Error, Equatable {
     /// A sentence for the operator, with the next step.
     let reason: String
 
-    init(_ kind: Kind, _ reason: String) { (self.kind, self.reason) = (kind, reason) }
+    init(_ kind: Kind, _ reason: String) {
+        self.kind = kind
+        self.reason = reason
+    }
 }
 
 /// The objects of a release, and the StatefulSet that is to be applied. Has no clock and no I/O.

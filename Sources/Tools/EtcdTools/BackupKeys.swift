@@ -114,7 +114,7 @@ package enum BackupKeys {
         let cluster = DatabaseRecords.membership(in: backend, otherwise: Cluster())
         var origin = BackupReader.Origin(
             members: Set(cluster.members.map(\.id.rawValue)),
-            history: HistoryRecord(in: backend).history.id.text)
+            history: LineageRecord(in: backend).lineage.id.text)
         guard let range else {
             guard let pairs = try V2KeysRecords.keys(in: backend) else {
                 throw ToolError("\(name) has no v2 keys; the backups of etcd lack them")
@@ -122,7 +122,8 @@ package enum BackupKeys {
             return BackupReader.Content(file: name, revision: 0, pairs: pairs, origin: origin)
         }
         let store = try backend.openStore()
-        let (oldest, newest) = (max(1, store.reader.compactRevision), store.reader.currentRevision)
+        let oldest = max(1, store.reader.compactRevision)
+        let newest = store.reader.currentRevision
         let revision = range.revision > 0 ? range.revision : newest
         guard revision >= oldest, revision <= newest else {
             throw ToolError("\(name) has the revisions \(oldest) to \(newest), but not \(revision)")

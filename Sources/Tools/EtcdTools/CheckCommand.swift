@@ -74,8 +74,8 @@ enum CheckCommand {
         return lines
     }
 
-    private static func line(_ finding: StorageFinding) -> String {
-        var text = finding.severity == .damage ? "damaged: " : "note: "
+    private static func line(_ finding: FileProblem) -> String {
+        var text = finding.severity == .corruption ? "damaged: " : "note: "
         text += finding.path
         if let offset = finding.offset { text += " at byte \(offset)" }
         if let index = finding.index { text += ", entry \(index)" }
@@ -111,8 +111,9 @@ enum CheckCommand {
         return text + ",\"findings\":[\(findings)]}\n"
     }
 
-    private static func json(_ finding: StorageFinding) -> String {
-        var text = "{\"severity\":\"\(finding.severity == .damage ? "damage" : "note")\",\"file\":"
+    private static func json(_ finding: FileProblem) -> String {
+        var text =
+            "{\"severity\":\"\(finding.severity == .corruption ? "damage" : "note")\",\"file\":"
         text += JSONValue.quoted(finding.path)
         if let offset = finding.offset { text += ",\"offset\":\(offset)" }
         if let index = finding.index { text += ",\"index\":\(index)" }

@@ -28,7 +28,7 @@ package struct DataDirectoryInspection {
     /// The snapshot that a start would use.
     private(set) var snapshot: (path: String, metadata: SnapshotMetadata)?
     private(set) var database: Database?
-    package private(set) var findings: [StorageFinding] = []
+    package private(set) var findings: [FileProblem] = []
     /// The repair that loses the least data; `nil` if there is no damage, or nothing to repair.
     package private(set) var remedy: Remedy?
     private var isRemoved = false
@@ -36,12 +36,12 @@ package struct DataDirectoryInspection {
     /// The file of the newest snapshot that the log records, if it does not exist.
     private var missingSnapshot: (path: String, index: LogIndex)?
 
-    var damages: Int { findings.count { $0.severity == .damage } }
+    var damages: Int { findings.count { $0.severity == .corruption } }
 
     /// Whether a member could start: at most files that it does not read are damaged.
     var canStart: Bool {
         remedy?.canStart
-            ?? !findings.contains { $0.severity == .damage && !$0.path.hasSuffix(".snap") }
+            ?? !findings.contains { $0.severity == .corruption && !$0.path.hasSuffix(".snap") }
     }
 
     /// - Throws: if the directory does not exist or a member is using it.
@@ -61,18 +61,18 @@ package struct DataDirectoryInspection {
         try readDatabase()
         try checkStart()
         let repair = RepairFiles(directory, in: files)
-        if let damage = repair.record.damage {
-            add(.damage, directory.admission, "the member has recorded damage: \(damage)")
+        if let corruption = repair.record.corruption {
+            add(.corruption, directory.admission, "the member has recorded damage: \(corruption)")
         }
         guard damages > 0, !isRemoved, log != nil || database != nil else { return }
         remedy = Remedy(
-            directory, in: files, isDatabaseDamaged: database != nil && database?.revision == nil)
+            directory, in: files, isDatabaseCorrupted: database != nil && database?.revision == nil)
     }
 
     private mutating func add(
-        _ severity: StorageFinding.Severity, _ path: String, index: LogIndex? = nil, _ text: String
+        _ severity: FileProblem.Severity, _ path: String, index: LogIndex? = nil, _ text: String
     ) {
-        findings.append(StorageFinding(severity, path: path, index: index, text))
+        findings.append(FileProblem(severity, path: path, index: index, text))
     }
 
     // MARK: Log
@@ -87,7 +87,7 @@ package struct DataDirectoryInspection {
         } catch {
             guard error.kind == .missing else { throw ToolError(error) }
             add(
-                .damage, directory.log,
+                .corruption, directory.log,
                 "there is no log: no member has run here, or it is elsewhere")
         }
     }
@@ -96,19 +96,19 @@ package struct DataDirectoryInspection {
 
     private mutating func readSnapshots() throws(ToolError) {
         let snapshotter = Snapshotter(fileSystem: files, directory: directory.snapshots)
-        let found: [(path: String, content: Result<Snapshot, Snapshotter.Damage>)]
+        let found: [(path: String, content: Result<Snapshot, Snapshotter.Corruption>)]
         do throws(WALError) {
             found = try snapshotter.survey()
         } catch {
             guard error.kind == .missing else { throw ToolError(error) }
-            add(.damage, directory.snapshots, "the directory is missing")
+            add(.corruption, directory.snapshots, "the directory is missing")
             return
         }
         let noted = log?.usableSnapshots ?? []
         for (path, content) in found {
             switch content {
-            case .failure(let damage):
-                add(.damage, path, damage.description)
+            case .failure(let corruption):
+                add(.corruption, path, corruption.description)
             case .success(let file):
                 let metadata = file.metadata
                 let isNoted = noted.contains {
@@ -140,12 +140,12 @@ package struct DataDirectoryInspection {
     private mutating func checkStore(_ file: Snapshot, _ path: String) {
         switch V2State().restore(file) {
         case .failure(let error):
-            add(.damage, path, index: file.metadata.index, error.description)
+            add(.corruption, path, index: file.metadata.index, error.description)
         case .success(let cluster):
             if let id = log?.metadata?.nodeID, cluster.isRemoved(MemberID(id)) {
                 isRemoved = true
                 add(
-                    .damage, path, index: file.metadata.index,
+                    .corruption, path, index: file.metadata.index,
                     "member \(MemberID(id)) was removed from its cluster and can never start again")
             }
         }
@@ -166,7 +166,7 @@ package struct DataDirectoryInspection {
             }
             guard try files.info(path) != nil else {
                 add(
-                    snapshot == nil ? .note : .damage, path,
+                    snapshot == nil ? .note : .corruption, path,
                     "the database is missing"
                         + (snapshot == nil ? "; a start creates it from the log" : ""))
                 return
@@ -181,24 +181,24 @@ package struct DataDirectoryInspection {
             defer { backend.close() }
             found.sizeBytes = backend.views.sizeBytes
             let problems = backend.showingProgress("checking") { backend.check() }
-            for problem in problems { add(.damage, path, problem) }
+            for problem in problems { add(.corruption, path, problem) }
             if problems.isEmpty { readContent(backend, &found) }
         } catch {
             if case .file(let file) = error { throw ToolError(file) }
-            add(.damage, path, "\(error)")
+            add(.corruption, path, "\(error)")
         }
         database = found
     }
 
     private mutating func readContent(_ backend: Backend, _ found: inout Database) {
         found.applied = DatabaseRecords.appliedIndex(in: backend)
-        if let damage = V2KeysRecords.damage(in: backend) {
-            add(.note, found.path, "\(damage); a start cannot use them")
+        if let corruption = V2KeysRecords.corruption(in: backend) {
+            add(.note, found.path, "\(corruption); a start cannot use them")
         }
         do throws(MVCCError) {
             found.revision = try backend.openStore().reader.currentRevision
         } catch {
-            add(.damage, found.path, "\(error)")
+            add(.corruption, found.path, "\(error)")
         }
     }
 
@@ -211,16 +211,16 @@ package struct DataDirectoryInspection {
             do {
                 needsSnapshotFiles = try StartPlan(directory, in: files).needsSnapshotFiles
             } catch let mismatch as StorageMismatch {
-                add(.damage, mismatch.path, mismatch.description)
-            } catch let error as WALError where error.isDamage {
-                add(.damage, directory.log, error.description)
+                add(.corruption, mismatch.path, mismatch.description)
+            } catch let error as WALError where error.isCorruption {
+                add(.corruption, directory.log, error.description)
             } catch {
                 throw ToolError("\(error)")
             }
         }
         guard let (path, index) = missingSnapshot else { return }
         add(
-            needsSnapshotFiles ? .damage : .note, path, index: index,
+            needsSnapshotFiles ? .corruption : .note, path, index: index,
             "recorded in the log, but missing" + (needsSnapshotFiles ? "" : "; a start needs none"))
     }
 }

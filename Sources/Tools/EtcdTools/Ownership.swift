@@ -15,7 +15,8 @@ enum Ownership {
         guard geteuid() == 0 else { return }
         var status = stat()
         guard stat(directory.root, &status) == 0 else { return }
-        let (user, group) = (status.st_uid, status.st_gid)
+        let user = status.st_uid
+        let group = status.st_gid
         do throws(FileError) {
             for path in [directory.member, directory.log] {
                 // The log is often in another directory, behind a symbolic link.

@@ -87,7 +87,7 @@ struct QuorumRecovery {
 
     /// Rejects a member that the log removes or has never added.
     private func checkKnown(
-        _ opened: OpenedLog, _ cluster: Cluster, committed: LogIndex
+        _ opened: OpenedWAL, _ cluster: Cluster, committed: LogIndex
     ) throws(BootstrapError) {
         let changes = opened.entries.filter { $0.kind == .confChange }
             .compactMap { entry in

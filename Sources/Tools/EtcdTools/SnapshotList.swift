@@ -20,7 +20,7 @@ enum SnapshotList {
         try ResultFormat.check(invocation)
         let store = try BackupSource.store(at: invocation.arguments[0], invocation)
         var rows: [[String]] = []
-        var isDamaged = false
+        var isCorrupted = false
         do throws(BackupError) {
             let backups = try await ProgressLine.duringRequest("listing \(store.url)") {
                 () async throws(BackupError) in try await store.backups()
@@ -32,9 +32,9 @@ enum SnapshotList {
                     backup.name.cluster, backup.name.line,
                 ]
                 if invocation.isOn("check") {
-                    let error = await damage(of: backup.file, in: store)
+                    let error = await corruption(of: backup.file, in: store)
                     if let error { ToolOutput.note(error, level: "error") }
-                    isDamaged = isDamaged || error != nil
+                    isCorrupted = isCorrupted || error != nil
                     row.append(error == nil ? "ok" : "damaged")
                 }
                 rows.append(row)
@@ -51,10 +51,11 @@ enum SnapshotList {
             ToolOutput.write(ResultTable.text(Array(headings.prefix(count)), rows))
         case let format: throw ResultFormat.unsupported(format)
         }
-        return isDamaged ? ToolExit.failure : 0
+        return isCorrupted ? ToolExit.failure : 0
     }
 
-    private static func damage(of file: StoredFile, in store: any BackupStore) async -> String? {
+    private static func corruption(of file: StoredFile, in store: any BackupStore) async -> String?
+    {
         let progress = ProgressLine("checking \(file.name)")
         defer { progress.finish() }
         // A lack of room for the copy says nothing about the backup.
@@ -69,7 +70,7 @@ enum SnapshotList {
         } catch {
             return error.description
         }
-        var obstacle = "there is no room for a copy in TMPDIR"
+        var situation = "there is no room for a copy in TMPDIR"
         if let copy, isCopied {
             do throws(BackendError) {
                 let backend = try Backend.openReadOnly(
@@ -79,11 +80,11 @@ enum SnapshotList {
                 return nil
             } catch {
                 if case .corrupt = error { return "\(store.url)/\(file.name) is damaged: \(error)" }
-                obstacle = error.description
+                situation = error.description
             }
         }
         ToolOutput.note(
-            "verified only the SHA-256", ["name": file.name, "reason": obstacle], level: "warn")
+            "verified only the SHA-256", ["name": file.name, "reason": situation], level: "warn")
         return nil
     }
 }

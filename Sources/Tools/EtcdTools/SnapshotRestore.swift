@@ -63,13 +63,13 @@ struct SnapshotRestore {
             if revisionBump > 0 {
                 ToolOutput.note("bumping latest revision", ["bump-amount": "\(revisionBump)"])
             }
-            let damage = try ProgressLine.during("preparing \(directory.database)") {
+            let corruption = try ProgressLine.during("preparing \(directory.database)") {
                 try Bootstrap.restore(
                     directory, in: files, localID: initialCluster.local.id,
                     initialMembers: initialCluster.members, revisionBump: revisionBump)
             }
-            if let damage {
-                ToolOutput.note("cannot restore the keys of the v2 API", ["error": "\(damage)"])
+            if let corruption {
+                ToolOutput.note("cannot restore the keys of the v2 API", ["error": "\(corruption)"])
             }
             for member in initialCluster.members { reportAdded(member) }
             try Ownership.restore(directory)
@@ -201,7 +201,8 @@ struct SnapshotRestore {
     ///   - ontoBackup: whether a backup has been put in the place of that database.
     ///   - revision: learns whether writes may be missing.
     private func replayLog(ontoBackup: Bool, revision: inout RestoredRevision) {
-        let (place, path) = ("/member/snap/db", realSource)
+        let place = "/member/snap/db"
+        let path = realSource
         guard path.hasSuffix(place) else { return }
         let origin = DataDirectory(root: String(path.dropLast(place.count)), walDirectory: "")
         // Another member may be restored from a copy of the file, and all need the same state.
@@ -216,7 +217,7 @@ struct SnapshotRestore {
             let log = try origin.showingProgress("applying") {
                 try Bootstrap.replay(origin, into: directory.database, in: files)
             }
-            guard let damage = log.damage else {
+            guard let corruption = log.corruption else {
                 ToolOutput.note(
                     "applied the log beside the database",
                     ["wal-dir": origin.log, "index": "\(log.last)"])
@@ -228,9 +229,11 @@ struct SnapshotRestore {
                 revision.mayPrecedeRestore = true
                 return
             }
-            (problem, outcome) = (damage, log.outcome)
+            problem = corruption
+            outcome = log.outcome
         } catch {
-            (problem, outcome) = ("\(error)", "it may lose the last writes")
+            problem = "\(error)"
+            outcome = "it may lose the last writes"
         }
         let hasLog = (try? Bootstrap.hasLog(origin, in: files)) == true
         let advice = "; if the member had a --wal-dir, link it to this place and restore again"

@@ -39,7 +39,7 @@ struct SnapshotStatus: Sendable, Equatable {
                 return false
             }
         }
-        if let damage = backend.views.damage { throw ToolError(damage) }
+        if let corruption = backend.views.corruption { throw ToolError(corruption) }
         revision = last
         version = DatabaseRecords.schemaVersion(in: backend).flatMap { $0 < .etcd36 ? nil : $0 }
         do throws(MVCCError) {

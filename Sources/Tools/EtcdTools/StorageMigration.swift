@@ -70,7 +70,7 @@ enum StorageMigration {
         let files = PosixFileSystem()
         do {
             let required = try directory.showingProgress("reading") {
-                try LogVersion.required(by: directory.log, in: files)
+                try WALVersion.required(by: directory.log, in: files)
             }
             let backend = try Backend.open(
                 path: directory.database, in: files, buckets: V3State.buckets,

@@ -1,8 +1,8 @@
 //  Logins and tokens over gRPC: the order of responses, tokens that a member does not know yet, and
 //  changed passwords.
 
-import EtcdFrontEnd
 import EtcdProto
+import EtcdRequestDispatch
 import EtcdRequests
 import EtcdStateMachine
 import LoneMember

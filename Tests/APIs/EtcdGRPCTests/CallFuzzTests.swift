@@ -1,7 +1,7 @@
 //  Random input of clients, which must not cause a crash or a leak.
 
-import EtcdFrontEnd
 import EtcdProto
+import EtcdRequestDispatch
 import EtcdStateMachine
 import HTTPTestSupport
 import LoneMember

@@ -1,9 +1,9 @@
 //  Calls with valid and unknown methods, invalid requests, limits, deadlines and cancellation. The
 //  texts are those of grpc-go, which clients of etcd expect.
 
-import EtcdFrontEnd
 import EtcdNet
 import EtcdProto
+import EtcdRequestDispatch
 import EtcdStateMachine
 import HTTPTestSupport
 import NIOCore

@@ -1,7 +1,7 @@
 //  A gRPC client on an embedded channel: sends frames, and returns the responses as text.
 
-import EtcdFrontEnd
 import EtcdProto
+import EtcdRequestDispatch
 import HTTPTestSupport
 import NIOCore
 import NIOEmbedded

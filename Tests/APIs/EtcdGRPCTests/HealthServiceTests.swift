@@ -1,7 +1,7 @@
 //  The health service for probes and load balancers.
 
-import EtcdFrontEnd
 import EtcdProto
+import EtcdRequestDispatch
 import LoneMember
 import NIOEmbedded
 import TestSupport

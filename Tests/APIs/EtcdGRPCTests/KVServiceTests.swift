@@ -1,8 +1,8 @@
 //  The KV service over gRPC, on a member without consensus.
 
-import EtcdFrontEnd
 import EtcdMVCC
 import EtcdProto
+import EtcdRequestDispatch
 import LoneMember
 import NIOCore
 import NIOEmbedded
@@ -12,8 +12,8 @@ import TestSupport
 import Testing
 
 @testable import EtcdGRPC
+@testable import EtcdReplica
 @testable import EtcdRequests
-@testable import EtcdServer
 @testable import EtcdStateMachine
 
 @Suite("KV service", .oneAtATime, .timeLimit(.minutes(1)))

@@ -1,7 +1,7 @@
 //  The end of calls that require a leader.
 
-import EtcdFrontEnd
 import EtcdNet
+import EtcdRequestDispatch
 import NIOCore
 import NIOEmbedded
 import Synchronization

@@ -1,9 +1,9 @@
 //  The Lease service over gRPC.
 
-import EtcdFrontEnd
 import EtcdHTTPServer
 import EtcdLease
 import EtcdProto
+import EtcdRequestDispatch
 import EtcdStateMachine
 import HTTPTestSupport
 import LoneMember
@@ -15,8 +15,8 @@ import TestSupport
 import Testing
 
 @testable import EtcdGRPC
+@testable import EtcdReplica
 @testable import EtcdRequests
-@testable import EtcdServer
 
 @Suite("Lease service", .oneAtATime, .timeLimit(.minutes(1)))
 struct LeaseServiceTests {

@@ -1,8 +1,8 @@
 //  Locks over the gateway. Their order, and the keys that remain, were compared with etcd 3.5.1.
 
-import EtcdFrontEnd
 import EtcdNet
 import EtcdProto
+import EtcdRequestDispatch
 import EtcdRequests
 import EtcdStateMachine
 import HTTPTestSupport

@@ -1,8 +1,8 @@
 //  Calls without an end when the member stops. Clients of etcd retry after Unavailable, but not
 //  after most other codes.
 
-import EtcdFrontEnd
 import EtcdProto
+import EtcdRequestDispatch
 import HTTPTestSupport
 import LoneMember
 import RuntimeCore

@@ -1,8 +1,8 @@
 //  The watcher of locks and elections, when the member is overloaded.
 
-import EtcdFrontEnd
 import EtcdProto
-import EtcdServer
+import EtcdReplica
+import EtcdRequestDispatch
 import EtcdStateMachine
 import NIOEmbedded
 import RuntimeCore

@@ -1,7 +1,7 @@
 //  A gRPC client of a single member.
 
-import EtcdFrontEnd
 import EtcdProto
+import EtcdRequestDispatch
 import EtcdRequests
 import EtcdStateMachine
 import LoneMember

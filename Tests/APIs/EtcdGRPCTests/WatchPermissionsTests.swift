@@ -1,7 +1,7 @@
 //  What a watch stream retains to check the permissions of its client.
 
-import EtcdFrontEnd
 import EtcdMVCC
+import EtcdRequestDispatch
 import EtcdRequests
 import LoneMember
 import NIOCore

@@ -1,7 +1,7 @@
 //  The Watch service over gRPC: creation, events in order, progress, and slow clients.
 
-import EtcdFrontEnd
 import EtcdProto
+import EtcdRequestDispatch
 import EtcdRequests
 import EtcdStateMachine
 import LoneMember

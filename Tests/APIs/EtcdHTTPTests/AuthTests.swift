@@ -4,7 +4,7 @@
 import EtcdAuth
 import EtcdHTTPServer
 import EtcdProto
-import EtcdServer
+import EtcdReplica
 import EtcdV2Store
 import HTTPTestSupport
 import NIOCore
@@ -17,8 +17,8 @@ import Testing
 import struct NIOHTTP1.HTTPHeaders
 
 @testable import EtcdHTTP
+@testable import EtcdReplica
 @testable import EtcdRequests
-@testable import EtcdServer
 @testable import EtcdStateMachine
 
 extension Fixture {

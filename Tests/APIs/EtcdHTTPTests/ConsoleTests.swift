@@ -16,7 +16,7 @@ import Testing
 import struct NIOHTTP1.HTTPHeaders
 
 @testable import EtcdHTTP
-@testable import EtcdServer
+@testable import EtcdReplica
 @testable import EtcdStateMachine
 
 /// Member b responds, member c does not.

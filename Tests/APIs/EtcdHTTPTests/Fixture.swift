@@ -1,8 +1,8 @@
 //  The HTTP router over a replica without roles: tests decide the result of each proposal.
 
-import EtcdFrontEnd
 import EtcdMembership
 import EtcdProto
+import EtcdRequestDispatch
 import HTTPTestSupport
 import NIOCore
 import NIOEmbedded
@@ -15,8 +15,8 @@ import struct NIOHTTP1.HTTPHeaders
 
 @testable import EtcdHTTP
 @testable import EtcdHTTPServer
+@testable import EtcdReplica
 @testable import EtcdRequests
-@testable import EtcdServer
 @testable import EtcdStateMachine
 
 struct FakePeers: PeerConnectivity, SelfStatisticsSource, LeaderStatisticsSource, MetricsSource {
@@ -71,7 +71,9 @@ final class Fixture {
             localID: 0x2a, clusterID: 0xc1, snapshot: SnapshotMetadata(index: 0, term: 0),
             v2State: v2State, v3: v3.views, cluster: Cluster(members: [member], version: version),
             clock: ManualClock(), logger: .silent)
-        (status, registry, members) = (replica.status, replica.registry, replica.members)
+        status = replica.status
+        registry = replica.registry
+        members = replica.members
         status.publish(leader: 0x2a, raftState: .leader)
         status.publish(term: 2, committed: 5)
         status.publish(applied: 5)

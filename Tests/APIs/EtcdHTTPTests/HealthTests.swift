@@ -1,6 +1,6 @@
 //  /health, /livez and /readyz (Protocol/http-v2.md 8).
 
-import EtcdServer
+import EtcdReplica
 import HTTPTestSupport
 import NIOCore
 import NIOEmbedded
@@ -12,7 +12,7 @@ import Testing
 import struct NIOHTTP1.HTTPHeaders
 
 @testable import EtcdHTTP
-@testable import EtcdServer
+@testable import EtcdReplica
 @testable import EtcdStateMachine
 
 @Suite(.oneAtATime) struct HealthTests {

@@ -1,8 +1,8 @@
 //  /v2/keys: proposals, and the bytes of responses (Protocol/http-v2.md 3).
 
-import EtcdFrontEnd
 import EtcdHTTPServer
 import EtcdProto
+import EtcdRequestDispatch
 import EtcdStateMachine
 import EtcdV2Store
 import HTTPTestSupport

@@ -3,7 +3,7 @@
 import EtcdAuth
 import EtcdMembership
 import EtcdProto
-import EtcdServer
+import EtcdReplica
 import HTTPTestSupport
 import Raft
 import RuntimeCore
@@ -13,7 +13,7 @@ import Testing
 import struct NIOHTTP1.HTTPHeaders
 
 @testable import EtcdHTTP
-@testable import EtcdServer
+@testable import EtcdReplica
 @testable import EtcdStateMachine
 
 private let json = [("Content-Type", "application/json")]

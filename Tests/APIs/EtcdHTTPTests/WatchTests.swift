@@ -1,6 +1,6 @@
 //  Long polls and streams (Protocol/http-v2.md 4).
 
-import EtcdFrontEnd
+import EtcdRequestDispatch
 import EtcdStateMachine
 import EtcdV2Store
 import HTTPTestSupport

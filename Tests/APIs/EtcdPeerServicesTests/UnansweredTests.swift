@@ -1,10 +1,10 @@
 //  Requests without a reply do not stay registered.
 
-import EtcdFrontEnd
 import EtcdLease
 import EtcdMembership
 import EtcdNet
 import EtcdProto
+import EtcdRequestDispatch
 import EtcdTransport
 import NIOCore
 import NIOEmbedded
@@ -15,8 +15,8 @@ import TestSupport
 import Testing
 
 @testable import EtcdPeerServices
+@testable import EtcdReplica
 @testable import EtcdRequests
-@testable import EtcdServer
 @testable import EtcdStateMachine
 
 private struct NoRelay: QueryRelay {

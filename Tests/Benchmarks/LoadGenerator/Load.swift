@@ -12,7 +12,7 @@ final class Load {
     private static let txnBytes = 1 << 16
     private static let txnKeys = 100
     /// What etcd's Go client sends at once when it has a thousand leases with a TTL of 30 s.
-    private static let renewalsOfBatch = 50
+    private static let keepAlivesOfBatch = 50
 
     /// Those of the successful operations, in microseconds.
     private(set) var latencies: [UInt32] = []
@@ -93,7 +93,7 @@ final class Load {
                 clients.append((connection, connection.open()))
             }
         }
-        let batches = (count + Load.renewalsOfBatch - 1) / Load.renewalsOfBatch
+        let batches = (count + Load.keepAlivesOfBatch - 1) / Load.keepAlivesOfBatch
         var (batch, due) = (0, now())
         while !isStopped {
             while granted + granter.openStreams < count, granter.openStreams < Load.setupStreams {
@@ -101,10 +101,10 @@ final class Load {
                 granter.send(request, on: granter.open(), at: now())
             }
             while due <= now() {
-                let (client, first) = (batch % clients.count, batch * Load.renewalsOfBatch + 1)
+                let (client, first) = (batch % clients.count, batch * Load.keepAlivesOfBatch + 1)
                 let connection = clients[client].connection
                 if !clients[client].stream.isOpen { clients[client].stream = connection.open() }
-                for id in first..<first + Load.renewalsOfBatch where id <= granted {
+                for id in first..<first + Load.keepAlivesOfBatch where id <= granted {
                     connection.send(Messages.keepAlive(id), on: clients[client].stream, at: now())
                 }
                 batch = (batch + 1) % batches

@@ -100,7 +100,7 @@ struct GzipTests {
     }
 
     @Test("damage is detected, without a crash")
-    func damaged() {
+    func corrupted() {
         let input = Self.bytes(GzipSample.lines)
         let content = outcome(input)
         var random = RandomSource(seed: 7)

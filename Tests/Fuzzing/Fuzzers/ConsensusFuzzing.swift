@@ -7,7 +7,7 @@ import Raft
 import RuntimeCore
 
 @testable import EtcdDataDirectory
-@testable import EtcdServer
+@testable import EtcdReplica
 @testable import EtcdStateMachine
 @testable import EtcdTransport
 

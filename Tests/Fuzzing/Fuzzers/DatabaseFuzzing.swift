@@ -5,7 +5,7 @@ import Bolt
 import EtcdBackend
 import EtcdDataDirectory
 import EtcdProto
-import EtcdServer
+import EtcdReplica
 import EtcdStateMachine
 import Raft
 import RuntimeCore

@@ -12,7 +12,7 @@ import Simulator
 import TestSupport
 
 @testable import EtcdDataDirectory
-@testable import EtcdServer
+@testable import EtcdReplica
 @testable import EtcdStateMachine
 
 /// A running member. Messages to its peers are dropped.
@@ -31,10 +31,10 @@ final class FuzzedMember {
     private let clock: ManualClock
     private let replica: Replica
     private var consensus: ConsensusRole
-    private var log: LogRole
+    private var log: WALRole
     private var apply: ApplyRole
     private var consensusInputs: [ConsensusInput] = []
-    private var logInputs: [LogInput] = []
+    private var logInputs: [WALInput] = []
     private var applyInputs: [ApplyInput] = []
 
     var id: MemberID { replica.members.localID }
@@ -45,7 +45,7 @@ final class FuzzedMember {
     }
 
     /// Creates the log of member 1 in a new cluster.
-    static func createLog(on disk: ExactDisk, members ids: [MemberID]) -> OpenedLog {
+    static func createLog(on disk: ExactDisk, members ids: [MemberID]) -> OpenedWAL {
         succeeding {
             try Bootstrap.create(
                 directory, in: disk, localID: 1, clusterID: 7, initialMembers: members(ids),
@@ -91,7 +91,7 @@ final class FuzzedMember {
     }
 
     private init(
-        _ opened: OpenedLog, _ cluster: Cluster, _ v2State: V2State, _ v3State: V3State,
+        _ opened: OpenedWAL, _ cluster: Cluster, _ v2State: V2State, _ v3State: V3State,
         on disk: ExactDisk
     ) {
         let clock = ManualClock()
@@ -160,7 +160,7 @@ final class FuzzedMember {
 
     func runLog() {
         if hasStopped { return }
-        var outputs: [LogOutput] = []
+        var outputs: [WALOutput] = []
         log.run(exchange(&logInputs, with: []), now: clock.now(), outputs: &outputs)
         for output in outputs {
             switch output {

@@ -1,11 +1,11 @@
 //  All methods of the v3 API on a complete member: any number of calls with any messages, and a
 //  disconnect at the end.
 
-import EtcdFrontEnd
 import EtcdHTTPServer
 import EtcdMembership
 import EtcdNet
 import EtcdProto
+import EtcdRequestDispatch
 import EtcdRequests
 import EtcdStateMachine
 import LoneMember

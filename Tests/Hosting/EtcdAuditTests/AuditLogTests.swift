@@ -1,6 +1,6 @@
 //  The lines of the audit log, which requests it records, and its rotation.
 
-import EtcdFrontEnd
+import EtcdRequestDispatch
 import Glibc
 import RuntimeCore
 import RuntimePosix

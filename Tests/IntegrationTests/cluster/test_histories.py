@@ -1,5 +1,5 @@
 """Members with the same ids and different histories, after mistakes of operators. No file is replaced
-without a person, and the cluster recovers when the mistake is taken back (Documentation/History.md)."""
+without a person, and the cluster recovers when the mistake is taken back (Documentation/Lineage.md)."""
 
 import json
 import os

@@ -25,9 +25,9 @@ import Testing
 
     @Test("A name contains time and revision, and nothing else is a name")
     func names() {
-        let history = BackupHistory(
+        let lineage = BackupLineage(
             cluster: 0xC1, member: 0xAAAA_0000_00B2, index: 900, revision: 12_345, branch: 0x1_0000)
-        let name = history.name(at: Self.now, process: 7)
+        let name = lineage.name(at: Self.now, process: 7)
         #expect(name.description == "etcd-20231114T221320Z-c1-100c1-7000000b2-900-12345.db")
         #expect(BackupName(name.description) == name)
         for text in [

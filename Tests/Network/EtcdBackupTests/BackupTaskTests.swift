@@ -26,14 +26,14 @@ private final class WrongClock: Clock {
 }
 
 /// A single member whose log applies each request at once.
-private final class LoneHistory: Sendable {
+private final class LoneLineage: Sendable {
     let state: Locked<(index: UInt64, branch: UInt32)>
 
     init(index: UInt64, branch: UInt32) { state = Locked((index, branch)) }
 
-    var history: BackupHistory {
+    var lineage: BackupLineage {
         state.withLock {
-            BackupHistory(cluster: 1, member: 1, index: $0.index, revision: 5, branch: $0.branch)
+            BackupLineage(cluster: 1, member: 1, index: $0.index, revision: 5, branch: $0.branch)
         }
     }
 }
@@ -62,7 +62,7 @@ private final class LoneHistory: Sendable {
             store: store,
             member: BackupTask.Member(slot: slot) {
                 let hour = clock.now().wall.unixNanoseconds / Self.hour
-                return BackupHistory(
+                return BackupLineage(
                     cluster: 1, member: member, index: UInt64(hour), revision: hour, branch: 2)
             } open: {
                 let hour = clock.now().wall.unixNanoseconds / Self.hour
@@ -159,10 +159,10 @@ private final class LoneHistory: Sendable {
         #expect(backups.count == 4)
         #expect(text(metrics).contains("\netcd_swift_backup_lost_total 0\n"))
 
-        let damaged = "\(place.path)/\(backups[2].file.name)"
-        var bytes = try PosixFileSystem().contents(of: damaged)
+        let corrupted = "\(place.path)/\(backups[2].file.name)"
+        var bytes = try PosixFileSystem().contents(of: corrupted)
         bytes[7] ^= 1
-        try PosixFileSystem().write(bytes, to: damaged)
+        try PosixFileSystem().write(bytes, to: corrupted)
         try await store.remove(backups[3].file.name)
         // Each is reported once.
         for _ in 0..<2 {
@@ -173,7 +173,7 @@ private final class LoneHistory: Sendable {
         let error = await #expect(throws: BackupError.self) {
             try await store.check(backups[2].file)
         }
-        #expect(error?.description == "file://\(damaged) is damaged: its SHA-256 does not match")
+        #expect(error?.description == "file://\(corrupted) is damaged: its SHA-256 does not match")
     }
 
     @Test("A failure is counted, leaves the earlier backups, and is repeated soon")
@@ -241,7 +241,7 @@ private final class LoneHistory: Sendable {
     // MARK: Copies
 
     private func process(
-        of member: LoneHistory, hours: Int64 = 1, retention: BackupRetention = .newest(2)
+        of member: LoneLineage, hours: Int64 = 1, retention: BackupRetention = .newest(2)
     ) throws -> BackupTask {
         BackupTask(
             BackupSettings(
@@ -252,7 +252,7 @@ private final class LoneHistory: Sendable {
             member: BackupTask.Member(
                 slot: { (0, 1) },
                 propose: { new in member.state.withLock { $0.branch = new.value } },
-                history: { member.history },
+                lineage: { member.lineage },
                 open: {
                     BackupImage(size: 512, read: { Array(repeating: 0, count: $1) }, check: { [] })
                 }), metrics: BackupMetrics(intervalNanoseconds: hours * Self.hour), clock: clock,
@@ -267,8 +267,8 @@ private final class LoneHistory: Sendable {
         }
     }
 
-    private func count(of member: LoneHistory) async throws -> Int {
-        try await store.backups().count { $0.name.line == member.history.line }
+    private func count(of member: LoneLineage) async throws -> Int {
+        try await store.backups().count { $0.name.line == member.lineage.line }
     }
 
     @Test(
@@ -276,13 +276,13 @@ private final class LoneHistory: Sendable {
         arguments: [0, 1], [(false, 9), (false, 30), (true, 9), (true, 30)] as [(Bool, UInt64)])
     func copy(order: Int, state: (Bool, UInt64)) async throws {
         let (isRestarted, index) = state
-        let original = LoneHistory(index: 9, branch: 2)
+        let original = LoneLineage(index: 9, branch: 2)
         var tasks = [try process(of: original, retention: .all)]
         await pass(hours: 5, &tasks)
         _ = await tasks[0].run()
         let before = try await store.backups()
         if isRestarted { tasks[0] = try process(of: original, retention: .all) }
-        let copy = LoneHistory(index: index, branch: 2)
+        let copy = LoneLineage(index: index, branch: 2)
         tasks.insert(try process(of: copy), at: order)
         await pass(hours: 8, &tasks)
         let after = try await store.backups()
@@ -293,7 +293,7 @@ private final class LoneHistory: Sendable {
 
     @Test("A member that restarts every day applies the retention to its daily backups")
     func restarts() async throws {
-        let member = LoneHistory(index: 9, branch: 0)
+        let member = LoneLineage(index: 9, branch: 0)
         for _ in 0..<5 {
             var tasks = [try process(of: member, hours: 24)]
             await pass(hours: 24, &tasks)
@@ -304,13 +304,13 @@ private final class LoneHistory: Sendable {
 
     @Test("An older copy leaves the line that is ahead of it")
     func olderCopy() async throws {
-        var tasks = [try process(of: LoneHistory(index: 9, branch: 2))]
+        var tasks = [try process(of: LoneLineage(index: 9, branch: 2))]
         await pass(hours: 3, &tasks)
         let before = try await store.backups()
-        let older = LoneHistory(index: 8, branch: 2)
+        let older = LoneLineage(index: 8, branch: 2)
         tasks = [try process(of: older)]
         await pass(hours: 5, &tasks)
-        #expect(try await store.backups().filter { $0.name.line != older.history.line } == before)
+        #expect(try await store.backups().filter { $0.name.line != older.lineage.line } == before)
         #expect(try await count(of: older) == 2)
     }
 }

@@ -34,7 +34,8 @@ func withCluster(
     var servers: [CallServer] = []
     for each in scripts { servers.append(try await CallServer(each, streamsMax: streamsMax)) }
     var settings = ClientSettings(endpoints: servers.map(\.endpoint))
-    (settings.user, settings.outageTimeout) = (user, nil)
+    settings.user = user
+    settings.outageTimeout = nil
     settings.connection.dialTimeout = minute
     let client = try Client(settings, loop: clientLoops.next())
     var failure: (any Error)?

@@ -36,7 +36,7 @@ struct SessionTests {
             if attempts.next() > 1 { call.respond(LeaseKeepAliveResponse(id: 7, ttl: 600)) }
         }
         try await withCluster(scripts) { client, _ in
-            var renewals = LeaseRenewals(of: 7, client: client, until: .now() + minute)
+            var renewals = LeaseKeepAlives(of: 7, client: client, until: .now() + minute)
             let response = try await renewals.next()
             #expect(response?.ttl == 600)
         }
@@ -86,7 +86,7 @@ struct SessionTests {
             }
         }
         try await withCluster(scripts) { client, members in
-            var renewals = LeaseRenewals(of: 7, client: client, until: .now() + minute)
+            var renewals = LeaseKeepAlives(of: 7, client: client, until: .now() + minute)
             _ = try await renewals.next()
             let end = renewals.validUntil
             // On a slow machine, a second request may have been the first to succeed.

@@ -183,7 +183,7 @@ struct CertificateVerifierTests {
         for entry in recorded.cases.values {
             let chain = try entry.chain.map { Array(try #require(Data(base64Encoded: $0))) }
             for _ in 0..<20 {
-                let damaged = chain.compactMap { whole in
+                let corrupted = chain.compactMap { whole in
                     var bytes = whole
                     for _ in 0..<2 {
                         let place = Int.random(in: bytes.indices, using: &random)
@@ -191,7 +191,7 @@ struct CertificateVerifierTests {
                     }
                     return try? X509Certificate(der: bytes)
                 }
-                _ = try? verifier.verify(damaged, as: .server(host: entry.host))
+                _ = try? verifier.verify(corrupted, as: .server(host: entry.host))
             }
         }
     }

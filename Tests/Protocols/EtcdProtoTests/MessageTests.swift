@@ -69,12 +69,12 @@ struct MessageTests {
         func check<M: ProtobufMessage>(_ type: M.Type) throws {
             var random = RandomSource(seed: 13)
             for _ in 0..<60 {
-                var damaged = encoded(type.random(&random)).array
-                if damaged.isEmpty { continue }
+                var corrupted = encoded(type.random(&random)).array
+                if corrupted.isEmpty { continue }
                 for _ in 0...random.below(3) {
-                    damaged[random.below(damaged.count)] ^= UInt8(1 << random.below(8))
+                    corrupted[random.below(corrupted.count)] ^= UInt8(1 << random.below(8))
                 }
-                guard let message = try? M(decoding: Bytes(damaged)) else { continue }
+                guard let message = try? M(decoding: Bytes(corrupted)) else { continue }
                 // Overlong numbers are accepted, so that the lengths can differ; records of a key
                 // value list are not changed.
                 let again = try M(decoding: encoded(message))

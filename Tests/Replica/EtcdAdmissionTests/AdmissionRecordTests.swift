@@ -22,8 +22,10 @@ struct AdmissionRecordTests {
         record.rejoin = Rejoin(
             formerID: 2, clusterID: 7, peerURLs: ["http://a:1", "http://b:1"], isLearner: true)
         record.replacement = Replacement(setting: "a name", lost: 2, voters: 3)
-        record.damage = StorageDamage(.database, "a page")
-        (record.phase, record.count, record.times) = (.installing, 2, [5, 6])
+        record.corruption = StorageCorruption(.database, "a page")
+        record.phase = .installing
+        record.count = 2
+        record.times = [5, 6]
         record.fetchedIndex = 9
         record.conflict = "ä text"
         record.abstention = .tornTail
@@ -54,7 +56,7 @@ struct AdmissionRecordTests {
     }
 
     @Test("a damaged record stops only a member without a log", arguments: [false, true])
-    func damaged(hasLog: Bool) throws {
+    func corrupted(hasLog: Bool) throws {
         let members = [Member(id: 1, peerURLs: ["http://a:1"], name: "a")]
         if hasLog {
             try Bootstrap.create(
@@ -73,7 +75,8 @@ struct AdmissionRecordTests {
             LocalMember(settings, files: disk, clock: ManualClock(), seed: 1, logger: .silent))
         switch admission.run(.wake, now: ManualClock.start.monotonic) {
         case .ask(let query): #expect(hasLog && query == .open(.restart(forcesNewCluster: false)))
-        case .finish(.stop(.failed(let error))): #expect(!hasLog && error.obstacle == .missingFiles)
+        case .finish(.stop(.failed(let error))):
+            #expect(!hasLog && error.situation == .missingFiles)
         default: Issue.record("the start neither opens its files nor ends")
         }
     }

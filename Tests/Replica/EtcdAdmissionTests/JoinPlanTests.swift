@@ -1,7 +1,7 @@
 //  The steps of a member that joins with `--join`, and the rule by which it has caught up.
 
 import EtcdMembership
-import EtcdServer
+import EtcdReplica
 import Raft
 import RuntimeCore
 import TestSupport
@@ -144,7 +144,8 @@ struct JoinPlanTests {
     @Test("a member that only the newcomer cannot reach is not lost", arguments: ["c", "d"])
     func hiddenMember(_ name: String) {
         let follower = outcome(plan(name, replaces: "c")) {
-            ($0.running, $0.hidden) = ([1, 2, 3], [3])
+            $0.running = [1, 2, 3]
+            $0.hidden = [3]
         }
         #expect(follower.hasPrefix("error: --replace: member c (3) is running"))
         let leader = outcome(plan(name, replaces: "c")) { $0.leader = 3 }
@@ -179,7 +180,8 @@ struct JoinPlanTests {
         #expect(states(6) == silence)
         scene.hidden = [2]
         #expect(states(1) == [.unknown])
-        (scene.running, scene.hidden) = ([1, 2, 3], [3])
+        scene.running = [1, 2, 3]
+        scene.hidden = [3]
         #expect(states(1) == [.running])
         scene.running = [1, 2]
         #expect(states(5) == Array(silence.dropFirst()))
@@ -232,7 +234,10 @@ struct JoinPlanTests {
         let remnant = member(4, "c", at: "d", isLearner: true)
         let joining = plan("c", at: "d", replaces: "c")
         #expect(outcome(joining) { $0.members.append(remnant) } == "remove 4")
-        let step = outcome(joining) { ($0.members, $0.running) = ([a, b, c, remnant], [1, 2, 4]) }
+        let step = outcome(joining) {
+            $0.members = [a, b, c, remnant]
+            $0.running = [1, 2, 4]
+        }
         #expect(step.hasPrefix("error: member c (4) is running"))
     }
 
@@ -302,7 +307,13 @@ struct PromotionPlanTests {
     @Test("a learner waits if it or the cluster would be worse off")
     func waits() {
         let steps = [
-            ("running again", outcome { ($0.running, $0.hidden) = ([1, 2, 3], [3]) }),
+            (
+                "running again",
+                outcome {
+                    $0.running = [1, 2, 3]
+                    $0.hidden = [3]
+                }
+            ),
             ("cannot be reached by b", outcome { $0.blocked = [2] }),
             ("cannot be reached by a", outcome(replaces: false) { $0.blocked = [1] }),
             ("another member has replaced c", outcome { $0.members[2] = member(5, "c") }),

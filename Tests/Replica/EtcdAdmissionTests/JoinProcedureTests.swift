@@ -1,7 +1,7 @@
 //  How a start with `--join` goes on after errors. The simulator runs the whole way to a voter.
 
 import EtcdMembership
-import EtcdServer
+import EtcdReplica
 import EtcdStateMachine
 import Logging
 import Raft

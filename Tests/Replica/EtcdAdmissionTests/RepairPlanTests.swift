@@ -1,7 +1,7 @@
 //  What a member does that has stopped with a finding, by the responses of its peers.
 
 import EtcdMembership
-import EtcdServer
+import EtcdReplica
 import Raft
 import RuntimeCore
 import TestSupport
@@ -15,52 +15,60 @@ private let members = (1...3).map {
 }
 
 /// Member 2 has revision 50 and entry 60 of term 2, and so has a peer by default.
-private func holdings(
-    history: UInt64 = 6, revision: Int64 = 50, term: Term = 2, index: LogIndex = 60
+private func dataSummary(
+    lineage: UInt64 = 6, revision: Int64 = 50, term: Term = 2, index: LogIndex = 60
 )
-    -> Holdings
+    -> DataSummary
 {
-    var holdings = Holdings()
-    (holdings.history.value, holdings.revision) = (history, revision)
-    holdings.end = LogEnd(term: term, index: index)
-    holdings.lastTerm = term
-    return holdings
+    var dataSummary = DataSummary()
+    dataSummary.lineage.value = lineage
+    dataSummary.revision = revision
+    dataSummary.end = LogEnd(term: term, index: index)
+    dataSummary.lastTerm = term
+    return dataSummary
 }
 
 private func peer(
-    _ number: Int, _ state: MemberState = .member, _ holdings: Holdings = holdings(),
+    _ number: Int, _ state: MemberState = .member, _ dataSummary: DataSummary = dataSummary(),
     canWrite: Bool = true
 ) -> PeerReport {
     var report = PeerReport()
-    (report.state, report.holdings, report.canWrite) = (state, holdings, canWrite)
-    if state == .member { (report.members, report.clusterID) = (members, 7) }
+    report.state = state
+    report.dataSummary = dataSummary
+    report.canWrite = canWrite
+    if state == .member {
+        report.members = members
+        report.clusterID = 7
+    }
     return PeerReport(text: report.text, from: "http://m\(number):1") ?? PeerReport()
 }
 
 private func etcd(_ number: Int, revision: Int64 = 50) -> PeerReport {
     var peer = PeerReport(
         ofEtcd: RunningCluster(members: members, clusterID: 7), at: "http://m\(number):1")
-    peer.holdings.revision = revision
+    peer.dataSummary.revision = revision
     return peer
 }
 
 @Suite("The decisions of a repair", .oneAtATime)
 struct RepairPlanTests {
-    private let database = StorageDamage(.database, "a page")
-    private let log = StorageDamage(.log, "a record")
-    private let short = StorageDamage(.log, "", evidence: .shortLog)
+    private let database = StorageCorruption(.database, "a page")
+    private let log = StorageCorruption(.log, "a record")
+    private let short = StorageCorruption(.log, "", evidence: .shortLog)
 
     private func plan(id: MemberID = 2, url: String = "http://m2:1") -> RepairPlan {
         let origin = RepairOrigin(
-            localID: id, clusterID: 7, members: members, holdings: holdings(), applied: 60)
+            localID: id, clusterID: 7, members: members, dataSummary: dataSummary(), applied: 60)
         return RepairPlan(origin: origin, name: "m2", peerURLs: [url])
     }
 
     /// The next step of member 2.
-    private func step(_ damage: StorageDamage, _ peers: [PeerReport], plan: RepairPlan? = nil)
+    private func step(
+        _ corruption: StorageCorruption, _ peers: [PeerReport], plan: RepairPlan? = nil
+    )
         -> String
     {
-        switch (plan ?? self.plan()).step(damage, peers: peers) {
+        switch (plan ?? self.plan()).step(corruption, peers: peers) {
         case .wait: "wait"
         case .keepFiles: "keep"
         case .stop: "stop"
@@ -95,8 +103,8 @@ struct RepairPlanTests {
     func source() {
         #expect(step(database, [etcd(1), peer(3)]) == "fetch [3]")
         #expect(step(database, [etcd(1)]) == "fetch [1]")
-        #expect(!plan().isMajorityDamaged([etcd(1)]))
-        #expect(plan().isMajorityDamaged([etcd(1), peer(3, .needsDatabase)]))
+        #expect(!plan().isMajorityCorrupted([etcd(1)]))
+        #expect(plan().isMajorityCorrupted([etcd(1), peer(3, .needsDatabase)]))
     }
 
     @Test("only the member at the own address is replaced")
@@ -119,11 +127,11 @@ struct RepairPlanTests {
     }
 
     @Test("no file is replaced by one of another history, even a longer one")
-    func otherHistory() {
-        let other = holdings(history: 10, revision: 900, term: 9, index: 900)
-        for damage in [database, log] {
+    func otherLineage() {
+        let other = dataSummary(lineage: 10, revision: 900, term: 9, index: 900)
+        for corruption in [database, log] {
             #expect(
-                step(damage, [peer(1, .member, other), peer(3, .member, other)])
+                step(corruption, [peer(1, .member, other), peer(3, .member, other)])
                     == "keep")
         }
         #expect(step(database, [peer(1, .member, other), peer(3)]) == "fetch [3]")
@@ -131,12 +139,13 @@ struct RepairPlanTests {
 
     @Test("intact files that are ahead of the others' stay, also after these have overtaken them")
     func ahead() {
-        let fewerKeys = holdings(history: 0, revision: 1, term: 3, index: 70)
-        let fewerEntries = holdings(history: 0, term: 3, index: 12)
-        for damage in [log, database, short] {
-            #expect(step(damage, [etcd(1, revision: 1), etcd(3, revision: 1)]) == "keep")
-            #expect(step(damage, [etcd(1, revision: 0), etcd(3, revision: 1)]) == "wait")
-            #expect(step(damage, [peer(1, .member, fewerKeys), etcd(3, revision: 1)]) == "keep")
+        let fewerKeys = dataSummary(lineage: 0, revision: 1, term: 3, index: 70)
+        let fewerEntries = dataSummary(lineage: 0, term: 3, index: 12)
+        for corruption in [log, database, short] {
+            #expect(step(corruption, [etcd(1, revision: 1), etcd(3, revision: 1)]) == "keep")
+            #expect(step(corruption, [etcd(1, revision: 0), etcd(3, revision: 1)]) == "wait")
+            #expect(
+                step(corruption, [peer(1, .member, fewerKeys), etcd(3, revision: 1)]) == "keep")
         }
         #expect(
             step(log, [peer(1, .member, fewerEntries), peer(3, .member, fewerEntries)]) == "keep")
@@ -149,20 +158,20 @@ struct RepairPlanTests {
 
     @Test("short logs are continued by as many members as a majority lacks, the longest first")
     func shortLogs() {
-        let damage = self.short
+        let corruption = self.short
         func short(_ number: Int, _ index: LogIndex) -> PeerReport {
-            peer(number, .hasShortLog, holdings(index: index))
+            peer(number, .hasShortLog, dataSummary(index: index))
         }
-        #expect(step(damage, [short(1, 59), short(3, 61)]) == "continue")
-        #expect(step(damage, [short(1, 61), short(3, 61)]) == "wait")
-        #expect(step(damage, [short(1, 59)]) == "wait")
-        #expect(step(damage, [peer(1), short(3, 59)]) == "continue")
-        #expect(step(damage, [peer(1), short(3, 60)]) == "wait")
-        #expect(step(damage, [peer(1), peer(3)]) == "catch up")
+        #expect(step(corruption, [short(1, 59), short(3, 61)]) == "continue")
+        #expect(step(corruption, [short(1, 61), short(3, 61)]) == "wait")
+        #expect(step(corruption, [short(1, 59)]) == "wait")
+        #expect(step(corruption, [peer(1), short(3, 59)]) == "continue")
+        #expect(step(corruption, [peer(1), short(3, 60)]) == "wait")
+        #expect(step(corruption, [peer(1), peer(3)]) == "catch up")
         // A cluster with another id would never send it an entry.
         var others = [etcd(1), etcd(3)]
         for index in others.indices { others[index].clusterID = 8 }
-        #expect(step(damage, others) == "keep")
+        #expect(step(corruption, others) == "keep")
     }
 
     private func votes(
@@ -170,7 +179,7 @@ struct RepairPlanTests {
         seconds: Int = 0, voters: Int = 3, isContradicted: Bool = false
     ) -> Bool {
         Electorate(
-            localID: 2, own: holdings(index: index), members: Array(members.prefix(voters)),
+            localID: 2, own: dataSummary(index: index), members: Array(members.prefix(voters)),
             peers: peers
         )
         .permitsVote(despite: reason, isContradicted: isContradicted, seconds: seconds)
@@ -178,15 +187,16 @@ struct RepairPlanTests {
 
     @Test("a member that has lost entries votes only if that can lose nothing which a voter has")
     func lostEntries() {
-        let shorter = peer(3, .behind, holdings(index: 59))
+        let shorter = peer(3, .behind, dataSummary(index: 59))
         #expect(votes(.lostEntries, [peer(1), shorter]))
         #expect(votes(.lostEntries, [peer(1)], index: 0, voters: 2))
         #expect(!votes(.lostEntries, [peer(1), shorter], isContradicted: true))
         for peers in [
             [peer(1)], [peer(1), peer(3)], [peer(1), peer(3, .needsNewID)],
-            [peer(1), peer(3, .behind, holdings(term: 3, index: 59))], [peer(1), peer(3, .empty)],
-            [peer(1), peer(3, .behind, holdings(index: 0))],
-            [peer(1), peer(3, .behind, holdings(index: 61))],
+            [peer(1), peer(3, .behind, dataSummary(term: 3, index: 59))],
+            [peer(1), peer(3, .empty)],
+            [peer(1), peer(3, .behind, dataSummary(index: 0))],
+            [peer(1), peer(3, .behind, dataSummary(index: 61))],
         ] {
             #expect(!votes(.lostEntries, peers, seconds: 1_000))
         }

@@ -5,8 +5,8 @@ import EtcdDataDirectory
 import EtcdMVCC
 import EtcdMembership
 import EtcdProto
+import EtcdReplica
 import EtcdRequests
-import EtcdServer
 import EtcdStateMachine
 import EtcdWAL
 import Raft
@@ -40,8 +40,8 @@ extension OperatorSimulation {
 
     fileprivate subscript(number: Int) -> SimulatedMember { cluster.members[number] }
 
-    fileprivate func expect(_ obstacle: Obstacle, of number: Int) throws {
-        try #require(try wait { self[number].obstacle == obstacle }, "\(states)")
+    fileprivate func expect(_ situation: Situation, of number: Int) throws {
+        try #require(try wait { self[number].situation == situation }, "\(states)")
     }
 
     /// Starts the machines on the volumes that they have booted without.
@@ -105,7 +105,7 @@ struct OperatorScenarioTests {
         run.cluster.members.forEach(run.stop)
         try run.start([run[0], run[1]])
         try run.pass(20_000)
-        #expect(run.leader(of: run.cluster.members) == nil && run[0].obstacle == .lostQuorum)
+        #expect(run.leader(of: run.cluster.members) == nil && run[0].situation == .lostQuorum)
         try run.start([run[2]])
         try run.expectRecovery()
     }
@@ -174,7 +174,7 @@ struct OperatorScenarioTests {
         run[0].settings.clusterState = .auto
         try run.mountVolumes(of: [0])
         try run.pass(5_000)
-        #expect(run[0].obstacle == .behind, "\(run.states)")
+        #expect(run[0].situation == .behind, "\(run.states)")
         #expect(run[0].lastReason.contains("never had the keys of this member"))
     }
 
@@ -193,7 +193,7 @@ struct OperatorScenarioTests {
         try run.expect(.otherData, of: 0)
         try run.compact()
         try run.pass(5_000)
-        #expect(run[0].obstacle == .otherData, "\(run.states)")
+        #expect(run[0].situation == .otherData, "\(run.states)")
     }
 
     @Test("a member names its other data if an etcd follows the leader of the real data")
@@ -276,7 +276,7 @@ struct OperatorScenarioTests {
         run[0].hasLogin = true
         run[0].disk.capacity = run[0].disk.usedBytes + 1_000
         try run.make(mistake, on: [0])
-        try run.expect(.damaged, of: 0)
+        try run.expect(.corrupted, of: 0)
         #expect(run[0].lastReason.contains("of free space"))
         #expect(run[0].start?.local.files.lastAside == nil)
         run[0].disk.capacity = .max
@@ -321,7 +321,7 @@ struct OperatorScenarioTests {
             try run.pass(2_000)
             try run.start(restarted)
             try run.pass(3_000)
-            #expect(run[0].start?.local.state == .unverified && run[0].obstacle == .otherData)
+            #expect(run[0].start?.local.state == .unverified && run[0].situation == .otherData)
         }
         run[0].settings.clusterState = .existing
         run[0].settings.initialMembers = run.initialMembers(run.cluster.members)

@@ -61,7 +61,9 @@ struct RegisterHistoryTests {
         history.append(operation(.put(Bytes("a")), at(20, 30), .written(60)))
         func read(version: Int64) -> KVRegisterOperation {
             var found = KeyValue()
-            (found.value, found.version, found.modRevision) = (Bytes("a"), version, 60)
+            found.value = Bytes("a")
+            found.version = version
+            found.modRevision = 60
             return operation(.read, at(40, 50), .found(found))
         }
         #expect(Linearizability.violation(in: history + [read(version: 21)]) == nil)

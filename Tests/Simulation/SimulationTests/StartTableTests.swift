@@ -3,8 +3,8 @@
 import EtcdAdmission
 import EtcdDataDirectory
 import EtcdMembership
+import EtcdReplica
 import EtcdRequests
-import EtcdServer
 import EtcdStateMachine
 import Raft
 import RuntimeCore
@@ -120,14 +120,15 @@ struct StartTableTests {
         let names = String(decoding: text, as: UTF8.self).split(separator: "\n")
             .filter { $0.hasPrefix("| `") }.map { String($0.split(separator: "`")[1]) }
         #expect(Set(names) == Set(Row.all.map(\.name)))
-        #expect(names.suffix(Obstacle.allCases.count) == Obstacle.allCases.map(\.rawValue))
-        #expect(Row.all.filter { $0.logs == nil }.map(\.name) == Obstacle.allCases.map(\.rawValue))
+        #expect(names.suffix(Situation.allCases.count) == Situation.allCases.map(\.rawValue))
+        #expect(Row.all.filter { $0.logs == nil }.map(\.name) == Situation.allCases.map(\.rawValue))
     }
 
     @Test("a member that is removed before it has received anything finds that out, and records it")
     func removalDuringJoin() throws {
         var plan = OperatorPlan()
-        (plan.clusterState, plan.voters) = (.auto, 3)
+        plan.clusterState = .auto
+        plan.voters = 3
         let run = try OperatorSimulation(plan, seed: 1)
         let (first, second) = (run.cluster.members[0], run.cluster.members[1])
         try run.form()
@@ -146,16 +147,16 @@ struct StartTableTests {
                 return second.process?.replica.members.isRemoved(first.id) == true
             })
         try run.start([first])
-        #expect(try run.wait { first.obstacle == .removed }, "\(run.states)")
+        #expect(try run.wait { first.situation == .removed }, "\(run.states)")
         #expect(RepairFiles(SimulatedMember.directory, in: first.disk).record.wasRemoved)
     }
 
     @Test("a member does what its row says, and the step of that row helps", arguments: Row.all)
     fileprivate func row(_ row: Row) throws {
         var plan = OperatorPlan()
-        (plan.clusterState, plan.voters, plan.hasUsers) = (
-            row.state, row.voters, row.name == "no-login"
-        )
+        plan.clusterState = row.state
+        plan.voters = row.voters
+        plan.hasUsers = row.name == "no-login"
         let run = try OperatorSimulation(plan, seed: 1)
         let first = run.cluster.members[0]
         try run.form()
@@ -168,7 +169,7 @@ struct StartTableTests {
                 text.isEmpty ? first.logged.isEmpty : first.logged.contains { $0.hasPrefix(text) },
                 "\(first.logged)")
         } else {
-            try #require(try run.wait { first.obstacle?.rawValue == row.name }, "\(run.states)")
+            try #require(try run.wait { first.situation?.rawValue == row.name }, "\(run.states)")
             try run.recover(atOnce: true)
             #expect(Set(run.followed.map(\.rawValue)) == [row.name])
         }

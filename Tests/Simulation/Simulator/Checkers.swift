@@ -1,7 +1,7 @@
 //  The guarantees of the log, checked during the run.
 
 import EtcdMembership
-import EtcdServer
+import EtcdReplica
 import EtcdStateMachine
 import Raft
 import RuntimeCore

@@ -28,21 +28,27 @@ package enum FoundBug: String, Sendable, CaseIterable {
             intervalMilliseconds: 1_000)
         switch self {
         case .renewalBeforeGrant:
-            (plan.kv.clients, plan.kv.leases, plan.kv.prefersLeases) = (8, true, true)
-            (plan.kv.usesAuth, plan.kv.pauseMilliseconds) = (false, 40)
+            plan.kv.clients = 8
+            plan.kv.leases = true
+            plan.kv.prefersLeases = true
+            plan.kv.usesAuth = false
+            plan.kv.pauseMilliseconds = 40
             plan.interruptions = laggingLeader
         case .replacementWithLostID:
             plan.joining = JoiningPlan(purpose: .replacement, takesAddress: true, isEarly: true)
         case .v2KeysInLoweredCluster:
             plan.releases = ReleasePlan(
                 kind: .mixed, firstMinor: 6, lowersBesideEtcd36: true, pauseMilliseconds: 2_000)
-            (plan.snapshotCount, plan.catchUpEntries) = (10, 0)
+            plan.snapshotCount = 10
+            plan.catchUpEntries = 0
             // Members that were paused need snapshots.
             plan.interruptions = InterruptionPlan(pausesProcesses: true, intervalMilliseconds: 300)
-            (plan.partitions, plan.clientCount) = (true, 5)
+            plan.partitions = true
+            plan.clientCount = 5
             plan.kv.silence()
         case .failedSync:
-            (plan.crashes, plan.kv.commitMilliseconds) = (true, 10)
+            plan.crashes = true
+            plan.kv.commitMilliseconds = 10
             plan.interruptions = InterruptionPlan(
                 crashesAtDisk: true, diskErrors: true, intervalMilliseconds: 100)
         case .deposedDuringMembershipChange:

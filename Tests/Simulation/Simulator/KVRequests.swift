@@ -87,7 +87,10 @@ struct KVRequests {
     func delete(_ random: inout RandomSource) -> DeleteRangeRequest {
         var request = DeleteRangeRequest(key: names.drawOther(&random))
         if random.oneIn(3) { request.rangeEnd = Bytes("k\(1 + random.below(names.others))") }
-        if random.oneIn(12) { (request.key, request.rangeEnd) = (Bytes("k"), Bytes("l")) }
+        if random.oneIn(12) {
+            request.key = Bytes("k")
+            request.rangeEnd = Bytes("l")
+        }
         request.prevKV = random.oneIn(2)
         return request
     }

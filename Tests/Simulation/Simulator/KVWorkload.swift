@@ -196,7 +196,7 @@ struct KVWorkload {
         switch (error, rejection) {
         case (let error?, let rejection?) where error.text == rejection: return false
         case (.stopped?, _): return false
-        case (.damaged?, _) where member.damage.wasDamaged: return false
+        case (.corrupted?, _) where member.corruption.wasCorrupted: return false
         case (_, let rejection?):
             throw Violation(
                 description: "m\(member.number) must refuse \(sender.username) a read with "
@@ -368,18 +368,18 @@ struct KVWorkload {
             }
         default:
             let lease = leases[clients[number].random.below(leases.count)]
-            try query(lease, isRenewal: choice != 2, number, at: member, cluster)
+            try query(lease, isKeepAlive: choice != 2, number, at: member, cluster)
         }
     }
 
     /// Renews a lease, or requests its remaining time.
     private mutating func query(
-        _ lease: Int64, isRenewal: Bool, _ number: Int, at member: SimulatedMember,
+        _ lease: Int64, isKeepAlive: Bool, _ number: Int, at member: SimulatedMember,
         _ cluster: SimulatedCluster
     ) throws {
-        let call = LeaseCall(lease: lease, isRenewal: isRenewal, start: cluster.time.now)
+        let call = LeaseCall(lease: lease, isKeepAlive: isKeepAlive, start: cluster.time.now)
         wait(number, clients[number].token(), at: member, cluster, .lease(call), nil, nil)
-        if plan.mutation == .renewsNothing, isRenewal {
+        if plan.mutation == .renewsNothing, isKeepAlive {
             let seconds = cluster.checkers.oracle.model.leases[lease]
             call.outcome =
                 seconds.map { .success(LeaseTimeToLiveResponse(ttl: $0)) }
@@ -387,7 +387,7 @@ struct KVWorkload {
             return
         }
         try cluster.queryLease(
-            isRenewal ? .renew(lease) : .timeToLive(lease, withKeys: false),
+            isKeepAlive ? .renew(lease) : .timeToLive(lease, withKeys: false),
             from: .client(administrator), at: member
         ) { call.outcome = $0 }
     }
@@ -401,14 +401,14 @@ struct KVWorkload {
         switch outcome {
         case .success(let lease):
             answered += 1
-            guard call.isRenewal else { return }
+            guard call.isKeepAlive else { return }
             cluster.checkers.oracle.renewed(call.lease, seconds: lease.ttl, now: call.start)
         case .failure(.leaseNotFound):
             answered += 1
             clients[number].leases.removeAll { $0 == call.lease }
             let oracle = cluster.checkers.oracle
             if oracle.model.leases[call.lease] != nil,
-                !(call.isRenewal && oracle.isOver(call.lease, now: cluster.time.now))
+                !(call.isKeepAlive && oracle.isOver(call.lease, now: cluster.time.now))
             {
                 throw Violation(description: "lease \(call.lease) lives, but a request finds none")
             }

@@ -4,7 +4,7 @@ import EtcdBackend
 import EtcdDataDirectory
 import EtcdMVCC
 import EtcdProto
-import EtcdServer
+import EtcdReplica
 import EtcdStateMachine
 import Raft
 import RuntimeCore

@@ -2,8 +2,8 @@
 
 import EtcdDataDirectory
 package import EtcdMembership
+package import EtcdReplica
 package import EtcdRequests
-package import EtcdServer
 package import EtcdStateMachine
 import Logging
 import Raft

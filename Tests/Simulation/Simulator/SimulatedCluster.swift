@@ -7,8 +7,8 @@ import EtcdDataDirectory
 import EtcdMVCC
 import EtcdMembership
 import EtcdProto
+import EtcdReplica
 import EtcdRequests
-import EtcdServer
 import EtcdStateMachine
 import Raft
 import RuntimeCore
@@ -24,7 +24,7 @@ enum SimulationEvent {
     case work(member: Int, process: Int, () throws -> Void)
     case snapshotOutcome(at: Int, peer: MemberID, succeeded: Bool)
     /// The output of the log role, after the latency of the disk.
-    case logOutputs(member: Int, process: Int, [LogOutput])
+    case logOutputs(member: Int, process: Int, [WALOutput])
     case client(Int)
     case kvClient(Int)
     case watcher(Int)
@@ -108,8 +108,9 @@ final class SimulatedCluster {
                 name: "m\(number)", peerURLs: [Self.url(number)], endpoints: [], replaces: "",
                 promotes: true, maxLearners: 1, electionMilliseconds: 1_000))
         // Otherwise a failed read would be damage.
-        settings.repairs = plan.damage != nil || !plan.hasOneHistory
-        (settings.repairLimit, settings.segmentBytes) = (1_000, plan.segmentBytes)
+        settings.repairs = plan.corruption != nil || !plan.hasOneLineage
+        settings.repairLimit = 1_000
+        settings.segmentBytes = plan.segmentBytes
         let member = SimulatedMember(
             number: number, id: id, settings: settings, release: release, time: time, clock: clock,
             plan: plan, random: random.split())
@@ -233,12 +234,12 @@ final class SimulatedCluster {
         process.roles.consensus.run(inputs, now: member.clock.now(), outputs: &outputs)
         observe(outputs, of: member)
         process.router.route(outputs)
-        if plan.hasOneHistory { try checkers.observe(process.replica.status, of: member) }
+        if plan.hasOneLineage { try checkers.observe(process.replica.status, of: member) }
     }
 
     private func runLog(of member: SimulatedMember, _ process: SimulatedMember.Process) {
-        var inputs: [LogInput] = []
-        var outputs: [LogOutput] = []
+        var inputs: [WALInput] = []
+        var outputs: [WALOutput] = []
         process.mailboxes.log.drain(into: &inputs)
         process.roles.log.run(inputs, now: member.clock.now(), outputs: &outputs)
         let end = time.now + diskLatency() + slowness(of: member, outputs)
@@ -250,7 +251,7 @@ final class SimulatedCluster {
     private func runApply(of member: SimulatedMember, _ process: SimulatedMember.Process) throws {
         var inputs = somePrefix(of: process.mailboxes.apply)
         var outputs: [ApplyOutput] = []
-        for case .entries(let entries) in inputs where plan.hasOneHistory {
+        for case .entries(let entries) in inputs where plan.hasOneLineage {
             occurrences[.largeValue] += entries.count {
                 $0.data.count >= 1 << 20 && $0.index > checkers.highestCommitted
             }
@@ -258,7 +259,7 @@ final class SimulatedCluster {
         }
         let takesSnapshot = inputs.contains { if case .restore = $0 { true } else { false } }
         let replaced = takesSnapshot ? custody?.keys(of: process) : nil
-        let history = takesSnapshot ? process.replica.v3.historyID : .unknown
+        let lineage = takesSnapshot ? process.replica.v3.lineageID : .unknown
         let moment = sabotage(&inputs, of: member, at: member.clock.now())
         let received = try interpret(&inputs, by: member)
         process.roles.apply.run(inputs, now: moment, outputs: &outputs)
@@ -271,11 +272,11 @@ final class SimulatedCluster {
         try dispatch(from: member, process)
         if let replaced {
             let isOwn =
-                history.value == process.replica.v3.historyID.value
+                lineage.value == process.replica.v3.lineageID.value
                 && !process.replica.configuration.refusesSnapshots
             try custody?.check(replaced, after: "a snapshot", on: member, followsVoters: isOwn)
         }
-        if plan.hasOneHistory {
+        if plan.hasOneLineage {
             try checkApplied(by: member, process, takesSnapshot: takesSnapshot)
         }
     }
@@ -325,7 +326,7 @@ final class SimulatedCluster {
         }
     }
 
-    private func observe(_ outputs: [LogOutput], of member: SimulatedMember) {
+    private func observe(_ outputs: [WALOutput], of member: SimulatedMember) {
         for output in outputs {
             switch output {
             case .persisted(let number): member.wrote(upTo: number)
@@ -451,7 +452,7 @@ final class SimulatedCluster {
 
     /// Kills the process of a member, or cuts the power of its machine, between two runs of roles.
     func crash(_ member: SimulatedMember, restartAfter nanoseconds: UInt64) throws {
-        if let process = member.process, plan.hasOneHistory {
+        if let process = member.process, plan.hasOneLineage {
             try checkers.oracle.checkState(of: process, member: member.number, "before a crash")
         }
         end(member, "between two runs")

@@ -4,8 +4,8 @@
 import EtcdAdmission
 import EtcdDataDirectory
 package import EtcdMembership
+package import EtcdReplica
 import EtcdRequests
-package import EtcdServer
 import EtcdStateMachine
 import EtcdWAL
 import Logging
@@ -45,7 +45,7 @@ package final class SimulatedConnectivity: PeerConnectivity {
     private let since: Locked<[MemberID: Instant]>
     /// By member, with the number of its start.
     private let reported = Locked<[MemberID: (start: Int, keys: PeerV2Keys)]>([:])
-    private let histories = Locked<[MemberID: HistoryID]>([:])
+    private let lineages = Locked<[MemberID: LineageID]>([:])
 
     package init(since: [MemberID: Instant] = [:]) { self.since = Locked(since) }
 
@@ -55,9 +55,9 @@ package final class SimulatedConnectivity: PeerConnectivity {
         reported.withLock { $0[id]?.keys ?? .unknown }
     }
 
-    package func history(of id: MemberID) -> HistoryID? { histories.withLock { $0[id] } }
-    package func set(_ history: HistoryID?, of id: MemberID) {
-        histories.withLock { $0[id] = history }
+    package func lineage(of id: MemberID) -> LineageID? { lineages.withLock { $0[id] } }
+    package func set(_ lineage: LineageID?, of id: MemberID) {
+        lineages.withLock { $0[id] = lineage }
     }
 
     /// Forgets the copy that an ended process has reported, as `TransportConnectivity` does when
@@ -71,7 +71,7 @@ package final class SimulatedConnectivity: PeerConnectivity {
     func note(_ peer: SimulatedMember, isResponse: Bool = false) {
         guard let start = peer.process?.incarnation else { return }
         set(
-            peer.release.program == .etcdSwift ? peer.process?.replica.v3.historyID : nil,
+            peer.release.program == .etcdSwift ? peer.process?.replica.v3.lineageID : nil,
             of: peer.id)
         reported.withLock { reported in
             if isResponse || reported[peer.id]?.start != start {
@@ -98,10 +98,10 @@ final class SimulatedMember {
 
     final class Roles {
         var consensus: ConsensusRole
-        var log: LogRole
+        var log: WALRole
         var apply: ApplyRole
 
-        init(consensus: consuming ConsensusRole, log: consuming LogRole, apply: consuming ApplyRole)
+        init(consensus: consuming ConsensusRole, log: consuming WALRole, apply: consuming ApplyRole)
         {
             self.consensus = consensus
             self.log = log
@@ -131,7 +131,7 @@ final class SimulatedMember {
         let procedures = ProcedureHost()
         /// They exist from `startRoles` on.
         private(set) var roles: Roles!
-        private var opened: OpenedLog?
+        private var opened: OpenedWAL?
         /// By role, the time of the run before which it cannot run: it is paused, or waits for the
         /// disk.
         private(set) var blockedUntil: [UInt64] = [0, 0, 0]
@@ -144,14 +144,14 @@ final class SimulatedMember {
         /// Whether clients know this start of the member.
         var isPublished = false
         /// Whether its files were damaged, so that it may fail to read them.
-        var mayBeDamaged = false
+        var mayBeCorrupted = false
         /// Whether the database has come from a peer, and may be ahead of the log.
         let hasFetchedDatabase: Bool
         /// Only in members of etcd.
         var unknownBucket: UnknownBucket?
 
         init(
-            incarnation: Int, replica: Replica, opened: OpenedLog, database: V3State,
+            incarnation: Int, replica: Replica, opened: OpenedWAL, database: V3State,
             mailboxes: RoleMailboxes
         ) {
             self.opened = opened
@@ -215,7 +215,7 @@ final class SimulatedMember {
     var restartsItself = false
     /// Why it has waited or exited last.
     var lastReason = ""
-    var damage = DamageHistory()
+    var corruption = DamageHistory()
     /// Its last report with an offer, for a planted bug.
     var lastOffer: PeerReport?
     /// The messages that the admission has logged on this machine.
@@ -273,7 +273,7 @@ final class SimulatedMember {
     /// Opens or creates the files, and makes a replica whose roles do not run yet.
     ///
     /// - Returns: also whether the end of the log was torn.
-    func open(_ mode: BootstrapMode) throws -> (Process, LogSummary, wasTorn: Bool) {
+    func open(_ mode: BootstrapMode) throws -> (Process, WALSummary, wasTorn: Bool) {
         var opened = try openLog(mode)
         if plan.mutation == .forgetsVote {
             opened.hardState = HardState(
@@ -281,13 +281,14 @@ final class SimulatedMember {
                 commit: opened.hardState.commit)
         } else if opened.localID != id {
             forgetPromises()
-            if case .restart = mode {} else { damage = DamageHistory() }
-        } else if damage.wasDamaged {
-            damage.hasForgotten = (try? checkPromise(opened)) == nil
-        } else if plan.hasOneHistory {
+            if case .restart = mode {} else { corruption = DamageHistory() }
+        } else if corruption.wasCorrupted {
+            corruption.hasForgotten = (try? checkPromise(opened)) == nil
+        } else if plan.hasOneLineage {
             try checkPromise(opened)
         }
-        (id, diskSnapshot) = (opened.localID, opened.snapshotMetadata.index)
+        id = opened.localID
+        diskSnapshot = opened.snapshotMetadata.index
         let v2State = V2State()
         let cluster = try Bootstrap.restoreState(of: opened, into: v2State)
         let hidden = try hideV2Keys(opened.snapshotMetadata.index)
@@ -323,22 +324,22 @@ final class SimulatedMember {
         let process = Process(
             incarnation: starts, replica: replica, opened: opened, database: database,
             mailboxes: RoleMailboxes(capacity: plan.mailboxCapacity))
-        process.mayBeDamaged = damage.wasDamaged
+        process.mayBeCorrupted = corruption.wasCorrupted
         if let hidden { try process.keepUnknownBucket(hidden) }
-        let summary = LogSummary(
+        let summary = WALSummary(
             opened, snapshot: cluster,
             stored: DatabaseRecords.membership(in: database.backend, otherwise: cluster),
-            applied: database.appliedIndex, history: HistoryRecord(in: database.backend))
+            applied: database.appliedIndex, lineage: LineageRecord(in: database.backend))
         return (process, summary, opened.tear != nil)
     }
 
-    private func openLog(_ mode: BootstrapMode) throws(BootstrapError) -> OpenedLog {
+    private func openLog(_ mode: BootstrapMode) throws(BootstrapError) -> OpenedWAL {
         try Bootstrap.open(
             Self.directory, in: disk, mode: mode, release: .etcd37, segmentBytes: plan.segmentBytes)
     }
 
     /// The log role must store this before any message depends on it.
-    func willWrite(_ request: LogRequest) {
+    func willWrite(_ request: WALRequest) {
         guard request.number > 0 else { return }
         let last = request.entries.last?.index ?? request.snapshot?.metadata.index
         let lastTerm = request.entries.last?.term ?? request.snapshot?.metadata.term
@@ -358,10 +359,12 @@ final class SimulatedMember {
     private func wrote(_ written: Promise) {
         // The entries of a later leader can replace longer ones.
         if written.index > 0 {
-            (promise.index, promise.lastTerm) = (written.index, written.lastTerm)
+            promise.index = written.index
+            promise.lastTerm = written.lastTerm
         }
         if written.term >= promise.term {
-            (promise.term, promise.vote) = (written.term, written.vote)
+            promise.term = written.term
+            promise.vote = written.vote
         }
     }
 
@@ -373,9 +376,12 @@ final class SimulatedMember {
         }
     }
 
-    func forgetPromises() { (promise, respondedUpTo) = (Promise(), 0) }
+    func forgetPromises() {
+        promise = Promise()
+        respondedUpTo = 0
+    }
 
-    func checkPromise(_ opened: OpenedLog) throws {
+    func checkPromise(_ opened: OpenedWAL) throws {
         let start = opened.snapshotMetadata
         let last = max(opened.entries.last?.index ?? LogIndex(0), start.index)
         let lastTerm = opened.entries.last?.term ?? start.term
@@ -415,7 +421,7 @@ final class SimulatedMember {
         settings.indexSaveMilliseconds = plan.kv.indexSaveMilliseconds
         settings.indexChangesMin = plan.kv.indexChangesMin
         settings.indexStepBytes = 100
-        settings.scrubMilliseconds = plan.damage?.scrubMilliseconds ?? 0
+        settings.scrubMilliseconds = plan.corruption?.scrubMilliseconds ?? 0
         return settings
     }
 
@@ -425,8 +431,8 @@ final class SimulatedMember {
         guard let process else { return kill() }
         var replies: [ApplyOutput] = []
         process.roles.apply.run([.stop], now: clock.now(), outputs: &replies)
-        var inputs: [LogInput] = []
-        var written: [LogOutput] = []
+        var inputs: [WALInput] = []
+        var written: [WALOutput] = []
         process.mailboxes.log.drain(into: &inputs)
         process.roles.log.run(inputs + [.close], now: clock.now(), outputs: &written)
         kill()
@@ -434,7 +440,8 @@ final class SimulatedMember {
 
     /// Ends the process at once. What it has written stays readable, and may still be lost.
     func kill() {
-        (process, start) = (nil, nil)
+        process = nil
+        start = nil
         diskFaults.processEnded()
         disk.endProcess()
     }

@@ -3,8 +3,8 @@
 import EtcdBackend
 import EtcdMVCC
 import EtcdMembership
+import EtcdReplica
 import EtcdRequests
-import EtcdServer
 import EtcdStateMachine
 import Raft
 import RuntimeCore
@@ -48,7 +48,7 @@ package struct Simulation {
     private var joining: Member?
     private var newcomer: SimulatedNewcomer?
     private var backups: SimulatedBackups?
-    private var damage: SimulatedDamage?
+    private var corruption: SimulatedDamage?
 
     private init(seed: UInt64, mutation: Mutation?, bug: FoundBug?, damages: Bool, isVerbose: Bool)
         throws
@@ -61,7 +61,9 @@ package struct Simulation {
         kv = KVWorkload(plan: plan, random: &random)
         watching = WatchWorkload(plan: plan, random: &random)
         releases = ReleaseChanges(plan: plan, random: &random)
-        if plan.damage != nil { damage = SimulatedDamage(cluster: cluster, random: random.split()) }
+        if plan.corruption != nil {
+            corruption = SimulatedDamage(cluster: cluster, random: random.split())
+        }
         if let part = plan.joining {
             newcomer = SimulatedNewcomer(plan: part, cluster: cluster, random: &random)
         }
@@ -330,11 +332,11 @@ package struct Simulation {
         try wait(until: limit, "the newcomer does not become a voter: ") {
             $0.newcomer?.isComplete ?? true
         }
-        if let damage {
+        if let corruption {
             // Longer than the pause of the scrub, which may find more than a start would.
             var since = cluster.time.now
             try wait(until: limit, "damage remains: ") {
-                if !damage.isHealed { since = $0.cluster.time.now }
+                if !corruption.isHealed { since = $0.cluster.time.now }
                 return $0.cluster.time.now > since + 7_000_000_000
             }
         }

@@ -49,7 +49,7 @@ package enum Mutation: String, Sendable, CaseIterable {
     /// The promotion of a newcomer is confirmed, but has no effect.
     case promotesNothing
     /// Damaged backups pass their checks.
-    case trustsDamagedBackups
+    case trustsCorruptedBackups
     /// The members keep fewer backups than the plan says.
     case keepsTooFewBackups
     /// The members take the backups of another branch for their own.
@@ -166,7 +166,7 @@ package struct SimulationPlan: Sendable {
     /// How much the monotonic clocks run too fast or too slow, at most.
     package var clockDriftPerMille = 0
     package var interruptions = InterruptionPlan()
-    package var corruption = CorruptionPlan()
+    package var hashChecks = HashCheckPlan()
     /// `nil` for the capacities of the daemon, which no run reaches.
     package var mailboxCapacity: Int?
     package var diskFills: Bool
@@ -180,10 +180,10 @@ package struct SimulationPlan: Sendable {
     var joining: JoiningPlan?
     var backups: BackupPlan?
     var leadership: LeadershipPlan?
-    var damage: DamagePlan?
+    var corruption: DamagePlan?
     /// False if an operator makes mistakes. The checks of the log and of the clients need one
     /// history, so `Custody` takes their place then.
-    var hasOneHistory = true
+    var hasOneLineage = true
     /// Changes of the membership need a login. The stores of the run have no users.
     var hasUsers = false
     /// The cluster adds no member while a voter is down or has just connected, as etcd does.
@@ -255,7 +255,7 @@ package struct SimulationPlan: Sendable {
     /// Whether the run ends with `checkLeaseTimes`, whose allowances assume that entries are
     /// committed within some tenths of a second.
     var changesLeadersOfLeases: Bool {
-        kv.leases && !kv.usesAuth && mutation == nil && hasOneHistory && damage == nil
+        kv.leases && !kv.usesAuth && mutation == nil && hasOneLineage && corruption == nil
             && releases.kind != .mixed && leadership == nil && lossOneIn == 0
             && mailboxCapacity == nil && latencyMicrosecondsMax + diskMicrosecondsMax <= 100_000
     }
@@ -275,7 +275,7 @@ package struct SimulationPlan: Sendable {
         interruptions = InterruptionPlan.draw(&random)
         // A watch stream must be able to open with all its watches.
         if random.oneIn(6) { mailboxCapacity = 5 + random.below(6) }
-        corruption = CorruptionPlan.draw(&random)
+        hashChecks = HashCheckPlan.draw(&random)
         if random.oneIn(8) { pauseLeadersOfLeases() }
         reportsRefusals = !random.oneIn(4)
         interruptions.resetsConnections = random.oneIn(kv.prefersLeases ? 2 : 5)
@@ -283,9 +283,13 @@ package struct SimulationPlan: Sendable {
 
     /// Lets many lease requests meet a leader that is paused, or behind with its entries.
     private mutating func pauseLeadersOfLeases() {
-        (clientCount, memberCount) = (0, max(memberCount, 3))
-        (kv.clients, kv.leases, kv.prefersLeases) = (5, true, true)
-        (kv.usesAuth, kv.pauseMilliseconds) = (false, 200)
+        clientCount = 0
+        memberCount = max(memberCount, 3)
+        kv.clients = 5
+        kv.leases = true
+        kv.prefersLeases = true
+        kv.usesAuth = false
+        kv.pauseMilliseconds = 200
         interruptions = InterruptionPlan(
             pausesProcesses: true, pausesRoles: true, prefersLeaders: true,
             intervalMilliseconds: 500)
@@ -364,8 +368,10 @@ package struct SimulationPlan: Sendable {
     }
 
     private var otherTasks: String {
-        [joining?.summary, backups?.summary, leadership?.summary, damage?.summary].compactMap { $0 }
-            .joined()
+        [joining?.summary, backups?.summary, leadership?.summary, corruption?.summary].compactMap {
+            $0
+        }
+        .joined()
     }
 
     package var summary: String {
@@ -378,6 +384,6 @@ package struct SimulationPlan: Sendable {
             + "transfer=\(transfersLeadership) ttl=\(usesTTL) drift=\(clockDriftPerMille) "
             + "mailbox=\(mailboxCapacity ?? 0) refusals=\(reportsRefusals) strict=\(isStrict) "
             + kv.summary
-            + releases.summary + interruptions.summary + corruption.summary + otherTasks
+            + releases.summary + interruptions.summary + hashChecks.summary + otherTasks
     }
 }

@@ -5,8 +5,8 @@ import EtcdBackend
 import EtcdLease
 import EtcdMVCC
 import EtcdProto
+import EtcdReplica
 import EtcdRequests
-import EtcdServer
 import EtcdStateMachine
 import Raft
 import RuntimeCore
@@ -20,7 +20,7 @@ extension KVOracle {
         do {
             try compareState(of: process, member: member, occasion)
         } catch {
-            guard process.mayBeDamaged, process.replica.v3.backend.damage != nil else {
+            guard process.mayBeCorrupted, process.replica.v3.backend.corruption != nil else {
                 throw error
             }
         }
@@ -87,7 +87,7 @@ enum StartChecks {
     /// The pages of the database must be valid, and it must not be ahead of its log.
     static func check(_ process: SimulatedMember.Process, member: Int) throws {
         let problems =
-            process.mayBeDamaged ? [] : process.v3State.backend.committedSnapshot().check()
+            process.mayBeCorrupted ? [] : process.v3State.backend.committedSnapshot().check()
         if !problems.isEmpty {
             throw Violation(
                 description: "the database of m\(member) is damaged: "

@@ -50,7 +50,7 @@ struct SimOptions {
             case "--mutation":
                 guard let value = rest.popFirst().flatMap(Mutation.init) else { return nil }
                 mutation = value
-            case "--damage": kind = .damage
+            case "--damage": kind = .corruption
             case "--operator": kind = .operator
             case "--found-bugs": bugs = FoundBug.allCases
             case "--mutations": triesMutations = true
@@ -95,7 +95,8 @@ enum SimCommand {
                 return OperatorSimulation.run(seed: seed, isVerbose: options.isVerbose)
             }
             return Simulation.run(
-                seed: seed, mutation: options.mutation, bug: bug, damages: options.kind == .damage,
+                seed: seed, mutation: options.mutation, bug: bug,
+                damages: options.kind == .corruption,
                 isVerbose: options.isVerbose)
         } take: { outcome in
             totals.add(outcome)

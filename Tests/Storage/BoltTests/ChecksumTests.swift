@@ -35,7 +35,7 @@ import Testing
             return values.allSatisfy { key, value in
                 let fast = key.withUnsafeBytes { bucket?.value(of: $0, &hint) }
                 return [fast.map { Bytes(Array($0)) }, bucket?.get(key)].allSatisfy {
-                    $0 == value || $0 == nil && database.readTransactions.damage != nil
+                    $0 == value || $0 == nil && database.readTransactions.corruption != nil
                 }
             }
         }
@@ -47,7 +47,8 @@ import Testing
     func randomDamage(isFromEtcd: Bool) throws {
         let original =
             try isFromEtcd
-            ? GoldenTests.content("etcd-3.5") : DamageTests.soundImage(seed: 1, hasChecksums: true)
+            ? GoldenTests.content("etcd-3.5")
+            : CorruptionTests.soundImage(seed: 1, hasChecksums: true)
         let source = try Database.open(path: "/db", in: SimulatedDisk(["/db": original]))
         try source.addChecksums()
         let intact = try image(of: source.readTransactions.pin())
@@ -72,12 +73,12 @@ import Testing
                 read.allSatisfy { name, values in
                     values.allSatisfy { model[name]?[$0.key] == $0.value }
                 })
-            let isDamaged = database.readTransactions.damage != nil
-            #expect(isDamaged == (read != model))
-            #expect(fails { try scrub(database) } == isDamaged)
-            #expect(fails { try send(database) } == isDamaged)
-            #expect(database.check().isEmpty != isDamaged)
-            if isDamaged { found += 1 }
+            let isCorrupted = database.readTransactions.corruption != nil
+            #expect(isCorrupted == (read != model))
+            #expect(fails { try scrub(database) } == isCorrupted)
+            #expect(fails { try send(database) } == isCorrupted)
+            #expect(database.check().isEmpty != isCorrupted)
+            if isCorrupted { found += 1 }
         }
         #expect(found > 10)
     }
@@ -104,7 +105,7 @@ import Testing
         transaction.put("key", key: "other", value: "1")
         raiseBalance(on: disk)
         #expect(throws: BoltError.self) { try transaction.commit() }
-        #expect(database.readTransactions.damage != nil)
+        #expect(database.readTransactions.corruption != nil)
         #expect(bucket.get("account") == nil)
     }
 
@@ -169,7 +170,10 @@ import Testing
             let sync = try transaction.commitUnsynced()
             try scrub.advance(by: 20_000, in: database.readTransactions.pin())
             if let sync { try database.finish(sync) }
-            if scrub.isComplete { (scrub, passes) = (PageScrub(), passes + 1) }
+            if scrub.isComplete {
+                scrub = PageScrub()
+                passes = passes + 1
+            }
         }
         #expect(passes > 1)
         withExtendedLifetime(directory) {}

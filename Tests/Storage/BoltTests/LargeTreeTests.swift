@@ -68,7 +68,7 @@ import Testing
         let opened = try Database.open(path: "/db", in: disk)
         #expect(opened.freeBytes == written.freeBytes)
         _ = contents(of: opened.readTransactions.pin())
-        #expect(opened.readTransactions.damage != nil)
+        #expect(opened.readTransactions.corruption != nil)
     }
 
     @Test("a skipped leaf that claims the next page cannot free it")

@@ -52,7 +52,7 @@ import Testing
             }
             #expect(database.check() == [])
             #expect(contents(of: database.readTransactions.pin()) == model)
-            #expect(database.readTransactions.damage == nil)
+            #expect(database.readTransactions.corruption == nil)
         }
 
         func checkLookups() {

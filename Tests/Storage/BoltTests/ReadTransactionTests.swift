@@ -145,8 +145,8 @@ import Testing
         #expect(database.highWaterBytes == 4 * pageSize)
         try SnapshotTests.put(database, "a", "b")
         database.close()
-        for damaged in [false, true] {
-            if damaged {
+        for corrupted in [false, true] {
+            if corrupted {
                 // The older meta page is first, so that the page size is found by trying.
                 let newest = Int(database.readTransactions.pin().transactionID % 2)
                 disk.store(UInt8(0), at: (newest == 0 ? pageSize : 0) + 16)
@@ -220,7 +220,7 @@ import Testing
         }
         #expect(tally.torn == 0)
         #expect(tally.passes >= 3)
-        #expect(registry.damage == nil)
+        #expect(registry.corruption == nil)
         #expect(registry.openCount == 0)
         #expect(database.check() == [])
     }

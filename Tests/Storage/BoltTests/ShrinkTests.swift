@@ -134,7 +134,7 @@ import Testing
         let opened = try Database.open(path: ShrinkTests.path, in: copy)
         #expect(opened.check() == [])
         #expect(contents(of: opened.readTransactions.pin()) == model)
-        #expect(database.readTransactions.damage == nil)
+        #expect(database.readTransactions.corruption == nil)
         reader = nil
         try ShrinkTests.shrink(database, commits: 100)
         #expect(disk[ShrinkTests.path]!.count < before)

@@ -237,9 +237,9 @@ struct FailureTests {
             try file.write([0xFF, 0xFF], at: page * 4_096 + 8)
         }
         file.close()
-        #expect(backend.views.damage == nil)
+        #expect(backend.views.corruption == nil)
         #expect(backend.get(TestBuckets.key, key: revisionKey(500)) == nil)
-        guard case .corrupt(let reason) = backend.views.damage else {
+        guard case .corrupt(let reason) = backend.views.corruption else {
             Issue.record("the damage was not reported")
             return
         }

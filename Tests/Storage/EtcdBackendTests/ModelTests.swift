@@ -65,7 +65,7 @@ private struct History {
         try commit()
         checkAll()
         #expect(backend.committedSnapshot().check() == [])
-        #expect(backend.views.damage == nil)
+        #expect(backend.views.corruption == nil)
         backend.close()
         checkAll()
         backend = try openBackend(directory)

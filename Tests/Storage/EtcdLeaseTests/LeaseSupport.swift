@@ -77,7 +77,7 @@ extension Lessor {
     }
 
     /// Renews a lease in the term of the last promotion.
-    func renew(_ id: Int64, now: Instant) -> LeaseRenewal {
+    func renew(_ id: Int64, now: Instant) -> KeepAliveOutcome {
         renew(id, term: promotion?.term ?? 0, now: now)
     }
 

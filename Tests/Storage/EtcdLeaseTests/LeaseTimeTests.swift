@@ -261,7 +261,7 @@ struct LeaseCheckpointTests {
     func takenBack() throws {
         let fixture = try Self.primary()
         try fixture.grant(1, 1_000)
-        let back = LeaseRenewal.needsCheckpoint(
+        let back = KeepAliveOutcome.needsCheckpoint(
             ttl: 1_000, LeaseCheckpoint(id: 1, remainingTTL: 0))
         _ = fixture.lessor.takeCheckpoints(now: at(300), max: 10)
         // A checkpoint is proposed, but not applied: the reset follows it in the log.

@@ -14,7 +14,8 @@ struct LeaseTransferTests {
     private let second: LeaseFixture
 
     init() throws {
-        (first, second) = (try LeaseFixture(), try LeaseFixture())
+        first = try LeaseFixture()
+        second = try LeaseFixture()
         first.promote(extendMilliseconds: 0, now: at(0))
         for member in [first, second] { try member.grant(1, 60) }
     }
@@ -108,7 +109,7 @@ struct LeaseTransferTests {
             term += 1
             new.lessor.inherit(times, term: term, now: at(time))
             #expect(new.lessor.expired(at: at(min(time + 2.9, 62.9)), max: 1).isEmpty)
-            (old, new) = (new, old)
+            swap(&old, &new)
         }
         #expect(old.lessor.expired(at: at(63)) == [1])
     }

@@ -163,12 +163,12 @@ struct HashTests {
         try fixture.backend.commit()
         _ = try fixture.reader.hashKV(at: 0)
         try fixture.damageRecords()
-        func isDamage(_ error: any Error) -> Bool {
+        func isCorruption(_ error: any Error) -> Bool {
             guard case .corrupt(let reason) = error as? MVCCError else { return false }
             return reason.contains("page")
         }
-        #expect { _ = try fixture.reader.hashKV(at: 0) } throws: { isDamage($0) }
-        #expect { try fixture.crash() } throws: { isDamage($0) }
+        #expect { _ = try fixture.reader.hashKV(at: 0) } throws: { isCorruption($0) }
+        #expect { try fixture.crash() } throws: { isCorruption($0) }
     }
 
     private func hash(of fixture: StoreFixture, _ records: [String]) -> UInt32 {
@@ -191,13 +191,13 @@ struct HashTests {
         let record = KeyValueRecord.make(
             key: Bytes("a"), createRevision: 2, modRevision: 2, version: 1, value: Bytes("v"),
             lease: 0)
-        let damaged: [(Bytes, Bytes)] = [
+        let corrupted: [(Bytes, Bytes)] = [
             (Bytes("short"), record), (Bytes(Array(good.array.dropLast())), record),
             (Bytes(good.array + [0x75]), record), (good, Bytes([0x0A, 0x7F])),
             (good, Bytes([0x10, 0x02])), (good, Bytes([0xFF])),
             (RevisionKey(Revision(main: 2, sub: 1 << 40)).bytes, record),
         ]
-        for (key, value) in damaged {
+        for (key, value) in corrupted {
             let fixture = try StoreFixture()
             fixture.backend.put(StoreBuckets.key, key: key, value: value)
             #expect { try fixture.reopen() } throws: { error in

@@ -101,7 +101,7 @@ final class StoreFixture {
         let content = try files.contents(of: backend.path)
         let file = try files.open(backend.path, .readWrite, permissions: 0o600)
         defer { file.close() }
-        var damaged = 0
+        var corrupted = 0
         for page in stride(from: 2 * 4_096, to: content.count, by: 4_096) {
             let elements = Int(content[page + 10])
             // A leaf whose first key has the length of a revision.
@@ -109,9 +109,9 @@ final class StoreFixture {
                 Int(content[page + 24]) == RevisionKey.length
             else { continue }
             try file.write([0xFF, 0xFF, 0xFF, 0x7F], at: page + elements * 16 + 4)
-            damaged += 1
+            corrupted += 1
         }
-        #expect(damaged > 0)
+        #expect(corrupted > 0)
     }
 
     // MARK: shorthands

@@ -6,7 +6,7 @@ import RuntimeCore
 
 /// A simple model of a store's history: all changes in order.
 final class PlainHistory: WatchHistory {
-    let isDamaged = false
+    let isCorrupted = false
     struct Change {
         let event: StoreEvent
         let kv: KeyValue

@@ -126,7 +126,7 @@ struct SavedStoreTests {
     }
 
     @Test("a damaged file causes no crash")
-    func damaged() {
+    func corrupted() {
         var random = RandomSource(seed: 7)
         for _ in 0..<3_000 {
             var bytes = Self.sample

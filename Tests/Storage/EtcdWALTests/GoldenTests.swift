@@ -22,9 +22,9 @@ import Testing
     }
 
     /// A log directory with the file, in the size that etcd leaves.
-    static func fixture() throws -> LogFixture {
-        let fixture = LogFixture(segmentBytes: 64_000)
-        try fixture.disk.createDirectory(LogFixture.directory, permissions: 0o700)
+    static func fixture() throws -> WALFixture {
+        let fixture = WALFixture(segmentBytes: 64_000)
+        try fixture.disk.createDirectory(WALFixture.directory, permissions: 0o700)
         var bytes = try content(log)
         bytes += [UInt8](repeating: 0, count: 64_000 - bytes.count)
         fixture.disk[fixture.path(log)] = bytes
@@ -33,9 +33,9 @@ import Testing
 
     @Test func everyRecordIsWrittenAgainByteForByte() throws {
         let fixture = try GoldenTests.fixture()
-        let path = "\(LogFixture.directory)/\(GoldenTests.log)"
+        let path = "\(WALFixture.directory)/\(GoldenTests.log)"
         let file = try fixture.disk.open(path, .read, permissions: 0)
-        var reader = try LogReader([(path, file)])
+        var reader = try WALReader([(path, file)])
         var encoder = FrameEncoder()
         encoder.begin(checksum: 0)
         var kinds: [WALRecord.Kind: Int] = [:]
@@ -44,7 +44,7 @@ import Testing
             switch record.kind {
             case .crc: encoder.appendChecksum()
             case .metadata:
-                let metadata = try LogMetadata(decoding: record.data)
+                let metadata = try WALMetadata(decoding: record.data)
                 var bytes: [UInt8] = []
                 metadata.encode(into: &bytes)
                 encoder.append(metadata: Bytes(bytes))
@@ -80,7 +80,7 @@ import Testing
         let records = try fixture.validSnapshots()
         #expect(records.map(\.index) == [0, 0x15, 0x2a])
         let snapshot = try #require(
-            try Snapshotter(fileSystem: fixture.disk, directory: LogFixture.directory)
+            try Snapshotter(fileSystem: fixture.disk, directory: WALFixture.directory)
                 .loadNewest(matching: records))
         #expect(snapshot.metadata.index == 0x2a && snapshot.metadata.term == 2)
         let (wal, contents) = try fixture.open(at: 0x2a, term: 2)

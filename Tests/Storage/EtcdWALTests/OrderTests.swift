@@ -12,14 +12,14 @@ import Testing
 
 @Suite(.oneAtATime) struct OrderTests {
     @Test func aCrashDuringCreationLeavesACompleteLogOrNone() throws {
-        let fixture = LogFixture()
+        let fixture = WALFixture()
         fixture.disk.intercept = { _ in
             let copy = SimulatedDisk(copying: fixture.disk)
             copy.losePower()
             #expect(throws: Never.self) {
-                if try WAL.exists(fileSystem: copy, directory: LogFixture.directory) {
+                if try WAL.exists(fileSystem: copy, directory: WALFixture.directory) {
                     _ = try WAL.open(
-                        fileSystem: copy, directory: LogFixture.directory,
+                        fileSystem: copy, directory: WALFixture.directory,
                         at: WALSnapshot(index: 0, term: 0), segmentBytes: fixture.segmentBytes)
                 }
             }
@@ -28,14 +28,14 @@ import Testing
         _ = try fixture.create()
         fixture.disk.intercept = nil
         fixture.disk.losePower()
-        #expect(try fixture.open().1.metadata == LogFixture.metadata)
+        #expect(try fixture.open().1.metadata == WALFixture.metadata)
         // The file of an interrupted creation is replaced.
-        let other = LogFixture()
-        try other.disk.createDirectory(LogFixture.directory, permissions: 0o700)
+        let other = WALFixture()
+        try other.disk.createDirectory(WALFixture.directory, permissions: 0o700)
         let segment = fixture.path(fixture.segments[0])
         try other.disk.write([UInt8](repeating: 1, count: 10_000), to: segment + ".tmp")
         _ = try other.create()
-        #expect(try other.disk.list(LogFixture.directory) == other.segments)
+        #expect(try other.disk.list(WALFixture.directory) == other.segments)
         #expect(other.tail == fixture.tail)
     }
 
@@ -49,7 +49,7 @@ import Testing
         let link = "\(root)/wal"
         try FileManager.default.createSymbolicLink(atPath: link, withDestinationPath: disk)
         let wal = try WAL.create(
-            fileSystem: fileSystem, directory: link, metadata: LogFixture.metadata,
+            fileSystem: fileSystem, directory: link, metadata: WALFixture.metadata,
             segmentBytes: 4_096)
         wal.close()
         let segment = "0000000000000000-0000000000000000.wal"
@@ -68,10 +68,10 @@ import Testing
     }
 
     @Test func aLogHasItsFirstEntriesAsSoonAsItIsThere() throws {
-        let fixture = LogFixture()
+        let fixture = WALFixture()
         let wal = try WAL.create(
-            fileSystem: fixture.disk, directory: LogFixture.directory,
-            metadata: LogFixture.metadata, entries: entries(1...3),
+            fileSystem: fixture.disk, directory: WALFixture.directory,
+            metadata: WALFixture.metadata, entries: entries(1...3),
             hardState: state(1, commit: 3), segmentBytes: fixture.segmentBytes)
         try wal.append(entries: [entry(4)], hardState: nil, mustSync: false)
         fixture.disk.losePower()
@@ -79,14 +79,14 @@ import Testing
         #expect(contents.entries == entries(1...3))
         #expect(contents.hardState == state(1, commit: 3))
         // As if they were appended.
-        let other = LogFixture()
+        let other = WALFixture()
         try other.create().append(
             entries: entries(1...3), hardState: state(1, commit: 3), mustSync: true)
         #expect(fixture.tail == other.tail)
     }
 
     @Test func unsyncedEntriesOfAKilledProcessAreSyncedBeforeUse() throws {
-        let fixture = LogFixture()
+        let fixture = WALFixture()
         let wal = try fixture.create()
         try wal.append(entries: entries(1...3), hardState: nil, mustSync: false)
         fixture.disk.endProcess()
@@ -97,7 +97,7 @@ import Testing
 
     @Test func syncedEntriesSurviveAPowerLossAtAnyTime() throws {
         for count in 1...30 as ClosedRange<UInt64> {
-            let fixture = LogFixture(segmentBytes: 700)
+            let fixture = WALFixture(segmentBytes: 700)
             let wal = try fixture.create()
             for number in 1...count {
                 if number % 3 == 0 { _ = try wal.prepareNextSegment() }
@@ -116,7 +116,7 @@ import Testing
     @Test func tornWritesLoseOnlyUnsyncedEntries() throws {
         for seed in 0..<300 as Range<UInt64> {
             var random = RandomSource(seed: seed)
-            let fixture = LogFixture()
+            let fixture = WALFixture()
             let wal = try fixture.create()
             let synced = UInt64(1 + random.below(8))
             try wal.append(entries: entries(1...synced), hardState: nil, mustSync: true)
@@ -135,7 +135,7 @@ import Testing
         let fileSystem = PosixFileSystem()
         let directory = "\(root.path)/member/wal"
         let wal = try WAL.create(
-            fileSystem: fileSystem, directory: directory, metadata: LogFixture.metadata,
+            fileSystem: fileSystem, directory: directory, metadata: WALFixture.metadata,
             segmentBytes: 3 << 20)
         while try wal.prepareNextSegment() {}
         for number in 1...25 as ClosedRange<UInt64> {

@@ -10,21 +10,21 @@ import Testing
 
 @Suite(.oneAtATime) struct RoundTripTests {
     @Test func aNewLogHasOnlyItsHead() throws {
-        let fixture = LogFixture()
+        let fixture = WALFixture()
         let wal = try fixture.create()
         #expect(fixture.segments == ["0000000000000000-0000000000000000.wal"])
         #expect(fixture.tail.count == fixture.segmentBytes)
-        #expect(try WAL.exists(fileSystem: fixture.disk, directory: LogFixture.directory))
+        #expect(try WAL.exists(fileSystem: fixture.disk, directory: WALFixture.directory))
         #expect(throws: WALError.self) { try fixture.create() }
         wal.close()
         let contents = try fixture.contents()
-        #expect(contents.metadata == LogFixture.metadata)
+        #expect(contents.metadata == WALFixture.metadata)
         #expect(contents.hardState == .initial && contents.entries.isEmpty)
         #expect(try fixture.validSnapshots() == [WALSnapshot(index: 0, term: 0)])
     }
 
     @Test func aBatchIsOneWriteAndOneSync() throws {
-        let fixture = LogFixture()
+        let fixture = WALFixture()
         let wal = try fixture.create()
         var operations: [DiskOperation.Kind] = []
         fixture.disk.intercept = { operation in
@@ -41,7 +41,7 @@ import Testing
     }
 
     @Test func aLaterEntryReplacesItsSuccessors() throws {
-        let fixture = LogFixture()
+        let fixture = WALFixture()
         let wal = try fixture.create()
         try wal.append(entries: entries(1...9), hardState: state(1, commit: 3), mustSync: true)
         try wal.append(entries: entries(5...6, term: 2), hardState: nil, mustSync: true)
@@ -49,7 +49,7 @@ import Testing
     }
 
     @Test func entriesReplacedBeforeTheSnapshotRemoveLaterOnes() throws {
-        let fixture = LogFixture()
+        let fixture = WALFixture()
         let wal = try fixture.create()
         try wal.append(entries: entries(1...9), hardState: state(1, commit: 3), mustSync: true)
         try wal.append(
@@ -61,7 +61,7 @@ import Testing
     }
 
     @Test func aReceivedSnapshotReplacesLaterEntries() throws {
-        let fixture = LogFixture()
+        let fixture = WALFixture()
         let wal = try fixture.create()
         try wal.append(
             entries: entries(1...9, term: 3), hardState: state(3, commit: 2), mustSync: true)
@@ -69,7 +69,7 @@ import Testing
         try wal.append(entries: [], hardState: state(5, commit: 5), mustSync: true)
         wal.close()
         let survey = try WAL.survey(
-            fileSystem: fixture.disk, directory: LogFixture.directory)
+            fileSystem: fixture.disk, directory: WALFixture.directory)
         #expect(survey.lastIndex == 5 && survey.lastTerm == 5 && survey.findings.isEmpty)
         let (again, contents) = try fixture.open(at: 5, term: 5)
         #expect(contents.entries.isEmpty)
@@ -79,7 +79,7 @@ import Testing
     }
 
     @Test func aLocalSnapshotReplacesNothing() throws {
-        let fixture = LogFixture()
+        let fixture = WALFixture()
         let wal = try fixture.create()
         try wal.append(
             entries: entries(1...9, term: 3), hardState: state(3, commit: 5), mustSync: true)
@@ -88,7 +88,7 @@ import Testing
     }
 
     @Test func snapshotsBeyondTheCommitAreNotValid() throws {
-        let fixture = LogFixture()
+        let fixture = WALFixture()
         let wal = try fixture.create()
         try wal.append(entries: entries(1...9), hardState: state(1, commit: 5), mustSync: true)
         let noted = WALSnapshot(index: 5, term: 1, confState: ConfState(voters: [1, 2]))
@@ -98,7 +98,7 @@ import Testing
     }
 
     @Test func aRaisedCommitMakesASnapshotValid() throws {
-        let fixture = LogFixture()
+        let fixture = WALFixture()
         let wal = try fixture.create()
         try wal.append(
             entries: entries(1...9, term: 2), hardState: state(2, commit: 5, vote: 3),
@@ -119,7 +119,7 @@ import Testing
         (LogIndex(4), Term(1), WALError.Kind.snapshotNotFound), (5, 2, .corrupt),
     ])
     func openingNeedsTheSnapshotRecord(index: LogIndex, term: Term, kind: WALError.Kind) throws {
-        let fixture = LogFixture()
+        let fixture = WALFixture()
         let wal = try fixture.create()
         try wal.append(entries: entries(1...9), hardState: state(1, commit: 5), mustSync: true)
         try wal.saveSnapshot(WALSnapshot(index: 5, term: 1))
@@ -127,11 +127,11 @@ import Testing
             try fixture.contents(at: index, term: term)
         }
         #expect(error?.kind == kind)
-        #expect(error?.description.contains(LogFixture.directory) == true)
+        #expect(error?.description.contains(WALFixture.directory) == true)
     }
 
     @Test func twoProcessesCannotOpenALog() throws {
-        let fixture = LogFixture()
+        let fixture = WALFixture()
         let wal = try fixture.create()
         let error = #expect(throws: WALError.self) { try fixture.open() }
         #expect(error?.kind == .locked)
@@ -140,7 +140,7 @@ import Testing
     }
 
     @Test func aClosedLogRejectsWrites() throws {
-        let fixture = LogFixture()
+        let fixture = WALFixture()
         let wal = try fixture.create()
         wal.close()
         wal.close()
@@ -152,7 +152,7 @@ import Testing
 
     @Test(arguments: 0..<60) func anySequenceOfOperationsIsRecovered(seed: UInt64) throws {
         var random = RandomSource(seed: seed)
-        let fixture = LogFixture(segmentBytes: [600, 2_000, 20_000][random.below(3)])
+        let fixture = WALFixture(segmentBytes: [600, 2_000, 20_000][random.below(3)])
         var wal = try fixture.create()
         var expected: [Entry] = []
         var hard = HardState.initial

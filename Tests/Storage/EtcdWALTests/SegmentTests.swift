@@ -10,7 +10,7 @@ import Testing
 
 @Suite(.oneAtATime) struct SegmentTests {
     /// 40 entries over several segments.
-    static func filled(_ fixture: LogFixture, prepares: Bool = false) throws -> WAL {
+    static func filled(_ fixture: WALFixture, prepares: Bool = false) throws -> WAL {
         let wal = try fixture.create()
         for number in 1...40 as ClosedRange<UInt64> {
             if prepares { while try wal.prepareNextSegment() {} }
@@ -35,7 +35,7 @@ import Testing
 
     @Test(arguments: [false, true])
     func aFullSegmentIsFinishedAndTheNextBegun(prepares: Bool) throws {
-        let fixture = LogFixture(segmentBytes: 1_000)
+        let fixture = WALFixture(segmentBytes: 1_000)
         let wal = try SegmentTests.filled(fixture, prepares: prepares)
         let names = fixture.segments.map { SegmentName($0)! }
         #expect(names.map(\.sequence) == Array(0..<UInt64(names.count)) && names.count > 4)
@@ -45,8 +45,8 @@ import Testing
         }
         #expect(fixture.tail.count == 1_000)
         let file = try fixture.disk.open(
-            "\(LogFixture.directory)/\(fixture.segments[2])", .read, permissions: 0)
-        var reader = try LogReader([("2", file)])
+            "\(WALFixture.directory)/\(fixture.segments[2])", .read, permissions: 0)
+        var reader = try WALReader([("2", file)])
         var kinds: [WALRecord.Kind] = []
         while let record = try reader.next(), kinds.count < 4 {
             kinds.append(record.kind)
@@ -61,7 +61,7 @@ import Testing
 
     @Test func aPreparedSegmentIsUsedEvenIfIncomplete() throws {
         let large = SegmentPreparation.stepBytes * 2
-        let fixture = LogFixture(segmentBytes: large)
+        let fixture = WALFixture(segmentBytes: large)
         let wal = try fixture.create()
         try wal.append(entries: [entry(1, bytes: large / 4)], hardState: nil, mustSync: true)
         var steps = 0
@@ -80,12 +80,12 @@ import Testing
         while try wal.prepareNextSegment() {}
         #expect(fixture.prepared != nil)
         wal.close()
-        #expect(try fixture.disk.list(LogFixture.directory) == fixture.segments)
+        #expect(try fixture.disk.list(WALFixture.directory) == fixture.segments)
     }
 
     @Test func wholeSegmentsAreZeroedOnlyOnceTheLogGrows() throws {
         let step = SegmentPreparation.stepBytes
-        let fixture = LogFixture(segmentBytes: 3 * step)
+        let fixture = WALFixture(segmentBytes: 3 * step)
         let wal = try fixture.create()
         while try wal.prepareNextSegment() {}
         #expect(wal.tail.zeroedBytes == wal.tail.offset + step)
@@ -103,7 +103,7 @@ import Testing
 
     @Test func theNextSegmentIsAllocatedInSteps() throws {
         let step = SegmentPreparation.stepBytes
-        let fixture = LogFixture(segmentBytes: 3 * step)
+        let fixture = WALFixture(segmentBytes: 3 * step)
         let wal = try fixture.create()
         while wal.canPrepareNextSegment {
             let used = fixture.disk.usedBytes
@@ -114,17 +114,17 @@ import Testing
     }
 
     @Test func leftOverPreparationsAreRemovedAtTheStart() throws {
-        let fixture = LogFixture(segmentBytes: 1_000)
+        let fixture = WALFixture(segmentBytes: 1_000)
         let wal = try SegmentTests.filled(fixture)
         while try wal.prepareNextSegment() {}
-        #expect(try fixture.disk.list(LogFixture.directory) != fixture.segments)
+        #expect(try fixture.disk.list(WALFixture.directory) != fixture.segments)
         fixture.disk.endProcess()
         _ = try fixture.open()
-        #expect(try fixture.disk.list(LogFixture.directory) == fixture.segments)
+        #expect(try fixture.disk.list(WALFixture.directory) == fixture.segments)
     }
 
     @Test func onlyReleasedSegmentsArePurgedAndOneIsUsedAgain() throws {
-        let fixture = LogFixture(segmentBytes: 1_000)
+        let fixture = WALFixture(segmentBytes: 1_000)
         let wal = try SegmentTests.filled(fixture)
         let before = fixture.segments
         #expect(try wal.purge(keeping: 1).isEmpty)
@@ -136,14 +136,14 @@ import Testing
         let old = try #require(fixture.prepared)
         #expect(old.current.contains { $0 != 0 })
         let purged = try wal.purge(keeping: 1)
-        #expect(purged == before[1...2].map { "\(LogFixture.directory)/\($0)" })
+        #expect(purged == before[1...2].map { "\(WALFixture.directory)/\($0)" })
         #expect(fixture.segments == Array(before[3...]))
         #expect(try fixture.contents(at: index, term: 1).entries.last == entry(40, bytes: 90))
     }
 
     @Test(arguments: [false, true])
     func aRecycledSegmentShowsNothingOfItsPast(isReady: Bool) throws {
-        let fixture = LogFixture(segmentBytes: 1_000)
+        let fixture = WALFixture(segmentBytes: 1_000)
         let wal = try SegmentTests.filled(fixture)
         try wal.saveSnapshot(WALSnapshot(index: 40, term: 1))
         wal.releaseSegments(upTo: 40)
@@ -163,7 +163,7 @@ import Testing
 
     @Test func aBatchThatFailsOnAFullDiskCanBeWrittenLater() throws {
         for room in stride(from: 0, to: 700, by: 13) {
-            let fixture = LogFixture(segmentBytes: 1_000)
+            let fixture = WALFixture(segmentBytes: 1_000)
             let wal = try fixture.create()
             try wal.append(entries: entries(1...5), hardState: state(1, commit: 2), mustSync: true)
             let before = fixture.tail
@@ -187,7 +187,7 @@ import Testing
 
     @Test func aFullDiskWhileCuttingFailsNothing() throws {
         for room in 0..<80 {
-            let fixture = LogFixture(segmentBytes: 1_000)
+            let fixture = WALFixture(segmentBytes: 1_000)
             let wal = try fixture.create()
             let first = entry(1, bytes: 960)
             // Room for the batch, and for a part of the next segment's head.
@@ -197,18 +197,18 @@ import Testing
             try wal.append(entries: entries(2...3), hardState: nil, mustSync: true)
             #expect(try fixture.contents().entries == [first] + entries(2...3))
             #expect(fixture.segments.count == 2)
-            #expect(try fixture.disk.list(LogFixture.directory) == fixture.segments)
+            #expect(try fixture.disk.list(WALFixture.directory) == fixture.segments)
         }
     }
 
     @Test func noPreparationOnAFullDisk() throws {
-        let fixture = LogFixture(segmentBytes: 1_000)
+        let fixture = WALFixture(segmentBytes: 1_000)
         let wal = try fixture.create()
         #expect(try wal.prepareNextSegment())
         fixture.disk.writableBytes = 10
         let error = #expect(throws: WALError.self) { try wal.prepareNextSegment() }
         #expect(error?.isNoSpace == true)
-        #expect(try fixture.disk.list(LogFixture.directory) == fixture.segments)
+        #expect(try fixture.disk.list(WALFixture.directory) == fixture.segments)
         fixture.disk.writableBytes = Int.max
         try wal.append(entries: entries(1...3), hardState: nil, mustSync: true)
         #expect(try fixture.contents().entries == entries(1...3))
@@ -216,7 +216,7 @@ import Testing
 
     @Test func noSpaceIsTakenForASegmentThatDoesNotFit() throws {
         let step = SegmentPreparation.stepBytes
-        let fixture = LogFixture(segmentBytes: 2 * step)
+        let fixture = WALFixture(segmentBytes: 2 * step)
         let wal = try fixture.create()
         fixture.disk.capacity = fixture.disk.usedBytes + step
         let error = #expect(throws: WALError.self) { try wal.allocateNextSegment() }
@@ -226,7 +226,7 @@ import Testing
 
     @Test func aPartlyAllocatedSegmentMakesRoomForAWrite() throws {
         let step = SegmentPreparation.stepBytes
-        let fixture = LogFixture(segmentBytes: 2 * step)
+        let fixture = WALFixture(segmentBytes: 2 * step)
         let wal = try fixture.create()
         try wal.append(entries: entries(1...1), hardState: nil, mustSync: true)
         try wal.allocateNextSegment()
@@ -240,7 +240,7 @@ import Testing
     }
 
     @Test func afterAFailedSyncWritesAreRejected() throws {
-        let fixture = LogFixture()
+        let fixture = WALFixture()
         let wal = try fixture.create()
         fixture.disk.syncsBeforeFailure = 0
         for _ in 0..<2 {

@@ -46,7 +46,7 @@ import Testing
     }
 
     @Test func oldSegmentsAreReadOnlyIfTheLatestSnapshotIsUnusable() throws {
-        let log = LogFixture()
+        let log = WALFixture()
         let wal = try log.create()
         try log.disk.createDirectory("/snap", permissions: 0o700)
         let files = Snapshotter(fileSystem: log.disk, directory: "/snap")
@@ -61,14 +61,14 @@ import Testing
         let first = log.path(log.segments[0])
         let intact = log.disk[first]
         log.disk[first]![500] ^= 1
-        #expect(try files.loadNewest(recordedIn: LogFixture.directory).file == snapshot(28))
+        #expect(try files.loadNewest(recordedIn: WALFixture.directory).file == snapshot(28))
         log.disk[first] = intact
         // A crash before the record of a snapshot.
         try files.save(snapshot(30))
-        #expect(try files.loadNewest(recordedIn: LogFixture.directory).file == snapshot(28))
+        #expect(try files.loadNewest(recordedIn: WALFixture.directory).file == snapshot(28))
         log.disk["/snap/\(name(30))"] = nil
         log.disk["/snap/\(name(28))"] = [1]
-        #expect(try files.loadNewest(recordedIn: LogFixture.directory).file == snapshot(2))
+        #expect(try files.loadNewest(recordedIn: WALFixture.directory).file == snapshot(2))
     }
 
     @Test func filesAreReadableByTheirOwnerOnly() throws {
@@ -85,18 +85,18 @@ import Testing
         let path = "/snap/\(name(20))"
         let whole = disk[path]!
         for position in 0..<whole.count {
-            for damaged in [
+            for corrupted in [
                 Array(whole.prefix(position)),
                 whole.enumerated().map { $0 == position ? $1 ^ 1 : $1 },
             ] {
                 try snapshotter.save(snapshot(20))
-                disk[path] = damaged
+                disk[path] = corrupted
                 let loaded = try snapshotter.loadNewest(matching: records(10, 20))
                 #expect(loaded == snapshot(10), "byte \(position)")
-                #expect(disk[path] == damaged)
+                #expect(disk[path] == corrupted)
                 try snapshotter.removeLeftOvers()
                 #expect(disk[path] == nil)
-                #expect(disk[path + ".broken"] == damaged)
+                #expect(disk[path + ".broken"] == corrupted)
             }
         }
     }

@@ -4,8 +4,8 @@
 import EtcdDataDirectory
 import EtcdMembership
 import EtcdProto
+import EtcdReplica
 import EtcdRequests
-import EtcdServer
 import EtcdStateMachine
 import Glibc
 import Logging
@@ -23,7 +23,7 @@ final class EmbeddedReplica {
     private let replies = Replies()
     private var consensus: ConsensusRole
     private var apply: ApplyRole
-    private var log: LogRole
+    private var log: WALRole
 
     static func main() throws {
         let replica = try EmbeddedReplica(directory: CommandLine.arguments.last!)
@@ -37,7 +37,7 @@ final class EmbeddedReplica {
         let files = PosixFileSystem()
         let v2State = V2State()
         var cluster = Cluster()
-        let opened: OpenedLog
+        let opened: OpenedWAL
         if try Bootstrap.hasLog(directory, in: files) {
             opened = try Bootstrap.open(directory, in: files)
             cluster = try Bootstrap.restoreState(of: opened, into: v2State)

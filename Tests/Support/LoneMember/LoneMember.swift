@@ -2,11 +2,11 @@
 //  the member.
 
 import EtcdDataDirectory
-package import EtcdFrontEnd
 import EtcdMembership
 import EtcdProto
+import EtcdReplica
+package import EtcdRequestDispatch
 package import EtcdRequests
-import EtcdServer
 package import EtcdStateMachine
 package import NIOEmbedded
 import Raft

@@ -225,7 +225,8 @@ package final class SimulatedDisk: FileSystem, @unchecked Sendable {
     package func endProcess() {
         generation += 1
         for case .file(let inode) in entries.values {
-            (inode.isLocked, inode.mappings) = (false, [])
+            inode.isLocked = false
+            inode.mappings = []
         }
     }
 

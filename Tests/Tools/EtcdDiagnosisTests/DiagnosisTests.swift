@@ -95,7 +95,7 @@ private let faults: [Fault] = [
     },
     Fault("member-waits", .problem, "situation no-login in start.md: denied") {
         $0.members[2].status = nil
-        $0.members[2].wait = MemberWait(.repairing, obstacle: .noLogin, reason: "denied")
+        $0.members[2].wait = MemberWait(.repairing, situation: .noLogin, reason: "denied")
     },
     Fault("member-down", .problem, "refused") {
         $0.members.removeLast()
@@ -389,9 +389,9 @@ struct DiagnosisTests {
     @Test("of the members that wait, the one with the first row of the manual comes first")
     func waits() {
         var measured = Measurements.healthy()
-        for (place, obstacle) in [(1, Obstacle.noMajority), (2, .wrongSettings)] {
+        for (place, situation) in [(1, Situation.noMajority), (2, .wrongSettings)] {
             measured.members[place].status = nil
-            measured.members[place].wait = MemberWait(.repairing, obstacle: obstacle)
+            measured.members[place].wait = MemberWait(.repairing, situation: situation)
         }
         measured.members[0].status?.leader = 0
         let findings = Diagnosis.findings(in: measured)
@@ -402,7 +402,7 @@ struct DiagnosisTests {
                 "a has no leader: writes fail",
             ])
         #expect(
-            findings.map(\.step) == [Obstacle.wrongSettings.step, Obstacle.noMajority.step, nil])
+            findings.map(\.step) == [Situation.wrongSettings.step, Situation.noMajority.step, nil])
         measured.members[1].wait?.reason = "remote error: tls: bad certificate"
         #expect(Diagnosis.findings(in: measured)[1].step?.contains("tls.md") == true)
     }

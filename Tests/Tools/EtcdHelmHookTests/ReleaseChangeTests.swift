@@ -106,7 +106,8 @@ struct ReleaseChangeTests {
         var change = ReleaseChange.running(1)
         change.target.template.dataMounts = ["other/:/var/lib/etcd/data/"]
         #expect(change.objects(.final, "the mounts at the data directory"))
-        (change.sets[0].claims, change.target.claims) = ("small", "large")
+        change.sets[0].claims = "small"
+        change.target.claims = "large"
         #expect(change.objects(.final, "Grow the volumes"))
     }
 
@@ -213,20 +214,22 @@ struct ReleaseChangeTests {
         var change = ReleaseChange.running(3)
         change.target.restore = "token"
         #expect(change.objects(.final, "a revision from after the restore"))
-        (change.sets, change.pods) = ([], [])
+        change.sets = []
+        change.pods = []
         #expect(change.objects(.final, "another name"))
         change.sets = [change.target]
         #expect(change.objection == nil)
-        (change.sets, change.claims) = ([], [])
+        change.sets = []
+        change.claims = []
         #expect(change.objection == nil)
     }
 
     @Test("starts restored members only when all are restored, and all of them")
     func afterRestore() {
         var change = ReleaseChange.running(3)
-        (change.pods, change.sets[0].restore, change.restored) = (
-            [], "token", ["etcd-0", "etcd-1"]
-        )
+        change.pods = []
+        change.sets[0].restore = "token"
+        change.restored = ["etcd-0", "etcd-1"]
         #expect(change.objects(.final, "etcd-2-restore has not succeeded"))
         change.restored.insert("etcd-2")
         #expect(change.objection == nil)

@@ -52,7 +52,7 @@ private final class Week {
                 location: location, intervalSeconds: 3_600, retention: .all, s3: s3),
             store: store,
             member: BackupTask.Member(slot: { (0, 1) }) {
-                BackupHistory(
+                BackupLineage(
                     cluster: 1, member: 1, index: UInt64(reader.currentRevision),
                     revision: reader.currentRevision, branch: 2)
             } open: {
@@ -135,17 +135,17 @@ private final class Week {
         ]
         while week.states.count < Week.hours {
             let hour = week.states.count
-            guard let damage = damages[hour] else {
+            guard let corrupt = damages[hour] else {
                 try await week.pass()
                 continue
             }
             let backup = try await week.store.backups()[hour / 5]
             let path = "\(week.place.root)/backups/\(backup.file.name)"
             let content = try files.contents(of: path)
-            var damaged = content
-            damage(&damaged)
+            var corrupted = content
+            corrupt(&corrupted)
             try files.remove(path)
-            if !damaged.isEmpty { try files.write(damaged, to: path) }
+            if !corrupted.isEmpty { try files.write(corrupted, to: path) }
             let before = week.lost
             try await week.pass()
             #expect(week.lost == before + 1, "hour \(hour)")

@@ -50,7 +50,7 @@ import Testing
         try place.damage(segment, at: 2000)
         let survey = try DataDirectoryInspection(place.data)
         let finding = try #require(survey.findings.first)
-        #expect(finding.severity == .damage)
+        #expect(finding.severity == .corruption)
         #expect(finding.path == segment)
         let offset = try #require(finding.offset)
         #expect(offset <= 2000 && offset > 2000 - 400)
@@ -155,9 +155,9 @@ import Testing
         #expect(intact.snapshot?.path == path)
 
         try place.damage(path, at: 100)
-        let damaged = try DataDirectoryInspection(place.data)
-        #expect(damaged.findings.first?.path == path)
-        #expect(damaged.findings.first?.text.contains("checksum") == true)
+        let corrupted = try DataDirectoryInspection(place.data)
+        #expect(corrupted.findings.first?.path == path)
+        #expect(corrupted.findings.first?.text.contains("checksum") == true)
 
         try place.files.remove(path)
         let missing = try DataDirectoryInspection(place.data)

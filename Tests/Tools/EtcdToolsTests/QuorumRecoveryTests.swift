@@ -194,7 +194,7 @@ import Testing
     }
 
     @Test("A damaged directory is not changed")
-    func damaged() throws {
+    func corrupted() throws {
         try place.makeMember(entries: 40, commit: 43)
         try place.makeDatabase(place.data.database, keys: 1)
         let segment = try place.segments()[1]

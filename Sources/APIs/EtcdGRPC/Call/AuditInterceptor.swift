@@ -1,8 +1,8 @@
 //  Audit log and rate limits of v3 calls. Costs nothing while both are off.
 
-package import EtcdFrontEnd
 import EtcdHTTPServer
 import EtcdProto
+package import EtcdRequestDispatch
 package import EtcdRequests
 import RuntimeCore
 

@@ -1,7 +1,7 @@
 //  The objects that v3 requests and responses name: keys, users, roles, leases and members.
 
-import EtcdFrontEnd
 import EtcdProto
+import EtcdRequestDispatch
 import RuntimeCore
 
 extension AuditRecord {
@@ -43,7 +43,8 @@ extension AuditRecord {
 
     /// Lists the operations that `response` reports; without one, those of both branches.
     mutating func setKeys(of txn: TxnRequest, _ response: TxnResponse?) {
-        (keys, readKeys) = ([], [])
+        keys = []
+        readKeys = []
         addKeys(of: txn, response)
     }
 
@@ -51,7 +52,8 @@ extension AuditRecord {
     mutating func listFirst(denied operations: [RequestOp]) {
         var denied = self
         denied.setKeys(of: TxnRequest(success: operations), nil)
-        let (writes, reads) = (Set(denied.keys), Set(denied.readKeys))
+        let writes = Set(denied.keys)
+        let reads = Set(denied.readKeys)
         keys = keys.filter(writes.contains) + keys.filter { !writes.contains($0) }
         let first = readKeys.filter(reads.contains)
         readKeys = first + readKeys.filter { !reads.contains($0) }

@@ -1,8 +1,8 @@
 //  The checks before every call: learners serve few methods, some clients require a leader, and
 //  rate limits may apply. Rejected calls never reach their service.
 
-import EtcdFrontEnd
 import EtcdNet
+import EtcdRequestDispatch
 import EtcdRequests
 import EtcdStateMachine
 import NIOCore

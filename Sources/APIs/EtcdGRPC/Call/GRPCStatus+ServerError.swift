@@ -46,7 +46,7 @@ extension GRPCStatus {
             .storageFailed, .other:
             .unknown
         case .stopped, .timeout, .timeoutDueToLeaderFailure, .timeoutDueToConnectionLost,
-            .timeoutWaitingForApply, .leaderChanged, .noLeader, .unhealthyCluster, .damaged:
+            .timeoutWaitingForApply, .leaderChanged, .noLeader, .unhealthyCluster, .corrupted:
             .unavailable
         case .requestTooLarge, .keyNotProvided, .keyNotFound, .valueProvided, .leaseProvided,
             .tooManyOperations, .duplicateKey, .invalidSortOption, .invalidClientAPIVersion,

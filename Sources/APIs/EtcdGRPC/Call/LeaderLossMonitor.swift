@@ -3,11 +3,11 @@
 //  member costs more than a short wait.
 
 import EtcdAuth
-import EtcdFrontEnd
 import EtcdMembership
 import EtcdNet
+import EtcdReplica
+import EtcdRequestDispatch
 import EtcdRequests
-import EtcdServer
 import EtcdStateMachine
 import Raft
 package import RuntimeCore

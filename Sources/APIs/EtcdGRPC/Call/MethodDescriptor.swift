@@ -1,9 +1,9 @@
 //  A method of the v3 API. This is where a call gets its types: the request is decoded, the checks
 //  follow, and the service receives it with a `ServerCall`.
 
-import EtcdFrontEnd
 import EtcdNet
 package import EtcdProto
+import EtcdRequestDispatch
 import Protobuf
 
 /// The name of a method and the function that serves its calls.

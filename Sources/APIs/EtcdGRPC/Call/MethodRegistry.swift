@@ -1,8 +1,8 @@
 //  The methods of a member's v3 API, with their counters. Both transports, gRPC and the JSON
 //  gateway, start calls here.
 
-package import EtcdFrontEnd
 import EtcdNet
+package import EtcdRequestDispatch
 package import RuntimeCore
 
 /// The v3 API of one member, the same for gRPC and the JSON gateway. Shared by all event loops.

@@ -1,9 +1,9 @@
 //  The audit records of a v3 call: one for each request, with the objects that it concerns.
 
 import EtcdAuth
-import EtcdFrontEnd
 import EtcdNet
 import EtcdProto
+import EtcdRequestDispatch
 import EtcdRequests
 import EtcdStateMachine
 import RuntimeCore

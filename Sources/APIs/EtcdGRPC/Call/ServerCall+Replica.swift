@@ -1,9 +1,9 @@
 //  Calls that wait for the replica: for the reply to a request, or until a read is linearizable.
 
-import EtcdFrontEnd
 import EtcdProto
+import EtcdReplica
+import EtcdRequestDispatch
 package import EtcdRequests
-import EtcdServer
 package import EtcdStateMachine
 import NIOCore
 

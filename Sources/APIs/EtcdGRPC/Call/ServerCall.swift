@@ -1,10 +1,10 @@
 //  A call of a v3 method, as seen by its service: hides the transport, and ends the call exactly
 //  once, whether the service, the client or a timeout does it.
 
-package import EtcdFrontEnd
 import EtcdHTTPServer
 package import EtcdNet
 package import EtcdProto
+package import EtcdRequestDispatch
 package import EtcdRequests
 package import EtcdStateMachine
 package import NIOCore

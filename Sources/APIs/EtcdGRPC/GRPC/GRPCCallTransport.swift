@@ -1,10 +1,10 @@
 //  The transport of a gRPC call: collects and decompresses the request of an HTTP/2 stream, passes
 //  it to the method, and encodes the response.
 
-import EtcdFrontEnd
 import EtcdHTTPServer
 import EtcdNet
 import EtcdProto
+import EtcdRequestDispatch
 import RuntimeCore
 
 /// Collects the request of a call and sends its response. Lives until the call has ended; confined

@@ -1,9 +1,9 @@
 //  The gRPC server of the v3 API: finds the method of a call and reads its header fields. Rejects
 //  invalid calls with the same texts as grpc-go.
 
-package import EtcdFrontEnd
 package import EtcdHTTPServer
 import EtcdNet
+package import EtcdRequestDispatch
 import Glibc
 import RuntimeCore
 

@@ -1,9 +1,9 @@
 //  A call over the JSON gateway: messages become JSON documents in an HTTP response.
 
-import EtcdFrontEnd
 import EtcdHTTPServer
 import EtcdNet
 import EtcdProto
+import EtcdRequestDispatch
 import NIOCore
 import Protobuf
 import RuntimeCore

@@ -1,8 +1,8 @@
 //  The JSON gateway: the v3 API for HTTP clients without gRPC.
 
-package import EtcdFrontEnd
 package import EtcdHTTPServer
 import EtcdNet
+package import EtcdRequestDispatch
 import JSON
 package import NIOCore
 import RuntimeCore

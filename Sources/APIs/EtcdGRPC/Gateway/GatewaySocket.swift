@@ -1,9 +1,9 @@
 //  A call of the JSON gateway over a WebSocket. The client's messages form the request body, and
 //  each line of the response is a message to the client (Protocol/grpc-v3.md 13).
 
-import EtcdFrontEnd
 import EtcdHTTPServer
 import EtcdNet
+import EtcdRequestDispatch
 import NIOCore
 import RuntimeCore
 

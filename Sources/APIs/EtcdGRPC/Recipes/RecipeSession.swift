@@ -1,9 +1,9 @@
 //  Runs the requests of a lock or election recipe for one call, one after the other, and cleans up
 //  if the client does not wait for the end.
 
-import EtcdFrontEnd
 import EtcdNet
 import EtcdProto
+import EtcdRequestDispatch
 import EtcdRequests
 import EtcdStateMachine
 import RuntimeCore

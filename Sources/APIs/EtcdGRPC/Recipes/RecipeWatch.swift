@@ -1,8 +1,8 @@
 //  A watcher that the server runs for a recipe. It passes events to a closure instead of a client.
 
-import EtcdFrontEnd
 import EtcdMVCC
 import EtcdProto
+import EtcdRequestDispatch
 import EtcdRequests
 import EtcdStateMachine
 import Protobuf

@@ -1,9 +1,9 @@
 //  The Auth service: users and roles. `PermissionGate` and apply check its requests.
 
 import EtcdAuth
-import EtcdFrontEnd
 import EtcdHTTPServer
 import EtcdProto
+import EtcdRequestDispatch
 package import EtcdRequests
 import EtcdStateMachine
 import RuntimeCore

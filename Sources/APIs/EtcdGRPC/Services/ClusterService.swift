@@ -1,11 +1,11 @@
 //  The Cluster service: member list and membership changes.
 
-import EtcdFrontEnd
 import EtcdMembership
 import EtcdNet
 import EtcdProto
+import EtcdReplica
+import EtcdRequestDispatch
 package import EtcdRequests
-import EtcdServer
 import EtcdStateMachine
 import NIOCore
 import Raft

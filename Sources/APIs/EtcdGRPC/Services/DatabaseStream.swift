@@ -88,7 +88,7 @@ final class DatabaseStream {
             send(Bytes(bytes))
         case .failure(BackendError.corrupt):
             isOver = true
-            call.fail(GRPCStatus(ServerError.damaged))
+            call.fail(GRPCStatus(ServerError.corrupted))
         case .failure(let error):
             isOver = true
             call.fail(GRPCStatus(.internal, "snapshot: \(error)"))

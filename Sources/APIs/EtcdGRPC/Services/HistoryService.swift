@@ -3,8 +3,8 @@
 import EtcdMembership
 import EtcdNet
 import EtcdProto
+package import EtcdReplica
 package import EtcdRequests
-package import EtcdServer
 import EtcdStateMachine
 import NIOCore
 import RuntimeCore
@@ -21,7 +21,7 @@ package enum HistoryService {
                     return serve(request, call, timeline, now: handler.clock.now().wall)
                 }
                 var response = RevisionTimes()
-                response.history = handler.v3.historyID.text
+                response.history = handler.v3.lineageID.text
                 call.respond(response)
             }
         ]

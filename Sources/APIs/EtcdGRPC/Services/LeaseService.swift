@@ -1,11 +1,11 @@
 //  The Lease service. Only the leader renews leases; other members forward renewals to it.
 
-package import EtcdFrontEnd
 import EtcdMVCC
 import EtcdNet
 import EtcdProto
+import EtcdReplica
+package import EtcdRequestDispatch
 package import EtcdRequests
-import EtcdServer
 import EtcdStateMachine
 import NIOCore
 import RuntimeCore
@@ -128,7 +128,7 @@ package struct LeaseService: Sendable {
 /// leader; the responses keep the order of the requests, as in etcd.
 private final class KeepAliveStream: RequestStreamHandler {
     /// A request without a response.
-    private final class Renewal {
+    private final class KeepAlive {
         let id: Int64
         /// Read before the renewal, as in etcd.
         let header: ResponseHeader
@@ -137,11 +137,14 @@ private final class KeepAliveStream: RequestStreamHandler {
         /// The outcome of the query, and when it ended.
         var result: (outcome: LeaseQuery.Outcome, at: NIODeadline)?
 
-        init(id: Int64, header: ResponseHeader) { (self.id, self.header) = (id, header) }
+        init(id: Int64, header: ResponseHeader) {
+            self.id = id
+            self.header = header
+        }
     }
 
     /// Beyond this number, further requests of the client wait.
-    private static let renewalsMax = 128
+    private static let keepAlivesMax = 128
     /// A renewal that has waited longer for earlier ones is repeated, because the client counts the
     /// TTL from the response.
     private static let holdMax = TimeAmount.milliseconds(50)
@@ -149,7 +152,7 @@ private final class KeepAliveStream: RequestStreamHandler {
     private let call: ServerCall<LeaseKeepAliveResponse>
     private let handler: RequestHandler
     private let relay: any QueryRelay
-    private var renewals = CircularBuffer<Renewal>()
+    private var renewals = CircularBuffer<KeepAlive>()
     /// Whether the last request waits for its permission, or was denied.
     private var isChecking = false
     private var haveRequestsEnded = false
@@ -165,16 +168,16 @@ private final class KeepAliveStream: RequestStreamHandler {
 
     func receive(_ request: LeaseKeepAliveRequest) {
         let id = request.id
-        guard handler.leases.renewalError(id, call.context) != nil else { return renew(id) }
+        guard handler.leases.keepAliveError(id, call.context) != nil else { return renew(id) }
         // This member may lag behind the client's login or a grant.
         isChecking = true
         call.holdRequests()
         call.catchUp(on: handler, isLocal: true) { [self] in
-            guard let rejection = handler.leases.renewalError(id, call.context) else {
+            guard let rejection = handler.leases.keepAliveError(id, call.context) else {
                 isChecking = false
                 return renew(id)
             }
-            let denied = Renewal(id: id, header: ResponseHeader())
+            let denied = KeepAlive(id: id, header: ResponseHeader())
             renewals.append(denied)
             finish(denied, .failure(rejection))
         }
@@ -191,7 +194,7 @@ private final class KeepAliveStream: RequestStreamHandler {
             respond(outcome, id, header)
             return proceed()
         }
-        let renewal = Renewal(id: id, header: header)
+        let renewal = KeepAlive(id: id, header: header)
         renewal.span = span
         renewals.append(renewal)
         drive(query, of: renewal, from: step)
@@ -199,7 +202,7 @@ private final class KeepAliveStream: RequestStreamHandler {
     }
 
     private func drive(
-        _ query: LeaseQuery, of renewal: Renewal, from step: CoordinatorStep<LeaseQuery.Outcome>?
+        _ query: LeaseQuery, of renewal: KeepAlive, from step: CoordinatorStep<LeaseQuery.Outcome>?
     ) {
         renewal.query = ProcedureDriver(
             query, handler: handler, dispatcher: call.dispatcher, relay: relay
@@ -207,12 +210,12 @@ private final class KeepAliveStream: RequestStreamHandler {
         renewal.query?.run(.start(step))
     }
 
-    private func finish(_ renewal: Renewal, _ outcome: LeaseQuery.Outcome) {
+    private func finish(_ renewal: KeepAlive, _ outcome: LeaseQuery.Outcome) {
         release(renewal)
         let now = call.eventLoop.now
         renewal.result = (outcome, now)
         guard renewal === renewals.first else { return }
-        var outdated: [Renewal] = []
+        var outdated: [KeepAlive] = []
         for next in renewals.prefix(while: { $0.result != nil }) {
             guard case (.success, let end)? = next.result, now - end > Self.holdMax else {
                 continue
@@ -250,14 +253,14 @@ private final class KeepAliveStream: RequestStreamHandler {
     private func proceed() {
         if haveRequestsEnded {
             if renewals.isEmpty, !isChecking { call.finish() }
-        } else if call.isWritable, !isChecking, renewals.count < Self.renewalsMax {
+        } else if call.isWritable, !isChecking, renewals.count < Self.keepAlivesMax {
             call.resumeRequests()
         } else {
             call.holdRequests()
         }
     }
 
-    private func release(_ renewal: Renewal) {
+    private func release(_ renewal: KeepAlive) {
         renewal.query.take()?.cancel()
         if let span = renewal.span.take() { call.trace?.end(span) }
     }

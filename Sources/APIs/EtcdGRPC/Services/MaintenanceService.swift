@@ -1,11 +1,11 @@
 //  The Maintenance service: status, alarms, hashes, defragmentation and database snapshots.
 
-import EtcdFrontEnd
 import EtcdMVCC
 import EtcdMembership
 import EtcdProto
+import EtcdReplica
+import EtcdRequestDispatch
 package import EtcdRequests
-import EtcdServer
 import EtcdStateMachine
 import NIOCore
 import Raft

@@ -1,8 +1,8 @@
 //  The chunks of a RangeStream response (Protocol/etcd-3.7.md 4.1).
 
 import EtcdProto
+import EtcdReplica
 import EtcdRequests
-import EtcdServer
 import EtcdStateMachine
 import RuntimeCore
 

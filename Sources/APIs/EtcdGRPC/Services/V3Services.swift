@@ -1,6 +1,6 @@
 //  The complete v3 API of a member.
 
-package import EtcdFrontEnd
+package import EtcdRequestDispatch
 package import EtcdRequests
 package import RuntimeCore
 

@@ -1,7 +1,7 @@
 //  Ends a watch stream whose client may no longer read its keys.
 
-import EtcdFrontEnd
 import EtcdMVCC
+import EtcdRequestDispatch
 import EtcdRequests
 import EtcdStateMachine
 import NIOCore

@@ -2,13 +2,13 @@
 //  outbox as fast as the client accepts them. Events arrive already encoded.
 
 import EtcdAuth
-import EtcdFrontEnd
 import EtcdHTTPServer
 import EtcdMVCC
 import EtcdNet
 import EtcdProto
+import EtcdReplica
+import EtcdRequestDispatch
 package import EtcdRequests
-import EtcdServer
 import EtcdStateMachine
 import NIOCore
 import RuntimeCore

@@ -60,7 +60,9 @@ final class SharedHealth: GRPCClientCallDelegate {
 
     func ended(_ status: GRPCStatus) {
         let ended = watchers.values
-        (call, latest, watchers) = (nil, nil, [:])
+        call = nil
+        latest = nil
+        watchers = [:]
         for watcher in ended { watcher.fail(status.code == .ok ? .memberStops : status) }
     }
 }

@@ -183,7 +183,8 @@ extension RequestOp.Request {
             func changed(_ operations: [RequestOp]) -> [RequestOp] {
                 operations.map { RequestOp(request: $0.request?.linearizable ?? $0.request) }
             }
-            (txn.success, txn.failure) = (changed(txn.success), changed(txn.failure))
+            txn.success = changed(txn.success)
+            txn.failure = changed(txn.failure)
             return .txn(txn) == self ? nil : .txn(txn)
         case .put, .deleteRange: return nil
         }

@@ -9,12 +9,12 @@ import RuntimeCore
 
 struct ForwardedLease: Sendable {
     /// The renewals of one event loop, with the number of client calls that use them.
-    private typealias Renewals = [Caller: (shared: SharedRenewals, users: Int)]
+    private typealias KeepAlives = [Caller: (shared: SharedKeepAlives, users: Int)]
 
     private let forwarder: Forwarder
     private let namespace: KeyNamespace
     /// In the order of `MemberConnections.clients`.
-    private let renewals: [NIOLoopBoundBox<Renewals>]
+    private let renewals: [NIOLoopBoundBox<KeepAlives>]
 
     init(_ forwarder: Forwarder, namespace: KeyNamespace) {
         self.forwarder = forwarder
@@ -47,13 +47,14 @@ struct ForwardedLease: Sendable {
     // MARK: Renewals
 
     /// Returns the renewals for a client's call. `leave` must follow.
-    fileprivate func join(_ call: ServerCall<LeaseKeepAliveResponse>) -> SharedRenewals {
-        let (caller, connections) = (Caller(call.metadata), forwarder.connections)
+    fileprivate func join(_ call: ServerCall<LeaseKeepAliveResponse>) -> SharedKeepAlives {
+        let caller = Caller(call.metadata)
+        let connections = forwarder.connections
         connections.checkLeader(for: call)
         let box = renewals[connections.index(of: call.eventLoop)]
         let shared =
             box.value[caller]?.shared
-            ?? SharedRenewals(connections.channel(of: call.eventLoop), options: caller.options)
+            ?? SharedKeepAlives(connections.channel(of: call.eventLoop), options: caller.options)
         box.value[caller, default: (shared, 0)].users += 1
         return shared
     }
@@ -72,13 +73,13 @@ struct ForwardedLease: Sendable {
 }
 
 /// Renews leases for one client. Confined to the event loop of its call.
-private final class ForwardedKeepAliveStream: RequestStreamHandler, LeaseRenewalWaiter {
+private final class ForwardedKeepAliveStream: RequestStreamHandler, KeepAliveWaiter {
     /// Requests that wait for a response. Further ones wait in the connection.
     private static let waitingMax = 128
 
     private let call: ServerCall<LeaseKeepAliveResponse>
     private let service: ForwardedLease
-    private let renewals: SharedRenewals
+    private let renewals: SharedKeepAlives
     private var waiting = 0
     private var hasEnded = false
     private var isClosed = false
@@ -110,7 +111,7 @@ private final class ForwardedKeepAliveStream: RequestStreamHandler, LeaseRenewal
         service.leave(call)
     }
 
-    // MARK: LeaseRenewalWaiter
+    // MARK: KeepAliveWaiter
 
     func renewed(_ response: LeaseKeepAliveResponse) {
         waiting -= 1
@@ -119,7 +120,7 @@ private final class ForwardedKeepAliveStream: RequestStreamHandler, LeaseRenewal
         if hasEnded { requestsEnded() }
     }
 
-    func renewalFailed(_ status: GRPCStatus) { end { $0.fail(status) } }
+    func keepAliveFailed(_ status: GRPCStatus) { end { $0.fail(status) } }
 
     private func resumeRequests() {
         if waiting < ForwardedKeepAliveStream.waitingMax { call.resumeRequests() }

@@ -81,7 +81,8 @@ final class ClientWatch {
         case .created(let header):
             if next == 0 {
                 next = header.revision + 1
-                (resumeRevision, firstUnseen) = (next, next)
+                resumeRevision = next
+                firstUnseen = next
             }
             stream.note(header)
             if awaitsProgress { requestProgress() }

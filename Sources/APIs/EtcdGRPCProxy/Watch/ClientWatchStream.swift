@@ -98,7 +98,8 @@ final class ClientWatchStream: RequestStreamHandler {
 
     func closed() {
         for watch in allWatches { watch.unsubscribe() }
-        (watches, creating) = ([:], nil)
+        watches = [:]
+        creating = nil
         pending = []
     }
 
@@ -129,7 +130,8 @@ final class ClientWatchStream: RequestStreamHandler {
                     cancelReason: WatchCancelReason.duplicateID))
         }
         watch.id = id
-        (watches[id], creating) = (watch, nil)
+        watches[id] = watch
+        creating = nil
         if isProgressRequested { requestProgress(of: watch) }
         post(WatchResponse(header: header, watchID: id, created: true))
         resumeRequests()

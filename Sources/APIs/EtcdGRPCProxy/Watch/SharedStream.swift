@@ -62,7 +62,9 @@ final class SharedStream {
     private func sendRequest() {
         timer = nil
         if requested.isEmpty || attempts == Self.attemptsMax {
-            (requested, deferred, attempts) = (deferred.mapValues(\.all), [:], 0)
+            requested = deferred.mapValues(\.all)
+            deferred = [:]
+            attempts = 0
             if requested.isEmpty { return }
         }
         attempts += 1

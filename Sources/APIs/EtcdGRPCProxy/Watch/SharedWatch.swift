@@ -67,7 +67,8 @@ final class SharedWatch: WatchReceiver {
         let stream = hub.stream(kind, of: keys.caller)
         stream.watches.add(watch)
         let waiters = end()
-        (upstream, createdAt) = ((stream, watch), .max)
+        upstream = (stream, watch)
+        createdAt = .max
         for waiter in waiters { requestProgress(for: waiter) }
     }
 
@@ -116,7 +117,8 @@ final class SharedWatch: WatchReceiver {
         guard let kind = upstream?.stream.kind, max(next, reported + 1) > revision + 1 else {
             return
         }
-        (next, reported) = (revision + 1, 0)
+        next = revision + 1
+        reported = 0
         begin(on: kind)
     }
 

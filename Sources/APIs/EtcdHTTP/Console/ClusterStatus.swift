@@ -3,8 +3,8 @@
 package import EtcdDataDirectory
 package import EtcdMembership
 package import EtcdProto
+import EtcdReplica
 package import EtcdRequests
-import EtcdServer
 import EtcdStateMachine
 import JSON
 package import NIOCore
@@ -62,7 +62,7 @@ struct WaitingPeers: Sendable {
             let lines = others.map { member in
                 peers.wait(of: member, on: loop).map { wait in
                     wait.map {
-                        "\(member.id) \(MemberWait($0.activity, obstacle: $0.obstacle).text)\n"
+                        "\(member.id) \(MemberWait($0.activity, situation: $0.situation).text)\n"
                     }
                 }
             }
@@ -124,7 +124,8 @@ final class ClusterStatus: Sendable {
         output += Array(alarms.joined(separator: ",").utf8)
         output += Array("],\"members\":[".utf8)
         for (position, condition) in members.enumerated() {
-            let (member, status) = (condition.member, condition.status)
+            let member = condition.member
+            let status = condition.status
             if position > 0 { output.append(UInt8(ascii: ",")) }
             output += Array("{\"isLearner\":\(member.isLearner),\"member\":".utf8)
             member.writeV2JSON(into: &output)
@@ -132,7 +133,7 @@ final class ClusterStatus: Sendable {
             if let status { status.writeJSON(into: &output) } else { output += Array("null".utf8) }
             if let wait = condition.wait {
                 output += Array(",\"waiting\":{\"state\":\"\(wait.activity.rawValue)\",".utf8)
-                output += Array("\"situation\":\"\(wait.obstacle?.rawValue ?? "")\"}".utf8)
+                output += Array("\"situation\":\"\(wait.situation?.rawValue ?? "")\"}".utf8)
             }
             output.append(UInt8(ascii: "}"))
         }

@@ -1,8 +1,8 @@
 //  The page at /console/, and the status of the cluster that it shows.
 
 import EtcdConsole
-import EtcdFrontEnd
 import EtcdHTTPServer
+import EtcdRequestDispatch
 import NIOCore
 import RuntimeCore
 

@@ -1,10 +1,10 @@
 //  /health, /livez and /readyz: whether this member can serve requests (Protocol/http-v2.md 8).
 
-import EtcdFrontEnd
 import EtcdMembership
 import EtcdProto
+import EtcdReplica
+import EtcdRequestDispatch
 import EtcdRequests
-import EtcdServer
 import EtcdStateMachine
 import NIOCore
 import Raft
@@ -124,7 +124,7 @@ struct HealthHandler: Sendable {
         switch check {
         case .dataCorruption: handler.v3.alarms.isCorrupt ? "alarm activated: CORRUPT" : nil
         // A supervisor must not kill a member that withdraws for its repair.
-        case .serializableRead: handler.status.damage == nil ? localReadFault?.text : nil
+        case .serializableRead: handler.status.corruption == nil ? localReadFault?.text : nil
         case .linearizableRead: readFailure?.text
         case .nonLearner:
             handler.members.isLocalLearner ? "not supported for learner" : nil

@@ -2,8 +2,8 @@
 
 import EtcdHTTPServer
 import EtcdMembership
+import EtcdReplica
 import EtcdRequests
-import EtcdServer
 import JSON
 import NIOCore
 import Raft

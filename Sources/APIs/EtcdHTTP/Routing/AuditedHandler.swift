@@ -1,9 +1,9 @@
 //  Records the HTTP requests of a client listener, including those that are rejected before they
 //  reach their handler. Calls that the JSON gateway starts have records of their own.
 
-package import EtcdFrontEnd
 package import EtcdHTTPServer
 import EtcdNet
+package import EtcdRequestDispatch
 package import EtcdRequests
 package import NIOCore
 import RuntimeCore

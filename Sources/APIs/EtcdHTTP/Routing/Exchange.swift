@@ -1,9 +1,9 @@
 //  A pending HTTP request, as the handlers of this module see it, and the functions that respond to
 //  it.
 
-import EtcdFrontEnd
 import EtcdHTTPServer
 import EtcdNet
+import EtcdRequestDispatch
 import NIOCore
 import RuntimeCore
 

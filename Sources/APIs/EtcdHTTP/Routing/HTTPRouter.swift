@@ -1,9 +1,9 @@
 //  Routes requests of client and metrics listeners to handlers.
 
 import EtcdAuth
-package import EtcdFrontEnd
 package import EtcdHTTPServer
 import EtcdMembership
+package import EtcdRequestDispatch
 package import EtcdRequests
 import EtcdStateMachine
 package import NIOCore

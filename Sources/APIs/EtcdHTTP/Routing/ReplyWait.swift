@@ -1,6 +1,6 @@
 //  Sends a request to the replica and continues with its reply.
 
-import EtcdFrontEnd
+import EtcdRequestDispatch
 import EtcdRequests
 import EtcdStateMachine
 

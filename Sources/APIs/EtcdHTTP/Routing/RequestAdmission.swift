@@ -1,7 +1,7 @@
 //  Rejects HTTP requests beyond a rate limit, and those that the audit log cannot record.
 
-import EtcdFrontEnd
 import EtcdHTTPServer
+import EtcdRequestDispatch
 import EtcdRequests
 import EtcdStateMachine
 import RuntimeCore

@@ -1,7 +1,7 @@
 //  Intercepts the head of a response, to add CORS fields or to record its status.
 
-import EtcdFrontEnd
 import EtcdHTTPServer
+import EtcdRequestDispatch
 import NIOCore
 
 import struct NIOHTTP1.HTTPHeaders

@@ -10,11 +10,11 @@
 //  no v2 request. Writes and quorum reads are therefore checked after a ReadIndex barrier.
 
 import EtcdAuth
-import EtcdFrontEnd
 import EtcdHTTPServer
 import EtcdNet
+import EtcdReplica
+import EtcdRequestDispatch
 import EtcdRequests
-import EtcdServer
 import EtcdStateMachine
 import Raft
 import RuntimeCore

@@ -2,10 +2,10 @@
 //  of clients, so that members of any implementation apply them alike.
 
 import EtcdAuth
-import EtcdFrontEnd
 import EtcdHTTPServer
 import EtcdNet
 import EtcdProto
+import EtcdRequestDispatch
 import EtcdRequests
 import EtcdStateMachine
 import EtcdV2Store

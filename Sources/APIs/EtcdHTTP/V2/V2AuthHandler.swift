@@ -2,8 +2,8 @@
 //  responses; `V2AuthChanges` makes the changes.
 
 import EtcdAuth
-import EtcdFrontEnd
 import EtcdNet
+import EtcdRequestDispatch
 import EtcdRequests
 import EtcdStateMachine
 import EtcdV2Store

@@ -1,7 +1,7 @@
 //  /v2/keys: turns requests into proposals, reads and watches.
 
-import EtcdFrontEnd
 import EtcdProto
+import EtcdRequestDispatch
 import EtcdRequests
 import EtcdStateMachine
 import EtcdV2Store

@@ -1,11 +1,11 @@
 //  /v2/members and /v2/machines: the member list and membership changes (Protocol/http-v2.md 5).
 
-import EtcdFrontEnd
 import EtcdHTTPServer
 import EtcdMembership
 import EtcdNet
+import EtcdReplica
+import EtcdRequestDispatch
 import EtcdRequests
-import EtcdServer
 import EtcdStateMachine
 import JSON
 import Raft

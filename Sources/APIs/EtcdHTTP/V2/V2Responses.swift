@@ -1,7 +1,7 @@
 //  The responses of the v2 keys API: header fields, status and body (Protocol/http-v2.md 3).
 
 import EtcdHTTPServer
-import EtcdServer
+import EtcdReplica
 import EtcdStateMachine
 import EtcdV2Store
 import NIOCore

@@ -2,8 +2,8 @@
 //  (Protocol/http-v2.md 6).
 
 import EtcdMembership
+import EtcdReplica
 import EtcdRequests
-import EtcdServer
 import EtcdStateMachine
 import JSON
 import Raft

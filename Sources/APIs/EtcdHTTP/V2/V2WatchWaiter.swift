@@ -1,8 +1,8 @@
 //  A v2 watch: a long poll that ends with its first event, or a stream.
 
-import EtcdFrontEnd
 import EtcdHTTPServer
 import EtcdProto
+import EtcdRequestDispatch
 import EtcdStateMachine
 import EtcdV2Store
 import NIOCore

@@ -109,7 +109,8 @@ struct FlagParser {
             let name = String(word.drop { $0 == "-" }.prefix { $0 != "=" })
             return word.hasPrefix("-") && flags.contains { $0.hasName(name) }
         }
-        var (front, back): ([String], [String]) = ([], [])
+        var front: [String] = []
+        var back: [String] = []
         var mayBeValue = false
         for (position, word) in words.enumerated() {
             if isFlag(word) || mayBeValue {

@@ -10,7 +10,7 @@ struct ConfigValidation {
     let notices: [ConfigNotice]
 
     init(_ sources: SettingSources, host: ConfigHost) {
-        let findings = ConfigFindings(sources)
+        let findings = ConfigDiagnostics(sources)
         settings = sources.settings
         config = settings.serverConfig(CheckedSettings(settings, host: host, findings))
         ProtectionRules(settings: settings, findings: findings).checkPeerPort(config, host: host)
@@ -37,7 +37,7 @@ struct CheckedSettings {
     let tracing: TracingSettings?
 
     /// Runs the rules. Their order is the order in which the user reads the problems.
-    fileprivate init(_ settings: Settings, host: ConfigHost, _ findings: ConfigFindings) {
+    fileprivate init(_ settings: Settings, host: ConfigHost, _ findings: ConfigDiagnostics) {
         let member = ConfiguredMember(settings, host: host)
         self.member = member
         let sourceRules = SourceRules(settings: settings, member: member, findings: findings)

@@ -50,10 +50,11 @@ struct ImageDirectory {
             used.first ?? places.first { files.isOnVolume($0.data) }
             ?? named.first { files.isWritable($0.data) } ?? named[0]
         ignored = given.hasPrefix("/") && given != data ? given : nil
-        (placesWithData, self.files) = (used.map(\.data), files)
+        placesWithData = used.map(\.data)
+        self.files = files
     }
 
-    func check(_ findings: ConfigFindings) {
+    func check(_ findings: ConfigDiagnostics) {
         if placesWithData.count > 1 {
             findings.error(
                 "data-dir",

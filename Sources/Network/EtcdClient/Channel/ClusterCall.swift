@@ -47,7 +47,8 @@ package final class ClusterCall: GRPCClientCallDelegate {
         self.receiver = receiver
         requests = [request]
         let loop = channel.loop.assumeIsolated()
-        let (size, limit) = (request.encodedSize, channel.settings.requestBytesMax)
+        let size = request.encodedSize
+        let limit = channel.settings.requestBytesMax
         if size > limit {
             let text = "trying to send message larger than max (\(size) vs. \(limit))"
             loop.execute { self.abort(GRPCStatus(.resourceExhausted, text)) }
@@ -146,7 +147,8 @@ package final class ClusterCall: GRPCClientCallDelegate {
 
     package func received(_ message: Bytes) {
         if method.shape != .unary {
-            (hasDelivered, requests) = (true, [])
+            hasDelivered = true
+            requests = []
             receiver?.received(message)
         } else if response == nil {
             response = message

@@ -125,7 +125,10 @@ package final class WatchStream: GRPCClientCallDelegate {
 
     private func endCall() {
         let ended = call
-        (call, creating, created, progressRequests) = (nil, [], [:], 0)
+        call = nil
+        creating = []
+        created = [:]
+        progressRequests = 0
         for watch in watches.values { watch.creation = nil }
         ended?.abort()
     }
@@ -205,7 +208,8 @@ package final class WatchStream: GRPCClientCallDelegate {
             if renewsLogin(for: watch, after: response.cancelReason) { return resume() }
             return deliver(response, to: watch)
         }
-        (failures, watch.hasTriedLogin) = (0, false)
+        failures = 0
+        watch.hasTriedLogin = false
         if creating.isEmpty { rejections = 0 }
         let revision = response.header?.revision ?? 0
         watch.creation = (response.watchID, revision)

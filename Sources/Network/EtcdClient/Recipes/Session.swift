@@ -11,7 +11,7 @@ package final class Session: Sendable {
     package static let expired = GRPCStatus(.aborted, "session expired")
     /// The lease is renewed more often than by etcd's client, because the time since the last
     /// renewal counts as lost in an outage.
-    private static let renewalsPerTTL: Int64 = 6
+    private static let keepAlivesPerTTL: Int64 = 6
     /// The timeout of the revocation at the end. If that fails, the lease expires.
     private static let revokeTimeout = TimeAmount.seconds(1)
 
@@ -55,13 +55,14 @@ package final class Session: Sendable {
         // A lease that is granted twice stays without keys, and expires.
         let grant = try await client.call(
             LeaseGrantRequest(ttl: seconds), until: nil, isIdempotent: true)
-        let ttl = LeaseRenewals.duration(grant.ttl)
+        let ttl = LeaseKeepAlives.duration(grant.ttl)
         let session = Session(client: client, lease: grant.id, ttl: ttl, grace: grace)
         let result: Result<Value, GRPCStatus>
         do throws(GRPCStatus) {
-            var initial = LeaseRenewals(
-                of: grant.id, client: client, until: .now() + ttl, renewalsPerTTL: renewalsPerTTL)
-            if (.now() - sent).nanoseconds < ttl.nanoseconds / renewalsPerTTL {
+            var initial = LeaseKeepAlives(
+                of: grant.id, client: client, until: .now() + ttl,
+                keepAlivesPerTTL: keepAlivesPerTTL)
+            if (.now() - sent).nanoseconds < ttl.nanoseconds / keepAlivesPerTTL {
                 initial.note(ttl: grant.ttl, sent: sent)
                 session.extend(to: initial.validUntil)
             } else {
@@ -88,7 +89,7 @@ package final class Session: Sendable {
     }
 
     /// Waits for the next renewal, and returns the state after it.
-    private func renew(_ previous: LeaseRenewals) async throws(GRPCStatus) -> LeaseRenewals {
+    private func renew(_ previous: LeaseKeepAlives) async throws(GRPCStatus) -> LeaseKeepAlives {
         var renewals = previous
         let response: LeaseKeepAliveResponse?
         do throws(GRPCStatus) {

@@ -51,7 +51,8 @@ package final class RequestFields {
             nghttp2_rcbuf_decref(field.value.buffer)
         }
         fields.removeAll(keepingCapacity: fields.count <= Self.keptMax)
-        (nameLengths, isTooLarge) = (0, false)
+        nameLengths = 0
+        isTooLarge = false
     }
 
     func forEach(_ body: (_ name: UnsafeRawBufferPointer, _ value: UnsafeRawBufferPointer) -> Void)

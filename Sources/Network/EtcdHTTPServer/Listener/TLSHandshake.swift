@@ -196,7 +196,8 @@ final class TLSHandshake: ChannelDuplexHandler, RemovableChannelHandler, ServerC
     /// Arranges that the connection ends when its chain is revoked. Returns why it already is.
     private func watchRevocation(of leaf: X509Certificate, on channel: any Channel) -> String? {
         guard !tls.context.options.revocationFile.isEmpty, let chains else { return nil }
-        let (address, names) = (remoteAddress, (leaf.addressTexts, leaf.dnsNames))
+        let address = remoteAddress
+        let names = (leaf.addressTexts, leaf.dnsNames)
         return tls.context.watchRevocation(of: chains.serials(of: leaf), on: channel) {
             [rejected = tls.rejected] reason in
             channel.eventLoop.execute {

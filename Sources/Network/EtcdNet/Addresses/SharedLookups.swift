@@ -27,7 +27,8 @@ package final class SharedLookups<Key: Hashable & Sendable, Value: Sendable>: Se
     )
         -> EventLoopFuture<Value>
     {
-        let (promise, start) = (loop.makePromise(of: Value.self), NIODeadline.now())
+        let promise = loop.makePromise(of: Value.self)
+        let start = NIODeadline.now()
         entries.withLock { entries in
             if let entry = entries[key], start < entry.expiry, let value = entry.latest {
                 return loop.execute { promise.succeed(value) }

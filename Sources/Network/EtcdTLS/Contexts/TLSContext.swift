@@ -205,7 +205,8 @@ package final class TLSContext: Sendable {
         if let present = contexts.client { return (present, contexts.verifier) }
         return try state.withLock { state throws(TLSError) in
             let maker = TLSContextMaker(options)
-            let (client, verifier) = (try maker.client(), try maker.verifier())
+            let client = try maker.client()
+            let verifier = try maker.verifier()
             state.contexts.amend {
                 $0.client = client
                 $0.verifier = verifier

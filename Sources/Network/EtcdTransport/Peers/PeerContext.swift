@@ -28,7 +28,7 @@ struct PeerContext: Sendable {
 
     /// Whether the peer has reported another history. Streams are rejected then, but they may have
     /// been opened before this member knew its own.
-    var hasOtherHistory: Bool { identity.hasOtherHistory(program.last) }
+    var hasOtherLineage: Bool { identity.hasOtherLineage(program.last) }
 
     /// Called when the peer reports that this member was removed from the cluster.
     func localMemberRemoved() {
@@ -37,7 +37,7 @@ struct PeerContext: Sendable {
 
     /// Passes messages of a stream to the delegate, without those that consensus must not receive.
     func deliver(_ messages: [Message]) {
-        if hasOtherHistory { return }
+        if hasOtherLineage { return }
         if messages.contains(where: { $0.kind == .propose }) {
             activity.forwarded(at: clock.monotonic())
         }

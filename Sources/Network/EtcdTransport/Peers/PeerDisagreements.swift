@@ -32,7 +32,7 @@ final class PeerDisagreements: Sendable {
         let message =
             switch rejection {
             case PeerRejection.clusterIDMismatch: "request cluster ID mismatch"
-            case PeerRejection.historyMismatch: "rejected request of a member with another history"
+            case PeerRejection.lineageMismatch: "rejected request of a member with another history"
             case PeerRejection.incompatibleVersion: "failed to check version compatibility"
             default: "ignored streaming request; ID mismatch"
             }

@@ -28,10 +28,10 @@ struct PeerIdentity: Sendable {
     /// The version of this program, not of the release that it reports.
     let programVersion: String
     let v2Keys: @Sendable () -> V2KeysCopy
-    var history: @Sendable () -> HistoryID = { .unknown }
+    var lineage: @Sendable () -> LineageID = { .unknown }
 
     /// The header by which other members recognise this program.
-    var program: String { "\(programVersion); \(v2Keys()); history=\(history().text)" }
+    var program: String { "\(programVersion); \(v2Keys()); history=\(lineage().text)" }
 
     var clusterIDText: String { String(clusterID, radix: 16) }
 
@@ -59,11 +59,11 @@ struct PeerIdentity: Sendable {
         if headers.first(name: PeerHeader.clusterID) != clusterIDText {
             return PeerRejection.clusterIDMismatch
         }
-        return hasOtherHistory(PeerProgram(headers)) ? PeerRejection.historyMismatch : nil
+        return hasOtherLineage(PeerProgram(headers)) ? PeerRejection.lineageMismatch : nil
     }
 
-    func hasOtherHistory(_ peer: PeerProgram?) -> Bool {
-        peer?.history?.differs(from: history()) ?? false
+    func hasOtherLineage(_ peer: PeerProgram?) -> Bool {
+        peer?.lineage?.differs(from: lineage()) ?? false
     }
 
     /// Major and minor version, which decide on compatibility. Releases before 2.1 do not send
@@ -77,7 +77,7 @@ enum PeerRejection {
     static let incompatibleVersion = "incompatible version"
     static let clusterIDMismatch = "cluster ID mismatch"
     /// Not in etcd.
-    static let historyMismatch = "history mismatch"
+    static let lineageMismatch = "history mismatch"
     static let removedMember = "removed member"
     static let receiverMismatch = "to field mismatch"
 }

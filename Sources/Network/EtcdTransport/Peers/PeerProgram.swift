@@ -27,24 +27,24 @@ package struct PeerProgram: Sendable, Hashable {
     /// `nil` for etcd.
     package let v2Keys: V2KeysCopy?
     /// `nil` for etcd.
-    package let history: HistoryID?
+    package let lineage: LineageID?
 
     /// - Parameter release: the release if the headers do not contain it.
     package init(_ headers: HTTPHeaders, release: SemanticVersion? = nil) {
         self.release =
             headers.first(name: PeerHeader.version).flatMap { SemanticVersion($0) } ?? release
         var values: [Substring: UInt64] = [:]
-        var history: HistoryID?
+        var lineage: LineageID?
         for part in (headers.first(name: PeerHeader.program) ?? "").split(separator: ";") {
             let pair = part.drop { $0 == " " }.split(separator: "=", maxSplits: 1)
             guard pair.count == 2 else { continue }
             values[pair[0]] = UInt64(pair[1])
-            if pair[0] == "history" { history = HistoryID(text: pair[1]) }
+            if pair[0] == "history" { lineage = LineageID(text: pair[1]) }
         }
         v2Keys = values["v2"].map {
             V2KeysCopy(lastChange: LogIndex($0), isCurrent: values["current"] == 1)
         }
-        self.history = history
+        self.lineage = lineage
     }
 }
 

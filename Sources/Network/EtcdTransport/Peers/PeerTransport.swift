@@ -40,13 +40,13 @@ package final class PeerTransport: Sendable {
         package var v2Keys: @Sendable () -> V2KeysCopy
         /// The identity of the local history. No messages are exchanged with members of another
         /// one.
-        package var history: @Sendable () -> HistoryID
+        package var lineage: @Sendable () -> LineageID
 
         package init(
             localID: MemberID, clusterID: UInt64, localPeerURLs: [String],
             serverVersion: SemanticVersion, programVersion: String,
             minimumClusterVersion: String = "3.0.0", v2Keys: @escaping @Sendable () -> V2KeysCopy,
-            history: @escaping @Sendable () -> HistoryID = { .unknown }
+            lineage: @escaping @Sendable () -> LineageID = { .unknown }
         ) {
             self.localID = localID
             self.clusterID = clusterID
@@ -55,7 +55,7 @@ package final class PeerTransport: Sendable {
             self.minimumClusterVersion = minimumClusterVersion
             self.programVersion = programVersion
             self.v2Keys = v2Keys
-            self.history = history
+            self.lineage = lineage
         }
     }
 
@@ -97,7 +97,7 @@ package final class PeerTransport: Sendable {
             localPeerURLs: settings.localPeerURLs, serverVersion: settings.serverVersion,
             minimumClusterVersion: settings.minimumClusterVersion,
             programVersion: settings.programVersion, v2Keys: settings.v2Keys,
-            history: settings.history)
+            lineage: settings.lineage)
         disagreements = PeerDisagreements(identity: identity, logger: logger)
         self.members = members
         self.client = client
@@ -238,7 +238,7 @@ package final class PeerTransport: Sendable {
         for group in groups {
             let peer = state.withLock { $0.peers[group.to] ?? $0.remotes[group.to] }
             if let peer {
-                if !peer.context.hasOtherHistory { peer.send(group.messages, at: now) }
+                if !peer.context.hasOtherLineage { peer.send(group.messages, at: now) }
             } else {
                 logger.debug(
                     "ignored message send request; unknown remote peer target",

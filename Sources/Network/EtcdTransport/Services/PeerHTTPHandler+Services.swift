@@ -29,8 +29,8 @@ extension PeerHTTPHandler {
         case .promote(let id): promote(id, head, services, reply)
         case .hashKV: hashKV(head, body, services, reply)
         case .status: reply.protobuf(services.status())
-        case .leaseRenewal: renewLease(body, services, reply)
-        case .leaseRenewals: renewLeases(body, services, reply)
+        case .leaseKeepAlive: renewLease(body, services, reply)
+        case .leaseKeepAlives: renewLeases(body, services, reply)
         case .leaseTimes: leaseTimes(body, services, reply)
         case .leaseTimeToLive: leaseTimeToLive(body, services, reply)
         case .downgradeEnabled: downgradeEnabled(services, reply)
@@ -59,15 +59,15 @@ extension PeerHTTPHandler {
 
     private func renewLeases(_ body: ByteBuffer, _ services: any PeerServices, _ reply: PeerReply) {
         guard let body = readable(body, reply) else { return }
-        guard let batch = try? RenewalBatch(decoding: body),
-            (1...RenewalBatch.countMax).contains(batch.renewals.count)
+        guard let batch = try? KeepAliveBatch(decoding: body),
+            (1...KeepAliveBatch.countMax).contains(batch.renewals.count)
         else { return reply.bareError(400, "error unmarshalling request") }
         let loop = reply.responder.eventLoop
-        let response = RenewalBatchResponse(to: batch, reply.crossThread)
+        let response = KeepAliveBatchResponse(to: batch, reply.crossThread)
         for (place, renewal) in batch.renewals.enumerated() {
             services.renewLease(renewal.id) { response.set($0, at: place) }
         }
-        response.send(after: RenewalBatch.waitMax, on: loop)
+        response.send(after: KeepAliveBatch.waitMax, on: loop)
     }
 
     private func leaseTimes(_ body: ByteBuffer, _ services: any PeerServices, _ reply: PeerReply) {

@@ -38,7 +38,7 @@ package struct PeerHTTPHandler: HTTPHandler {
         let path = PeerPath(head.target)
         guard path.method == head.method else { return .ignore }
         switch path {
-        case .leaseRenewal, .leaseRenewals, .leaseTimes, .leaseTimeToLive, .hashKV:
+        case .leaseKeepAlive, .leaseKeepAlives, .leaseTimes, .leaseTimeToLive, .hashKV:
             return .collect(maximum: Self.serviceBytesRead)
         case .message, .snapshot:
             if transport.identity.incompatibility(of: head.headers) != nil { return .ignore }
@@ -74,9 +74,10 @@ package struct PeerHTTPHandler: HTTPHandler {
             let list = memberListJSON(transport.members.list)
             reply(responder).json(200, list + [UInt8(ascii: "\n")])
         case .version:
-            let (program, body) = (transport.identity.program, versionJSON())
+            let program = transport.identity.program
+            let body = versionJSON()
             reply(responder).send(200, "application/json", body, [PeerHeader.program: program])
-        case .promote, .hashKV, .status, .leaseRenewal, .leaseRenewals, .leaseTimes,
+        case .promote, .hashKV, .status, .leaseKeepAlive, .leaseKeepAlives, .leaseTimes,
             .leaseTimeToLive,
             .downgradeEnabled:
             serve(path, head, body: body, reply(responder))
@@ -131,7 +132,7 @@ package struct PeerHTTPHandler: HTTPHandler {
                 PeerHeader.program: identity.program,
             ])
         if let rejection = identity.incompatibility(of: head.headers),
-            rejection != PeerRejection.historyMismatch || !wasRemoved(from, head)
+            rejection != PeerRejection.lineageMismatch || !wasRemoved(from, head)
         {
             return reject(rejection, head, reply)
         }
@@ -160,8 +161,8 @@ package struct PeerHTTPHandler: HTTPHandler {
     /// use the same terms differently, but the sender must still learn of its removal.
     private func wasRemoved(_ sender: Substring, _ head: EtcdHTTPServer.HTTPRequestHead) -> Bool {
         MemberID(hexadecimal: sender).map(transport.members.isRemoved) == true
-            && PeerProgram(head.headers).history?.beginsDifferently(
-                from: transport.identity.history()) == false
+            && PeerProgram(head.headers).lineage?.beginsDifferently(
+                from: transport.identity.lineage()) == false
     }
 
     private func reject(

@@ -11,8 +11,8 @@ enum PeerPath: Equatable {
     case promote(Substring)
     case hashKV
     case status
-    case leaseRenewal
-    case leaseRenewals
+    case leaseKeepAlive
+    case leaseKeepAlives
     case leaseTimes
     case leaseTimeToLive
     case version
@@ -29,9 +29,9 @@ enum PeerPath: Equatable {
         case "/members/hashkv": self = .hashKV
         // The next three are not in etcd.
         case "/members/status": self = .status
-        case "/leases/renewals": self = .leaseRenewals
+        case "/leases/renewals": self = .leaseKeepAlives
         case "/leases/times": self = .leaseTimes
-        case "/leases": self = .leaseRenewal
+        case "/leases": self = .leaseKeepAlive
         case "/leases/internal": self = .leaseTimeToLive
         case "/version": self = .version
         case "/downgrade/enabled": self = .downgradeEnabled
@@ -50,7 +50,7 @@ enum PeerPath: Equatable {
     /// The only allowed method, or `nil` if all are allowed.
     var method: String? {
         switch self {
-        case .message, .snapshot, .promote, .leaseRenewal, .leaseRenewals, .leaseTimes,
+        case .message, .snapshot, .promote, .leaseKeepAlive, .leaseKeepAlives, .leaseTimes,
             .leaseTimeToLive:
             "POST"
         case .stream, .members, .hashKV, .status, .version, .downgradeEnabled:
@@ -62,7 +62,7 @@ enum PeerPath: Equatable {
     /// Whether a 405 response names the allowed method; etcd's does not for leases.
     var reportsMethod: Bool {
         switch self {
-        case .leaseRenewal, .leaseTimeToLive: false
+        case .leaseKeepAlive, .leaseTimeToLive: false
         default: true
         }
     }

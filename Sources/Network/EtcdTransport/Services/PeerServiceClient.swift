@@ -18,10 +18,10 @@ import RuntimeCore
 package final class PeerServiceClient: Sendable {
     private let client: HTTPClient
     private let clusterIDText: String
-    private let history: @Sendable () -> HistoryID
+    private let lineage: @Sendable () -> LineageID
     /// By the loop of the caller. The limiter may belong to another loop, which then sends.
     private let limiters: [ObjectIdentifier: NIOLoopBoundBox<RequestLimiter>]
-    private let batches: [ObjectIdentifier: NIOLoopBoundBox<PendingRenewals>]
+    private let batches: [ObjectIdentifier: NIOLoopBoundBox<PendingKeepAlives>]
 
     /// - Parameters:
     ///   - history: that of this member. Hashes of other histories are rejected.
@@ -29,9 +29,9 @@ package final class PeerServiceClient: Sendable {
     ///     and the idle connections do not grow with their number.
     package init(
         client: HTTPClient, clusterID: UInt64,
-        history: @escaping @Sendable () -> HistoryID = { .unknown }, loops: [any EventLoop]
+        lineage: @escaping @Sendable () -> LineageID = { .unknown }, loops: [any EventLoop]
     ) {
-        self.history = history
+        self.lineage = lineage
         self.client = client
         clusterIDText = String(clusterID, radix: 16)
         let senders = loops.prefix(RequestLimiter.loopsMax)
@@ -44,7 +44,7 @@ package final class PeerServiceClient: Sendable {
             uniquingKeysWith: { first, _ in first })
         batches = Dictionary(
             loops.map {
-                (ObjectIdentifier($0), .makeBoxSendingValue(PendingRenewals(), eventLoop: $0))
+                (ObjectIdentifier($0), .makeBoxSendingValue(PendingKeepAlives(), eventLoop: $0))
             },
             uniquingKeysWith: { first, _ in first })
     }
@@ -77,7 +77,7 @@ package final class PeerServiceClient: Sendable {
     ) -> EventLoopFuture<Int64> {
         guard let pending = batches[ObjectIdentifier(loop)]?.value,
             pending.refusal.map({ $0.leader != urls || $0.until < loop.now }) ?? true,
-            pending.waiting[urls]?.count ?? 0 < RenewalBatch.countMax
+            pending.waiting[urls]?.count ?? 0 < KeepAliveBatch.countMax
         else { return keepAlive(lease, at: urls, on: loop, timeout: timeout, patience: patience) }
         if pending.waiting[urls] == nil {
             loop.assumeIsolated().execute {
@@ -91,21 +91,22 @@ package final class PeerServiceClient: Sendable {
     }
 
     private func sendBatch(
-        of pending: PendingRenewals, at urls: [String], on loop: any EventLoop, timeout: TimeAmount,
+        of pending: PendingKeepAlives, at urls: [String], on loop: any EventLoop,
+        timeout: TimeAmount,
         patience: TimeAmount
     ) {
         let renewals = pending.waiting.removeValue(forKey: urls) ?? []
-        func sendSingly(_ renewal: PendingRenewals.Renewal) {
+        func sendSingly(_ renewal: PendingKeepAlives.KeepAlive) {
             keepAlive(renewal.lease, at: urls, on: loop, timeout: timeout, patience: patience)
                 .cascade(to: renewal.promise)
         }
         if renewals.count == 1 { return sendSingly(renewals[0]) }
-        let batch = RenewalBatch(renewals: renewals.map { LeaseKeepAliveResponse(id: $0.lease) })
+        let batch = KeepAliveBatch(renewals: renewals.map { LeaseKeepAliveResponse(id: $0.lease) })
         var query = PeerServiceRequest(
             "POST", "/leases/renewals", "application/protobuf", body: batch)
         query.patience = patience
-        send(query, at: urls, on: loop, timeout: timeout) { response -> RenewalBatch? in
-            try? PeerServiceResponse.lease(response) as RenewalBatch
+        send(query, at: urls, on: loop, timeout: timeout) { response -> KeepAliveBatch? in
+            try? PeerServiceResponse.lease(response) as KeepAliveBatch
         }.assumeIsolated().whenComplete { result in
             switch result {
             case .failure(let error): for renewal in renewals { renewal.promise.fail(error) }
@@ -113,13 +114,14 @@ package final class PeerServiceClient: Sendable {
                 for (renewal, outcome) in zip(renewals, response.renewals) {
                     switch outcome.ttl {
                     case 1...: renewal.promise.succeed(outcome.ttl)
-                    case RenewalBatch.notFound: renewal.promise.fail(PeerServiceError.leaseNotFound)
-                    case RenewalBatch.unfinished: sendSingly(renewal)
+                    case KeepAliveBatch.notFound:
+                        renewal.promise.fail(PeerServiceError.leaseNotFound)
+                    case KeepAliveBatch.unfinished: sendSingly(renewal)
                     default: renewal.promise.fail(PeerServiceError.notPrimary)
                     }
                 }
             case .success:
-                pending.refusal = (urls, loop.now + PendingRenewals.refusalLife)
+                pending.refusal = (urls, loop.now + PendingKeepAlives.refusalLife)
                 for renewal in renewals { sendSingly(renewal) }
             }
         }
@@ -184,11 +186,11 @@ package final class PeerServiceClient: Sendable {
         ]
         query.body = ByteBuffer(bytes: HashKVText.write(request))
         return send(query, at: urls, on: loop, timeout: timeout) {
-            [clusterIDText, history] response throws(PeerServiceError) in
+            [clusterIDText, lineage] response throws(PeerServiceError) in
             // Older releases of etcd ignore the id in the request.
             let cluster = response.headers.first(name: PeerHeader.clusterID)
             if let cluster, cluster != clusterIDText { throw .clusterMismatch }
-            if PeerProgram(response.headers).history?.differs(from: history()) == true {
+            if PeerProgram(response.headers).lineage?.differs(from: lineage()) == true {
                 throw .clusterMismatch
             }
             return try PeerServiceResponse.hashKV(response)

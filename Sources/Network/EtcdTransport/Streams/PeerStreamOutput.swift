@@ -76,7 +76,8 @@ final class PeerStreamOutput {
     /// Called every `heartbeatInterval`. Returns true if the peer has not read for too long.
     func sendHeartbeatOrDetectStall(_ counters: PeerCounters) -> Bool {
         guard responder.isWritable else {
-            let (now, bytes) = (responder.eventLoop.now, responder.acknowledgedBytes)
+            let now = responder.eventLoop.now
+            let bytes = responder.acknowledgedBytes
             if let stall, stall.acknowledgedBytes == bytes {
                 return now - stall.since >= Self.stallTimeout
             }

@@ -16,7 +16,7 @@ package struct JoinFailure: Sendable, CustomStringConvertible {
     /// Whether the request may succeed some seconds later, or on another member.
     let isTemporary: Bool
     let isUnhealthyCluster: Bool
-    package let obstacle: Obstacle
+    package let situation: Situation
 
     /// - Parameters:
     ///   - isUnavailable: whether the member is unavailable, or has not responded in time.
@@ -33,7 +33,7 @@ package struct JoinFailure: Sendable, CustomStringConvertible {
         isTemporary = temporary.contains(where: reports) || isUnavailable
         isUnhealthyCluster = reports(.unhealthyCluster)
         let needsOthers = isUnavailable || reports(.notEnoughStartedMembers)
-        obstacle =
+        situation =
             Self.loginErrors.contains(where: reports)
             ? .noLogin : needsOthers ? .noMajority : .wrongSettings
     }

@@ -94,7 +94,7 @@ struct JoinPlan: Sendable {
         if let owner = added ?? abandoned, view.state(of: owner.id) == .running {
             throw BootstrapError(
                 description: "member \(owner.title) is running with the peer URLs of this one; set "
-                    + "another --initial-advertise-peer-urls", obstacle: .copy)
+                    + "another --initial-advertise-peer-urls", situation: .copy)
         }
         if let added { return .start(added) }
         if let problem = view.linkProblem(replacing: lost?.id) {
@@ -107,7 +107,7 @@ struct JoinPlan: Sendable {
         unlinkedSince = nil
         let learners = others.filter(\.isLearner)
         let isFull = learners.count >= maxLearners
-        if isFull, let reason = try obstacle(learners, replacing: lost, survey) {
+        if isFull, let reason = try situation(learners, replacing: lost, survey) {
             return .wait(reason)
         }
         let down = others.voters.filter {
@@ -137,7 +137,7 @@ struct JoinPlan: Sendable {
 
     /// Returns why this member cannot join while `learners` leave no room for a further one; `nil`
     /// if it can take the place of a lost voter without having been a learner.
-    private mutating func obstacle(
+    private mutating func situation(
         _ learners: [Member], replacing lost: Member?, _ survey: JoinSurvey
     )
         throws(BootstrapError) -> String?
@@ -202,7 +202,7 @@ struct JoinPlan: Sendable {
                 description: "member \(own.title) has the peer URLs of this one, whose data "
                     + "directory is empty. If its data is elsewhere, mount it or set --data-dir. "
                     + "If it has lost its data, add --replace \(own.name); if this is another "
-                    + "member, set another --initial-advertise-peer-urls", obstacle: .emptied)
+                    + "member, set another --initial-advertise-peer-urls", situation: .emptied)
         }
         if let twin = others.first(where: { $0.name == name }) {
             throw BootstrapError(

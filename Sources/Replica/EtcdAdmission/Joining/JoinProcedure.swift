@@ -51,7 +51,7 @@ package struct JoinProcedure: Procedure {
         case preparingRemoval(Member, RunningCluster)
         case preparingAddition(isLearner: Bool)
         case removing(Member)
-        case readingLeaderless(after: String, Obstacle)
+        case readingLeaderless(after: String, Situation)
     }
 
     /// At one a second, enough for an election, for the five seconds for which etcd requires
@@ -72,7 +72,8 @@ package struct JoinProcedure: Procedure {
 
     /// Continues the replacement in the record of `local`, if that is for the same member.
     package init(_ newcomer: Newcomer, _ local: LocalMember) {
-        (self.newcomer, self.local) = (newcomer, local)
+        self.newcomer = newcomer
+        self.local = local
         let replacement = local.record.replacement.flatMap {
             $0.setting == newcomer.replaces ? $0 : nil
         }
@@ -95,7 +96,7 @@ package struct JoinProcedure: Procedure {
             }
             return try handle(event, at: now)
         } catch var failure as BootstrapError {
-            failure.obstacle = failure.obstacle ?? .wrongSettings
+            failure.situation = failure.situation ?? .wrongSettings
             return .finish(.failure(failure))
         } catch {
             return .finish(.failure(BootstrapError(description: "\(error)")))
@@ -138,11 +139,11 @@ package struct JoinProcedure: Procedure {
             }
             let text = "--join \(newcomer.endpoints.joined(separator: ",")): \(failure)"
             guard failure.isTemporary else {
-                throw BootstrapError(description: text, obstacle: failure.obstacle)
+                throw BootstrapError(description: text, situation: failure.situation)
             }
-            phase = .readingLeaderless(after: text, failure.obstacle)
+            phase = .readingLeaderless(after: text, failure.situation)
             return .ask(.readLeaderless(attempt: failures))
-        case (.readingLeaderless(let text, let obstacle), .leaderless(let cluster)):
+        case (.readingLeaderless(let text, let situation), .leaderless(let cluster)):
             var reason = text
             if let cluster, let member = awaitedVoter(in: cluster) {
                 if !mayBeLost(member) {
@@ -154,7 +155,7 @@ package struct JoinProcedure: Procedure {
                     + "added for this one and has never run, omit --replace"
             }
             failures += 1
-            return try pause(.disconnected, obstacle, because: reason, at: now)
+            return try pause(.disconnected, situation, because: reason, at: now)
         default:
             preconditionFailure("\(event) is no response in the phase \(phase)")
         }
@@ -203,7 +204,7 @@ package struct JoinProcedure: Procedure {
             if let lack = local.files.lackOfRoom(
                 databaseBytes: survey.databaseBytes, segmentBytes: local.settings.segmentBytes)
             {
-                throw BootstrapError(description: lack, obstacle: .damaged)
+                throw BootstrapError(description: lack, situation: .corrupted)
             }
             phase = .preparingRemoval(member, survey.cluster)
         case .addVoter:
@@ -240,23 +241,24 @@ package struct JoinProcedure: Procedure {
     ///
     /// - Parameter obstacle: `nil` while the wait may be an ordinary part of the join.
     private mutating func pause(
-        _ next: Phase, _ obstacle: Obstacle?, because reason: String, at now: Instant
+        _ next: Phase, _ situation: Situation?, because reason: String, at now: Instant
     )
         throws(BootstrapError) -> Step
     {
         pauses += 1
         // The check that a member is lost takes longer with a long election timeout.
         if pauses > Self.pausesMax + Int(clamping: newcomer.electionMilliseconds / 1_000) {
-            throw BootstrapError(description: reason, obstacle: obstacle)
+            throw BootstrapError(description: reason, situation: situation)
         }
         local.status.withLock { status in
             // An ordinary pause does not replace the reason of an obstacle.
-            if obstacle != nil || status.obstacle == nil {
-                (status.obstacle, status.reason) = (obstacle, reason)
+            if situation != nil || status.situation == nil {
+                status.situation = situation
+                status.reason = reason
             }
         }
         if reason != lastReason {
-            var metadata = local.settings.platform.logFields(for: reason, obstacle)
+            var metadata = local.settings.platform.logFields(for: reason, situation)
             metadata["error"] = "\(reason)"
             local.logger.warning("cannot join yet", metadata: metadata)
         }

@@ -3,7 +3,7 @@
 package import EtcdDataDirectory
 import EtcdMembership
 package import EtcdProto
-import EtcdServer
+import EtcdReplica
 import Logging
 package import Raft
 package import RuntimeCore
@@ -36,7 +36,7 @@ package struct PromotionProcedure: Procedure {
         case status(StatusResponse)
         case survey(JoinSurvey)
         /// The error, with advice.
-        case failed(String, Obstacle)
+        case failed(String, Situation)
     }
 
     private enum Phase {
@@ -45,8 +45,8 @@ package struct PromotionProcedure: Procedure {
         /// The leader may have changed while the member caught up.
         case reconnecting
         /// The reason of the last pause is logged once.
-        case surveying(PromotionPlan, obstacle: String)
-        case removing(Member, PromotionPlan, obstacle: String)
+        case surveying(PromotionPlan, situation: String)
+        case removing(Member, PromotionPlan, situation: String)
         case promoting
     }
 
@@ -65,11 +65,14 @@ package struct PromotionProcedure: Procedure {
 
     /// Returns `nil` unless the member has added itself. Its files must be open.
     package init?(_ member: LocalMember) {
-        let (settings, rejoin) = (member.settings, member.record.rejoin)
+        let settings = member.settings
+        let rejoin = member.record.rejoin
         let joins = settings.joins || settings.clusterState == .auto
         guard let opened = member.opened, joins && member.record.hasAddedItself || rejoin != nil
         else { return nil }
-        (self.member, replica, peers) = (member, opened.replica, opened.peers)
+        self.member = member
+        replica = opened.replica
+        peers = opened.peers
         newcomer = settings.newcomer
         if let rejoin { newcomer.promotes = !rejoin.isLearner }
     }
@@ -91,7 +94,8 @@ package struct PromotionProcedure: Procedure {
     private func finish() -> Step {
         // What remains does no harm, because a removed id is never used again.
         try? member.update {
-            ($0.rejoin, $0.replacement) = (nil, nil)
+            $0.rejoin = nil
+            $0.replacement = nil
             // A later start with `--auto-promote-learners` may still promote it.
             $0.hasAddedItself =
                 $0.hasAddedItself && !newcomer.promotes && replica.members.isLocalLearner
@@ -123,40 +127,40 @@ package struct PromotionProcedure: Procedure {
                 let plan = PromotionPlan(
                     local: local, replacement: replacement,
                     electionMilliseconds: newcomer.electionMilliseconds)
-                return unlessVoter(.survey, .surveying(plan, obstacle: ""))
+                return unlessVoter(.survey, .surveying(plan, situation: ""))
             }
             logger.info(
                 "caught up with the cluster; remaining a learner",
                 metadata: ["to-promote": "etcdctl member promote \(local)"])
             return finish()
-        case (.surveying(var plan, let obstacle), .survey(let survey)):
+        case (.surveying(var plan, let situation), .survey(let survey)):
             guard survey.cluster.clusterID == replica.members.clusterID else {
                 return run(
                     .failed("--join has a client URL of another cluster", .wrongSettings), now: now)
             }
             switch plan.nextStep(survey) {
             case .wait(let reason):
-                warn(reason, .wrongSettings, unless: obstacle)
-                pause(.surveying(plan, obstacle: reason), at: now)
+                warn(reason, .wrongSettings, unless: situation)
+                pause(.surveying(plan, situation: reason), at: now)
             case .remove(let lost):
-                phase = .removing(lost, plan, obstacle: obstacle)
+                phase = .removing(lost, plan, situation: situation)
                 return .ask(.remove(lost.id))
             case .promote:
                 phase = .promoting
                 return .ask(.promote(local))
             }
-        case (.removing(let lost, let plan, let obstacle), .done):
+        case (.removing(let lost, let plan, let situation), .done):
             logger.info(
                 "removed the lost member",
                 metadata: ["removed-member-id": "\(lost.id)", "name": "\(lost.name)"])
-            return unlessVoter(.survey, .surveying(plan, obstacle: obstacle))
+            return unlessVoter(.survey, .surveying(plan, situation: situation))
         case (.promoting, .done):
             logger.info(
                 "caught up with the cluster; promoted to a voter",
                 metadata: ["local-member-id": "\(local)"])
             return finish()
-        case (_, .failed(let text, let obstacle)):
-            warn(text, obstacle, unless: lastFailure)
+        case (_, .failed(let text, let situation)):
+            warn(text, situation, unless: lastFailure)
             lastFailure = text
             failures += 1
             phase = .disconnected
@@ -190,11 +194,11 @@ package struct PromotionProcedure: Procedure {
         wakeAt = now.advanced(byMilliseconds: Self.pauseMilliseconds)
     }
 
-    private func warn(_ reason: String, _ obstacle: Obstacle, unless reported: String) {
-        member.status.withLock { $0.promotionObstacle = obstacle }
+    private func warn(_ reason: String, _ situation: Situation, unless reported: String) {
+        member.status.withLock { $0.promotionObstacle = situation }
         if reason == reported { return }
         logger.warning(
             "cannot become a voter yet",
-            metadata: ["error": "\(reason)", "situation": "\(obstacle.rawValue)"])
+            metadata: ["error": "\(reason)", "situation": "\(situation.rawValue)"])
     }
 }

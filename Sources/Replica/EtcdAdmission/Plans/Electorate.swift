@@ -3,7 +3,7 @@
 
 import EtcdDataDirectory
 import EtcdMembership
-import EtcdServer
+import EtcdReplica
 import Raft
 
 /// The voters of a cluster, as one of its members sees them. Has no clock and no I/O.
@@ -15,7 +15,7 @@ struct Electorate: Sendable {
     private static let electionSeconds = 15
 
     let localID: MemberID
-    let own: Holdings
+    let own: DataSummary
     let members: [Member]
     /// The responses of the members that have the same history.
     let peers: [PeerReport]
@@ -50,24 +50,24 @@ struct Electorate: Sendable {
     /// with the most entries. Each of them is then needed for an election, which the longest log
     /// wins.
     var needsMember: Bool {
-        var doubtful = [(id: localID, holdings: own)]
+        var doubtful = [(id: localID, dataSummary: own)]
         var lacking = members.quorum
         for voter in others {
             guard let peer = peers[voter] else { return false }
             switch peer.state {
             case .empty: return false
-            case .behind, .hasShortLog: doubtful.append((voter.id, peer.holdings))
+            case .behind, .hasShortLog: doubtful.append((voter.id, peer.dataSummary))
             case .unverified, .member, .stopping, .needsDatabase: lacking -= 1
             case .needsNewID: break
             }
         }
         // Databases before 3.5 do not record the term of their last entry.
-        let hasTerms = doubtful.allSatisfy { $0.holdings.lastTerm > 0 }
-        let ranks = doubtful.map { id, holdings in
-            (term: hasTerms ? holdings.lastTerm : 0, index: holdings.end?.index ?? 0, id: id)
+        let hasTerms = doubtful.allSatisfy { $0.dataSummary.lastTerm > 0 }
+        let ranks = doubtful.map { id, dataSummary in
+            (term: hasTerms ? dataSummary.lastTerm : 0, index: dataSummary.end?.index ?? 0, id: id)
         }
         // An emptied member with the state `new` has only the initial entries, of term 1.
-        let hasNewLog = doubtful.contains { $0.holdings.lastTerm == 1 }
+        let hasNewLog = doubtful.contains { $0.dataSummary.lastTerm == 1 }
         return !others.isEmpty && members.voters.contains { $0.id == localID }
             && !hasNewLog && ranks.allSatisfy { $0.index > 0 } && lacking <= ranks.count
             && ranks.count { $0 > ranks[0] } < lacking

@@ -12,7 +12,7 @@ import RuntimeCore
 package struct FormationPlan: Sendable {
     package enum Step: Sendable, Hashable {
         /// Ask the peers again; the text says why.
-        case wait(Obstacle, String)
+        case wait(Situation, String)
         /// Start as one of the initial members of a new cluster.
         case form(local: Member, members: [Member])
         /// Start as a member that the cluster lists, and that has never run.
@@ -86,7 +86,8 @@ package struct FormationPlan: Sendable {
         // A snapshot lacks the name of an initial member that has never served, so a peer that has
         // started from one may take it for a member that was just added.
         let newest = found.max { one, other in
-            let (first, second) = (one.cluster.members, other.cluster.members)
+            let first = one.cluster.members
+            let second = other.cluster.members
             return (one.removed.count, first.count, first.count(where: \.isStarted))
                 < (other.removed.count, second.count, second.count(where: \.isStarted))
         }
@@ -120,23 +121,23 @@ package struct FormationPlan: Sendable {
         }
         var members: [Member] = []
         var problems: [String] = []
-        var obstacle = Obstacle.noMajority
+        var situation = Situation.noMajority
         for var member in expected {
             switch member.name == name ? .success(id) : offeredID(of: member, survey) {
             case .success(let offered): member.id = offered
             case .failure(let error):
                 problems.append("\(member.name): \(error)")
-                if error.obstacle == .wrongSettings { obstacle = .wrongSettings }
+                if error.situation == .wrongSettings { situation = .wrongSettings }
             }
             members.append(member)
         }
         // No correction of these settings forms a cluster beside a member that has had one.
         if expected.contains(where: { survey.reports[$0].map { $0.state != .empty } == true }) {
-            obstacle = .noMajority
+            situation = .noMajority
         }
         guard problems.isEmpty else {
             return .wait(
-                obstacle,
+                situation,
                 "a new cluster needs all members of --initial-cluster to say that they have none; "
                     + problems.joined(separator: "; "))
         }
@@ -156,14 +157,14 @@ package struct FormationPlan: Sendable {
     {
         guard let peer = survey.reports[member] else {
             let text = survey.problems(at: member.peerURLs)
-            return .failure(BootstrapError(description: text, obstacle: .noMajority))
+            return .failure(BootstrapError(description: text, situation: .noMajority))
         }
         guard let offer = peer.offer else {
             let text =
                 peer.cluster == nil
                 ? "\(peer.url) has had a cluster, or is not set to auto"
                 : "\(peer.url) is in a cluster that has none of these peer URLs"
-            return .failure(BootstrapError(description: text, obstacle: .noMajority))
+            return .failure(BootstrapError(description: text, situation: .noMajority))
         }
         if offer.settings == Self.settings(of: member, among: expected) {
             return .success(offer.id)

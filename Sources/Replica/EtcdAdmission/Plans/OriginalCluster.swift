@@ -20,7 +20,8 @@ struct OriginalCluster: Sendable {
 
     /// Returns `nil` if no such member has responded to the survey.
     init?(_ survey: Survey, of opened: OpenedMember, _ round: Round) {
-        let (own, settings) = (opened.cluster, round.settings)
+        let own = opened.cluster
+        let settings = round.settings
         // Any other member may merely have missed the addition of the callers.
         let knowsAllMembers =
             opened.startedAlone && own.members.voters.count == 1
@@ -30,7 +31,7 @@ struct OriginalCluster: Sendable {
             else { return false }
             return own.member(caller.id) == nil && !own.isRemoved(caller.id)
                 && peer.members.contains { $0.hasAny(of: settings.peerURLs) && $0.isStarted }
-                && (knowsAllMembers || !opened.sharesHistory(with: peer))
+                && (knowsAllMembers || !opened.sharesLineage(with: peer))
         }
         guard let theirs = callers.first?.cluster, !own.members.isEmpty else { return nil }
         self.callers = callers
@@ -50,11 +51,12 @@ struct OriginalCluster: Sendable {
 
         let list = theirs.members.flatMap { member in member.peerURLs.map { "\(member.name)=\($0)" }
         }
-        let (directory, names) = (settings.directory, callers.map(\.title).joined(separator: ", "))
+        let directory = settings.directory
+        let names = callers.map(\.title).joined(separator: ", ")
         let log = directory.log.hasPrefix(directory.member) ? "" : " and \(directory.log)"
         notice = .otherData(
             against: callers,
-            reason: "this member runs a second cluster, with \(opened.holdings), although the "
+            reason: "this member runs a second cluster, with \(opened.dataSummary), although the "
                 + "cluster of \(names) has a member at its address. It serves no client. If its "
                 + "data is elsewhere, mount it and restart. To keep the second cluster, stop those "
                 + "members, and restart this one. To return to theirs, stop this member, move "

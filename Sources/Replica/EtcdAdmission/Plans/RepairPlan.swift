@@ -2,7 +2,7 @@
 
 package import EtcdDataDirectory
 package import EtcdMembership
-import EtcdServer
+import EtcdReplica
 import Raft
 package import RuntimeCore
 
@@ -13,12 +13,12 @@ package import RuntimeCore
 package struct RepairPlan: Sendable {
     package enum Step: Sendable {
         /// Ask the peers again; the text says why.
-        case wait(Obstacle, String)
+        case wait(Situation, String)
         /// Ask again, and tell the operator what these peers hold. They have another history, or
         /// lack data of this member.
         case keepFiles(against: [PeerReport])
         /// An operator must decide; the text says why.
-        case stop(Obstacle, String)
+        case stop(Situation, String)
         /// Stop: the quorum is lost for good, and one of these members must be recovered.
         case recover([Member])
         /// Start with the short log, and receive the lost entries from the leader.
@@ -39,28 +39,32 @@ package struct RepairPlan: Sendable {
 
     /// `name` and `peerURLs` are those in the settings.
     package init(origin: RepairOrigin, name: String, peerURLs: [String]) {
-        (self.origin, self.name, self.peerURLs) = (origin, name, peerURLs)
+        self.origin = origin
+        self.name = name
+        self.peerURLs = peerURLs
     }
 
     /// - Parameter responses: those of the other members that have responded.
-    package func step(_ damage: StorageDamage, peers responses: [PeerReport]) -> Step {
+    package func step(_ corruption: StorageCorruption, peers responses: [PeerReport]) -> Step {
         let all = responses.filter(isOwn)
-        let history = origin.holdings.history
+        let lineage = origin.dataSummary.lineage
         // A short log is intact, so its cluster id is right.
         func isForeign(_ peer: PeerReport) -> Bool {
-            peer.holdings.history.differs(from: history)
-                || damage.evidence == .shortLog && ![0, origin.clusterID].contains(peer.clusterID)
+            peer.dataSummary.lineage.differs(from: lineage)
+                || corruption.evidence == .shortLog
+                    && ![0, origin.clusterID].contains(peer.clusterID)
         }
-        let (foreign, peers) = (all.filter(isForeign), all.filter { !isForeign($0) })
+        let foreign = all.filter(isForeign)
+        let peers = all.filter { !isForeign($0) }
         let electorate = Electorate(
-            localID: origin.localID ?? .none, own: origin.holdings, members: origin.members,
+            localID: origin.localID ?? .none, own: origin.dataSummary, members: origin.members,
             peers: peers)
-        if damage.evidence == .shortLog, electorate.needsMember {
+        if corruption.evidence == .shortLog, electorate.needsMember {
             return .continueLog
         }
-        let step = replacement(for: damage, peers)
+        let step = replacement(for: corruption, peers)
         switch step {
-        case .rejoin where damage.evidence == .shortLog: return objection(peers) ?? .catchUp
+        case .rejoin where corruption.evidence == .shortLog: return objection(peers) ?? .catchUp
         case .fetchDatabase, .rejoin: return objection(peers) ?? step
         default: return foreign.isEmpty ? step : .keepFiles(against: foreign)
         }
@@ -68,8 +72,8 @@ package struct RepairPlan: Sendable {
 
     // MARK: Files of peers
 
-    private func replacement(for damage: StorageDamage, _ peers: [PeerReport]) -> Step {
-        if origin.members.count == 1 { return .stop(.damaged, "it is the only member") }
+    private func replacement(for corruption: StorageCorruption, _ peers: [PeerReport]) -> Step {
+        if origin.members.count == 1 { return .stop(.corrupted, "it is the only member") }
         let lists = peers.filter(\.isRunning).compactMap(\.cluster)
         guard Set(lists.map { local(in: $0.members)?.id }).count <= 1 else {
             return .wait(.noMajority, "the other members do not agree on the id of this one")
@@ -81,7 +85,7 @@ package struct RepairPlan: Sendable {
                 : .stop(.removed, "the cluster does not list it")
         }
         let others = members.filter { $0.id != local.id }
-        if damage.part == .database, local.id == origin.localID {
+        if corruption.part == .database, local.id == origin.localID {
             return fetch(for: local, from: others, peers)
         }
         guard local.peerURLs.contains(where: peerURLs.contains) else {
@@ -94,11 +98,12 @@ package struct RepairPlan: Sendable {
         let intact = voters.filter { peers[$0]?.state != .needsNewID }
         guard intact.count >= members.quorum else {
             // The operator may be putting back one member after the other.
-            if damage.evidence == .superseded {
+            if corruption.evidence == .superseded {
                 return .wait(.lostQuorum, "the members with a current log are no majority")
             }
             let usable = intact.filter { peers[$0]?.state != .empty }
-            return usable.isEmpty ? .stop(.damaged, "no voter has an intact log") : .recover(usable)
+            return usable.isEmpty
+                ? .stop(.corrupted, "no voter has an intact log") : .recover(usable)
         }
         let running = voters.compactMap { peers[$0] }.filter(\.isRunning)
         guard let cluster = lists.first, running.count >= members.quorum else {
@@ -120,7 +125,7 @@ package struct RepairPlan: Sendable {
     private func fetch(for local: Member, from others: [Member], _ peers: [PeerReport]) -> Step {
         let states = others.map { peers[$0]?.state }
         if states.allSatisfy({ $0 == .needsDatabase || $0 == .needsNewID }) {
-            return .stop(.damaged, "all members are damaged")
+            return .stop(.corrupted, "all members are damaged")
         }
         let first = others.first { $0.id < local.id && peers[$0]?.state == .needsDatabase }
         if let first { return .wait(.noMajority, "member \(first.title) is repaired first") }
@@ -134,10 +139,10 @@ package struct RepairPlan: Sendable {
     /// Returns why an intact database must stay although peers could replace it; `nil` if it need
     /// not.
     private func objection(_ peers: [PeerReport]) -> Step? {
-        let own = origin.holdings.revision
+        let own = origin.dataSummary.revision
         if own == 0 { return nil }
         let running = peers.filter(\.isRunning)
-        let theirs = running.map(\.holdings)
+        let theirs = running.map(\.dataSummary)
         let lacksRevision = theirs.allSatisfy { $0.revision < own }
         if lacksRevision, theirs.contains(where: { $0.revision == 0 }) {
             return .wait(
@@ -151,7 +156,7 @@ package struct RepairPlan: Sendable {
 
     /// Returns whether the voters that have not stopped with damage are no majority. They then
     /// cannot catch up, accept a login or begin to serve clients, and may never give a database.
-    func isMajorityDamaged(_ peers: [PeerReport]) -> Bool {
+    func isMajorityCorrupted(_ peers: [PeerReport]) -> Bool {
         let members = peers.first { $0.isRunning && isOwn($0) }?.members ?? origin.members
         let others = members.filter { !$0.isLearner && $0.id != origin.localID }
         let states = others.map { peers[$0]?.state }

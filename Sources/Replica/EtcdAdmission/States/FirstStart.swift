@@ -23,7 +23,8 @@ struct FirstStart: AdmissionState {
     private var began: Instant?
 
     mutating func step(_ round: Round) throws -> Admission.Transition {
-        let (local, settings) = (round.local, round.settings)
+        let local = round.local
+        let settings = round.settings
         began = began ?? round.now
         if round.responses.isEmpty, try Bootstrap.hasLog(settings.directory, in: local.fileSystem) {
             local.logger.info("the data directory has a log now; starting with it")
@@ -138,7 +139,7 @@ struct FirstStart: AdmissionState {
                     + "cluster information from the given URLs: \(survey.problems(at: urls)). "
                     + "Check that one of these members runs, and the firewall and the peer "
                     + "certificates",
-                obstacle: .noMajority)
+                situation: .noMajority)
         }
         let known = try match(configured, cluster.members, round)
         guard let listed = known.first(where: { $0.name == own.name }) else {
@@ -191,9 +192,9 @@ struct FirstStart: AdmissionState {
         try round.ask(.listen)
         let message: Logger.Message = "waiting to form or join a cluster"
         switch plan.nextStep(try round.survey(plan.peers + round.callers)) {
-        case .wait(let obstacle, let reason):
+        case .wait(let situation, let reason):
             return .wait(
-                milliseconds: Self.pauseMilliseconds, Notice(obstacle, message, reason: reason))
+                milliseconds: Self.pauseMilliseconds, Notice(situation, message, reason: reason))
         case .form(let own, let members):
             let transition = try round.create(.newCluster(local: own, initialMembers: members))
             round.local.logger.info(
@@ -205,15 +206,17 @@ struct FirstStart: AdmissionState {
         case .join(let endpoints, let replaces, let clusterID):
             round.local.status.withLock { $0.hasTriedJoin = true }
             var newcomer = round.settings.newcomer
-            (newcomer.endpoints, newcomer.clusterID) = (endpoints, clusterID)
+            newcomer.endpoints = endpoints
+            newcomer.clusterID = clusterID
             // An earlier start may have removed the former member already.
             let continues = replaces.isEmpty && round.record.replacement != nil
             newcomer.replaces = continues ? newcomer.name : replaces
             if let rejoin = round.local.record.rejoin { newcomer.promotes = !rejoin.isLearner }
-            if let failure = try round.failure(of: .join(newcomer)), failure.obstacle != .removed {
+            if let failure = try round.failure(of: .join(newcomer)), failure.situation != .removed {
                 return .wait(
                     milliseconds: Self.pauseAfterJoinMilliseconds,
-                    Notice(failure.obstacle ?? .wrongSettings, message, reason: failure.description)
+                    Notice(
+                        failure.situation ?? .wrongSettings, message, reason: failure.description)
                 )
             }
             return try join(as: newcomer, round)
@@ -224,7 +227,8 @@ struct FirstStart: AdmissionState {
         guard case .joined(let entry) = try round.ask(.join(newcomer)) else {
             preconditionFailure("the member has not joined")
         }
-        var (own, cluster) = (entry.member, entry.cluster)
+        var own = entry.member
+        let cluster = entry.cluster
         if entry.mayBeRunning { try checkNotRunning(own, of: cluster.clusterID, round) }
         own.name = newcomer.name
         try round.local.update { $0.hasAddedItself = true }
@@ -237,7 +241,7 @@ struct FirstStart: AdmissionState {
         guard let url = found.keys.min() else { return }
         throw BootstrapError(
             description: "member \(member.title) is already running at \(url). To add a member, "
-                + "give it its own --name and peer URLs, and use --join", obstacle: .copy)
+                + "give it its own --name and peer URLs, and use --join", situation: .copy)
     }
 
     /// Creates the files of a member that the running cluster lists.
@@ -266,7 +270,7 @@ extension Survey {
 
 extension BootstrapError {
     static func settings(_ text: String) -> BootstrapError {
-        BootstrapError(description: text, obstacle: .wrongSettings)
+        BootstrapError(description: text, situation: .wrongSettings)
     }
 
     /// The member was started as a new one, but has run before.
@@ -278,6 +282,6 @@ extension BootstrapError {
                 + "auto or existing and all members in --initial-cluster, "
                 + "or with --join and the client URL of another member, and "
                 + "--replace \(settings.name), in place of --initial-cluster: it then receives all "
-                + "keys from the others", obstacle: .emptied)
+                + "keys from the others", situation: .emptied)
     }
 }

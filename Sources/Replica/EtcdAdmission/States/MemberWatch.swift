@@ -4,15 +4,15 @@ import EtcdDataDirectory
 import EtcdMVCC
 import EtcdMembership
 import EtcdProto
+import EtcdReplica
 import EtcdRequests
-import EtcdServer
 import EtcdStateMachine
 import Logging
 import Raft
 import RuntimeCore
 
 /// Completes repairs, follows a member that is behind, and tells the operator about members of
-/// another history (History.md). The transport keeps histories apart, and connects again when a
+/// another history (Lineage.md). The transport keeps histories apart, and connects again when a
 /// peer returns with other files.
 struct MemberWatch: AdmissionState {
     /// How the keys of this member compare with those that its peers have had at its revision.
@@ -59,13 +59,17 @@ struct MemberWatch: AdmissionState {
     private var hasFoundDifference = false
 
     init(_ opened: OpenedMember, _ local: LocalMember) {
-        (self.opened, isReturning) = (opened, local.record.phase != .idle)
+        self.opened = opened
+        isReturning = local.record.phase != .idle
     }
 
     mutating func step(_ round: Round) throws -> Admission.Transition {
-        let (local, status) = (round.local, opened.replica.status)
-        if let damage = status.damage {
-            return .stop(.failed(BootstrapError(description: damage.description, damage: damage)))
+        let local = round.local
+        let status = opened.replica.status
+        if let corruption = status.corruption {
+            return .stop(
+                .failed(BootstrapError(description: corruption.description, corruption: corruption))
+            )
         }
         // A volume has been mounted over the directory with which the member waits.
         if round.record.abstention != nil, let record = try? local.files.readRecord(),
@@ -92,7 +96,7 @@ struct MemberWatch: AdmissionState {
             }
             if let conflict = try askPeers(round) {
                 local.recordConflict(conflict)
-                return .stop(.otherHistory)
+                return .stop(.otherLineage)
             }
             if needsRepair {
                 try local.update { $0.fetchedIndex = nil }
@@ -144,7 +148,8 @@ struct MemberWatch: AdmissionState {
         let hasLeader = leader == opened.id || opened.peers.activeSince(leader) != nil
         leaderlessSince = hasLeader ? nil : leaderlessSince ?? round.now
         let isLeaderless = leaderlessSince.map(round.seconds) ?? 0 >= Self.electionSeconds
-        (notice, lastSurvey) = (nil, lastSurvey ?? round.now)
+        notice = nil
+        lastSurvey = lastSurvey ?? round.now
         guard
             !status.isServing || isLeaderless || conflictsWithLeader || !status.waitingPeers.isEmpty
                 || opened.others.contains(where: { opened.peers.activeSince($0.id) == nil })
@@ -155,11 +160,12 @@ struct MemberWatch: AdmissionState {
         let listed = round.settings.initialMembers.filter { $0.name != round.settings.name }
         let known = opened.others.isEmpty ? listed.flatMap(\.peerURLs) : []
         let further = status.abstention == nil ? [] : known + strangers
-        let (survey, own) = (try round.survey(around: opened, and: further), opened.holdings)
+        let survey = try round.survey(around: opened, and: further)
+        let own = opened.dataSummary
         let peers = survey.reports.filter { $0.clusterID == 0 || $0.clusterID == opened.clusterID }
         lastSurvey = round.now
         func differs(_ peer: PeerReport) -> Bool {
-            peer.holdings.history.differs(from: own.history)
+            peer.dataSummary.lineage.differs(from: own.lineage)
                 || conflictsWithLeader && peer.isRunning
         }
         let voters = opened.cluster.members.voters
@@ -184,7 +190,7 @@ struct MemberWatch: AdmissionState {
             notice = .noMajority(missing, survey, of: opened.clusterID)
         }
         if opened.replica.status.abstains { notice = try waitBehind(peers, round) }
-        let waiting = peers.filter { differs($0) || $0.obstacle == .otherData }
+        let waiting = peers.filter { differs($0) || $0.situation == .otherData }
         warn(about: status.isServing ? waiting : [], original, round)
         return nil
     }
@@ -210,20 +216,21 @@ struct MemberWatch: AdmissionState {
         }
         lastWarning = (urls, round.now)
         if peers.isEmpty { return }
-        let theirs = peers.map { "\($0.title) has \($0.holdings)" }.joined(separator: "; ")
+        let theirs = peers.map { "\($0.title) has \($0.dataSummary)" }.joined(separator: "; ")
         round.local.logger.log(
             level: original == nil ? .warning : .error,
             original == nil
                 ? "a peer waits with data that this member does not continue; see its log"
                 : "another cluster has a member at this address; check that this one has its data",
-            metadata: ["reason": "this member has \(opened.holdings); \(theirs)"])
+            metadata: ["reason": "this member has \(opened.dataSummary); \(theirs)"])
     }
 
     // MARK: Keys
 
     /// Hashes the keys if a comparison will need that, and returns whether it has done so.
     private mutating func updateOwnHash() -> Bool {
-        let (status, reader) = (opened.replica.status, opened.replica.v3.reader)
+        let status = opened.replica.status
+        let reader = opened.replica.v3.reader
         guard status.conflictsWithLeader || status.hasLostEntries else {
             ownHash = nil
             comparison = nil
@@ -237,7 +244,8 @@ struct MemberWatch: AdmissionState {
 
     /// Returns `nil` while a hash is missing.
     private func compareKeys(with responses: [PeerReport], _ round: Round) throws -> Comparison? {
-        let (own, peers) = (opened.holdings, responses.filter(\.isRunning))
+        let own = opened.dataSummary
+        let peers = responses.filter(\.isRunning)
         guard let (revision, hash) = ownHash, revision == own.revision else { return nil }
         if own.keys == 0 { return .impossible }
         if let differ = try round.hasOwnKeys(own, hash: hash, against: peers) {
@@ -282,10 +290,11 @@ struct MemberWatch: AdmissionState {
 
     /// Returns what keeps a member that abstains from catching up, or lets it vote.
     private mutating func waitBehind(_ responses: [PeerReport], _ round: Round) throws -> Notice? {
-        let (local, status) = (round.local, opened.replica.status)
-        let peers = responses.filter(opened.sharesHistory)
+        let local = round.local
+        let status = opened.replica.status
+        let peers = responses.filter(opened.sharesLineage)
         let electorate = Electorate(
-            localID: opened.id, own: opened.holdings,
+            localID: opened.id, own: opened.dataSummary,
             members: peers.first(where: \.isRunning)?.members ?? opened.cluster.members,
             peers: peers)
         if status.hasLostEntries { return try waitForNextTerm(electorate, round) }
@@ -318,7 +327,8 @@ struct MemberWatch: AdmissionState {
     /// A leader never sends entries twice that were acknowledged to it. Any later one does.
     private mutating func waitForNextTerm(_ electorate: Electorate, _ round: Round) throws -> Notice
     {
-        let (leaderID, root) = (opened.replica.status.leader, round.settings.directory.root)
+        let leaderID = opened.replica.status.leader
+        let root = round.settings.directory.root
         let leader = electorate.members.first { $0.id == leaderID }
         // Peers that merely lag may have reached the revision by now.
         if comparison == nil || comparison == .different {
@@ -347,7 +357,7 @@ struct MemberWatch: AdmissionState {
         }
         let warning =
             comparison == .different
-            ? "The others have never had the keys of this member, which has \(opened.holdings). "
+            ? "The others have never had the keys of this member, which has \(opened.dataSummary). "
                 + "The next election may overwrite them, so copy \(root) now. " : ""
         return Notice(
             .behind, "this member is behind, and can catch up only after an election; waiting",

@@ -1,4 +1,4 @@
-//  The state `damaged`: the member gets intact files, while no role runs (Repair.md).
+//  The state `corrupted`: the member gets intact files, while no role runs (Repair.md).
 
 import EtcdDataDirectory
 import EtcdMVCC
@@ -20,7 +20,7 @@ struct Repair: AdmissionState {
     /// After so many failed fetches, the databases of the peers do not merely lag.
     private static let fetchesMax = 4
 
-    private var damage: StorageDamage
+    private var corruption: StorageCorruption
     /// The error of the start, with the step for a member that is not repaired.
     private let failure: BootstrapError
     private let wasRecorded: Bool
@@ -35,11 +35,14 @@ struct Repair: AdmissionState {
 
     /// - Parameter failure: must have damage.
     init(_ failure: BootstrapError, in round: Round) {
-        guard let damage = failure.damage else { preconditionFailure("there is no finding") }
-        let (local, settings) = (round.local, round.settings)
-        self.damage = damage
+        guard let corruption = failure.corruption else {
+            preconditionFailure("there is no finding")
+        }
+        let local = round.local
+        let settings = round.settings
+        self.corruption = corruption
         self.failure = failure
-        wasRecorded = local.record.damage != nil
+        wasRecorded = local.record.corruption != nil
         let origin = local.files.origin()
         urls = origin.peerURLs(settings)
         plan = RepairPlan(origin: origin, name: settings.name, peerURLs: settings.peerURLs)
@@ -53,13 +56,14 @@ struct Repair: AdmissionState {
         guard needsPeers else { return try repairAlone(round) }
         let local = round.local
         // The operator has withdrawn the finding, or moved the files away.
-        if try wasRecorded && local.files.readRecord().damage == nil
+        if try wasRecorded && local.files.readRecord().corruption == nil
             || !Bootstrap.hasLog(round.settings.directory, in: local.fileSystem)
         {
             return .stop(.repaired)
         }
         var peers = try round.survey(urls, as: localID, of: clusterID).reports
-        if damage.evidence == .superseded, case let lists = peers.filter({ !$0.members.isEmpty }),
+        if corruption.evidence == .superseded,
+            case let lists = peers.filter({ !$0.members.isEmpty }),
             !lists.isEmpty, lists.allSatisfy({ $0.members.contains { $0.id == localID } })
         {
             // The others have been put back, too.
@@ -67,11 +71,12 @@ struct Repair: AdmissionState {
         }
         urls.formUnion(peers.flatMap(\.members).flatMap(\.peerURLs))
         urls.subtract(round.settings.peerURLs)
-        if peers.contains(where: \.isRunning), damage.part == .log || damage.evidence != .unreadable
+        if peers.contains(where: \.isRunning),
+            corruption.part == .log || corruption.evidence != .unreadable
         {
             guard exchange(&hasCountedKeys, with: true) else {
                 plan.origin.countKeys(in: round.settings.directory, local.fileSystem)
-                local.status.withLock { $0.holdings = plan.origin.holdings }
+                local.status.withLock { $0.dataSummary = plan.origin.dataSummary }
                 return .wait(milliseconds: 0)
             }
             // A request for a hash carries the id of one cluster.
@@ -82,10 +87,10 @@ struct Repair: AdmissionState {
         // A compaction on the peers does not make a difference go away.
         plan.hasOwnKeys =
             try round.hasOwnKeys(
-                plan.origin.holdings, hash: plan.origin.hash,
+                plan.origin.dataSummary, hash: plan.origin.hash,
                 against: running(in: peers).map(\.peer))
             ?? plan.hasOwnKeys
-        return try execute(plan.step(damage, peers: peers), peers, round)
+        return try execute(plan.step(corruption, peers: peers), peers, round)
     }
 
     /// Takes the remedies that need no peer, or prepares for the others.
@@ -94,29 +99,30 @@ struct Repair: AdmissionState {
         local.status.withLock { $0.hasFinding = true }
         try round.ignoreForceBesidePeers()
         let isAlone = urls.isEmpty || local.forcesNewCluster
-        let rebuilds = local.files.rebuilds(after: damage)
+        let rebuilds = local.files.rebuilds(after: corruption)
         if isAlone, !rebuilds { throw failure }
         try checkPermitted(local)
         if rebuilds, let lack = local.files.lackOfRoom() {
             try round.ask(.listen)
-            return wait(Self.loginMilliseconds, .damaged, lack)
+            return wait(Self.loginMilliseconds, .corrupted, lack)
         }
         if rebuilds {
             try checkStopped(localID, of: clusterID, round)
         } else {
             local.status.withLock {
-                ($0.state, $0.holdings) = (MemberState(damage), plan.origin.holdings)
+                $0.state = MemberState(corruption)
+                $0.dataSummary = plan.origin.dataSummary
             }
             try round.ask(.listen)
         }
         local.logger.error(
-            damage.evidence == .superseded
+            corruption.evidence == .superseded
                 ? "other members contradict the files of this one"
                 : "the files of this member are damaged",
-            metadata: ["part": "\(damage.part.rawValue)", "error": "\(damage)"])
+            metadata: ["part": "\(corruption.part.rawValue)", "error": "\(corruption)"])
         needsPeers = !rebuilds
         if needsPeers { return .wait(milliseconds: 0) }
-        try local.change { try $0.rebuildDatabase(for: damage, at: local.unixSeconds) }
+        try local.change { try $0.rebuildDatabase(for: corruption, at: local.unixSeconds) }
         local.logger.warning("rebuilding the database from the log", metadata: local.asideField)
         return .stop(.repaired)
     }
@@ -124,29 +130,33 @@ struct Repair: AdmissionState {
     /// Throws unless the settings permit what this finding needs.
     private func checkPermitted(_ local: LocalMember) throws {
         // A short log keeps its files and its id.
-        if damage.evidence == .shortLog || local.record.isInterruptedRebuild(damage) { return }
-        if let (obstacle, reason) = local.prohibition {
-            throw failure.unrepaired(obstacle, because: reason)
+        if corruption.evidence == .shortLog || local.record.isInterruptedRebuild(corruption) {
+            return
         }
-        guard damage.evidence == .unreadable || local.settings.mayHealItself else {
+        if let (situation, reason) = local.prohibition {
+            throw failure.unrepaired(situation, because: reason)
+        }
+        guard corruption.evidence == .unreadable || local.settings.mayHealItself else {
             throw failure.unrepaired(
-                .damaged, because: "its files pass their checksums, and may have been put there")
+                .corrupted, because: "its files pass their checksums, and may have been put there")
         }
     }
 
     private mutating func execute(_ step: RepairPlan.Step, _ peers: [PeerReport], _ round: Round)
         throws -> Admission.Transition
     {
-        let (local, settings) = (round.local, round.settings)
+        let local = round.local
+        let settings = round.settings
         switch step {
-        case .wait(let obstacle, let reason): return wait(Self.surveyMilliseconds, obstacle, reason)
+        case .wait(let situation, let reason):
+            return wait(Self.surveyMilliseconds, situation, reason)
         case .keepFiles(let others):
-            let notice = try round.conflict(of: plan.origin.holdings, with: others)
+            let notice = try round.conflict(of: plan.origin.dataSummary, with: others)
             return .wait(milliseconds: Self.surveyMilliseconds, notice)
-        case .stop(let obstacle, let reason):
-            verdict = failure.unrepaired(obstacle, because: reason)
+        case .stop(let situation, let reason):
+            verdict = failure.unrepaired(situation, because: reason)
         case .recover(let intact):
-            verdict = .lostQuorum(damage, intact: intact)
+            verdict = .lostQuorum(corruption, intact: intact)
         case .catchUp:
             try local.change {
                 try $0.acceptShortLog(
@@ -168,12 +178,14 @@ struct Repair: AdmissionState {
             return try replaceDatabase(from: sources, peers, round)
         case .rejoin(let rejoin):
             try checkStopped(rejoin.formerID, of: rejoin.clusterID, round)
-            if let (obstacle, reason) = try obstacle(to: rejoin, peers, round) {
+            if let (situation, reason) = try situation(to: rejoin, peers, round) {
                 return wait(
-                    Self.loginMilliseconds, obstacle,
+                    Self.loginMilliseconds, situation,
                     "it could not return under a new id, so its files stay in place: \(reason)")
             }
-            try local.change { try $0.setAllAside(for: damage, as: rejoin, at: local.unixSeconds) }
+            try local.change {
+                try $0.setAllAside(for: corruption, as: rejoin, at: local.unixSeconds)
+            }
             local.logger.warning(
                 "moved the damaged files aside; returning under a new member id",
                 metadata: local.asideField)
@@ -182,17 +194,17 @@ struct Repair: AdmissionState {
         return .wait(milliseconds: Self.exitMilliseconds)
     }
 
-    private func wait(_ milliseconds: UInt64, _ obstacle: Obstacle, _ reason: String)
+    private func wait(_ milliseconds: UInt64, _ situation: Situation, _ reason: String)
         -> Admission.Transition
     {
-        var notice = Notice(obstacle, "cannot repair the member yet", reason: reason)
+        var notice = Notice(situation, "cannot repair the member yet", reason: reason)
         notice.metadata = ["without-repair": "\(failure)"]
         return .wait(milliseconds: milliseconds, notice)
     }
 
     /// Returns why a return under a new id would not finish; `nil` if it would.
-    private func obstacle(to rejoin: Rejoin, _ peers: [PeerReport], _ round: Round) throws
-        -> (Obstacle, String)?
+    private func situation(to rejoin: Rejoin, _ peers: [PeerReport], _ round: Round) throws
+        -> (Situation, String)?
     {
         var newcomer = round.settings.newcomer
         newcomer.endpoints = running(in: peers).map(\.member).voters.flatMap(\.clientURLs)
@@ -211,7 +223,7 @@ struct Repair: AdmissionState {
         newcomer.promotes = !rejoin.isLearner
         newcomer.isDryRun = true
         return try round.failure(of: .join(newcomer)).map {
-            ($0.obstacle ?? .wrongSettings, $0.description)
+            ($0.situation ?? .wrongSettings, $0.description)
         }
     }
 
@@ -227,9 +239,9 @@ struct Repair: AdmissionState {
 
     /// Returns the members of this history that run, with their reports.
     private func running(in peers: [PeerReport]) -> [(member: Member, peer: PeerReport)] {
-        let history = plan.origin.holdings.history
+        let lineage = plan.origin.dataSummary.lineage
         let own = peers.filter {
-            $0.isRunning && plan.isOwn($0) && !$0.holdings.history.differs(from: history)
+            $0.isRunning && plan.isOwn($0) && !$0.dataSummary.lineage.differs(from: lineage)
         }
         return (own.first?.members ?? []).compactMap { member in own[member].map { (member, $0) } }
     }
@@ -238,12 +250,13 @@ struct Repair: AdmissionState {
     /// confirms. Members that cannot be compared contradict nothing.
     private func agreeing(_ all: [PeerReport], _ round: Round) throws -> Set<MemberID> {
         let running = running(in: all)
-        let (ids, peers) = (Set(running.map(\.member.id)), running.map(\.peer))
+        let ids = Set(running.map(\.member.id))
+        let peers = running.map(\.peer)
         // Without keys, the hash of etcd depends on its release.
         let isAmbiguous =
-            peers.contains(where: \.isEtcd) && peers.contains { $0.holdings.keys == 0 }
+            peers.contains(where: \.isEtcd) && peers.contains { $0.dataSummary.keys == 0 }
         guard peers.count > 1, !isAmbiguous,
-            let revision = try round.addingRevisions(to: peers).map(\.holdings.revision)
+            let revision = try round.addingRevisions(to: peers).map(\.dataSummary.revision)
                 .filter({ $0 > 0 }).min()
         else { return ids }
         var hashes = try round.hashes(of: peers, at: revision)
@@ -276,9 +289,10 @@ struct Repair: AdmissionState {
     ) throws -> Admission.Transition {
         // The first attempt gives nothing up, and the database of a peer may be smaller.
         if failedFetches > 0, let lack = round.local.files.lackOfRoom() {
-            return wait(Self.loginMilliseconds, .damaged, lack)
+            return wait(Self.loginMilliseconds, .corrupted, lack)
         }
-        let (local, trusted) = (round.local, try agreeing(peers, round))
+        let local = round.local
+        let trusted = try agreeing(peers, round)
         let chosen = sources.filter { trusted.contains($0.id) }
         guard !chosen.isEmpty else {
             return wait(
@@ -298,7 +312,7 @@ struct Repair: AdmissionState {
             problem = error
         }
         if let problem { return try fetchFailed(problem, at: source, peers, round) }
-        guard try local.change({ try $0.installDatabase(for: damage, at: local.unixSeconds) })
+        guard try local.change({ try $0.installDatabase(for: corruption, at: local.unixSeconds) })
         else {
             return needNewID(local)
         }
@@ -313,13 +327,13 @@ struct Repair: AdmissionState {
         try? round.local.fileSystem.remove(round.local.files.receivedDatabase)
         failedFetches += 1
         if failedFetches >= Self.fetchesMax {
-            if plan.isMajorityDamaged(peers) {
+            if plan.isMajorityCorrupted(peers) {
                 throw failure.unrepaired(
                     .lostQuorum, because: "the intact members are no majority, and give no database"
                 )
             }
             // Without v3 writes, the database of etcd 3.4 may never reach the snapshot.
-            var ofLog = damage
+            var ofLog = corruption
             ofLog.part = .log
             if problem is StorageMismatch, peers[source]?.isEtcd == true,
                 case .rejoin = plan.step(ofLog, peers: peers)
@@ -329,13 +343,13 @@ struct Repair: AdmissionState {
         }
         return wait(
             min(Self.surveyMilliseconds << min(failedFetches, 8), Self.fetchMillisecondsMax),
-            (problem as? BootstrapError)?.obstacle ?? .noMajority,
+            (problem as? BootstrapError)?.situation ?? .noMajority,
             "cannot fetch a database; start all other members, and set --join-user if they run "
                 + "etcd with users: \(source.title): \(problem)")
     }
 
     private mutating func needNewID(_ local: LocalMember) -> Admission.Transition {
-        damage.part = .log
+        corruption.part = .log
         local.status.withLock { $0.state = .needsNewID }
         return .wait(milliseconds: Self.surveyMilliseconds)
     }
@@ -351,11 +365,12 @@ extension RepairOrigin {
 }
 
 extension BootstrapError {
-    fileprivate static func lostQuorum(_ damage: StorageDamage, intact: [Member]) -> BootstrapError
+    fileprivate static func lostQuorum(_ corruption: StorageCorruption, intact: [Member])
+        -> BootstrapError
     {
         let choice = intact.count == 1 ? "" : ", whichever has the highest Raft index"
         return BootstrapError(
-            description: "\(damage). Stop all members, and recover "
+            description: "\(corruption). Stop all members, and recover "
                 + "\(intact.map(\.title).joined(separator: " or "))\(choice), which loses only the "
                 + "writes that it lacks. With its data directory, run: etcd-swift recover "
                 + "--data-dir DIRECTORY"
@@ -363,9 +378,9 @@ extension BootstrapError {
     }
 
     /// Puts the reason first, because the commands of a remedy end the text.
-    fileprivate func unrepaired(_ obstacle: Obstacle, because reason: String) -> BootstrapError {
+    fileprivate func unrepaired(_ situation: Situation, because reason: String) -> BootstrapError {
         BootstrapError(
             description: "the member is not repaired, because \(reason): \(self)",
-            obstacle: obstacle)
+            situation: situation)
     }
 }

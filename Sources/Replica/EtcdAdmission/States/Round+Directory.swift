@@ -2,7 +2,7 @@
 
 import EtcdDataDirectory
 import EtcdMembership
-import EtcdServer
+import EtcdReplica
 import Logging
 import Raft
 import RuntimeCore
@@ -25,14 +25,14 @@ extension Round {
             try Bootstrap.checkUnused(directory, in: local.fileSystem)
             return .enter(.empty(FirstStart()))
         }
-        if local.isRepairing || local.record.damage != nil { try ignoreForceBesidePeers() }
+        if local.isRepairing || local.record.corruption != nil { try ignoreForceBesidePeers() }
         if let failure = try recordedFailure() ?? supersededFailure() {
-            return .enter(.damaged(Repair(failure, in: self)))
+            return .enter(.corrupted(Repair(failure, in: self)))
         }
         do {
             return try open(.restart(forcesNewCluster: local.forcesNewCluster))
-        } catch let failure as BootstrapError where failure.damage != nil {
-            return .enter(.damaged(Repair(failure, in: self)))
+        } catch let failure as BootstrapError where failure.corruption != nil {
+            return .enter(.corrupted(Repair(failure, in: self)))
         }
     }
 
@@ -71,14 +71,15 @@ extension Round {
     /// A member with a log does without a record that fails its checksum, as etcd would. Without a
     /// log, that record may have been all that kept it from forming an empty cluster.
     private func checkRecord() throws {
-        let (directory, files) = (settings.directory, local.fileSystem)
+        let directory = settings.directory
+        let files = local.fileSystem
         if try AdmissionRecord.read(from: directory, in: files) != nil { return }
         guard try Bootstrap.hasLog(directory, in: files) else {
             throw BootstrapError(
                 description: "\(directory.admission) fails its checksum, and there is no log. "
                     + "Delete that file, and start with --initial-cluster-state auto and all "
                     + "members in --initial-cluster, or with --join and --replace",
-                obstacle: .missingFiles)
+                situation: .missingFiles)
         }
         local.logger.warning(
             "ignoring a file that fails its checksum; check the disk",
@@ -90,15 +91,16 @@ extension Round {
     /// Returns the error of a start with recorded damage; `nil` if there is none, or if the
     /// operator has chosen these files for a cluster of their own. The usual checks apply then.
     private func recordedFailure() throws -> BootstrapError? {
-        guard var damage = local.record.damage else { return nil }
+        guard var corruption = local.record.corruption else { return nil }
         let isAlone = local.forcesNewCluster || local.files.origin().members.count == 1
-        if isAlone, !local.files.rebuilds(after: damage) {
-            try local.update { $0.damage = nil }
+        if isAlone, !local.files.rebuilds(after: corruption) {
+            try local.update { $0.corruption = nil }
             return nil
         }
-        damage.description += " (if this finding is wrong, delete \(settings.directory.admission))"
+        corruption.description +=
+            " (if this finding is wrong, delete \(settings.directory.admission))"
         let remedy = Remedy(settings.directory, in: local.fileSystem)
-        return BootstrapError(description: "\(damage). \(remedy)", damage: damage)
+        return BootstrapError(description: "\(corruption). \(remedy)", corruption: corruption)
     }
 
     /// Returns the error of a start whose last run has ended with its removal, if it may return.
@@ -108,14 +110,14 @@ extension Round {
         guard let id = origin.localID, let clusterID = origin.clusterID else { return nil }
         let peers = try survey(origin.peerURLs(settings), as: id, of: clusterID)
         return supersession(of: id, in: clusterID, peers).map {
-            BootstrapError(description: $0.description, damage: $0)
+            BootstrapError(description: $0.description, corruption: $0)
         }
     }
 
     /// Returns the finding if the directory is from before a return of the member under a new id,
     /// as when a volume is mounted late: the cluster has a later member with its name and address.
     private func supersession(of id: MemberID, in clusterID: UInt64, _ survey: Survey)
-        -> StorageDamage?
+        -> StorageCorruption?
     {
         // A peer that lags may list an earlier member instead.
         let informed = survey.reports.filter {
@@ -125,7 +127,7 @@ extension Round {
             $0.name == settings.name && $0.hasAny(of: settings.peerURLs) && $0.id != id
         }
         return successor.map {
-            StorageDamage(
+            StorageCorruption(
                 .log,
                 "the data directory is an older copy: it has the member id \(id), which "
                     + "\($0.title) has replaced", evidence: .superseded)
@@ -149,37 +151,37 @@ extension Round {
 
     // MARK: At a stop
 
-    /// Records any damage for the next start, and returns `damaged` if that start is to follow now.
-    func recordDamage(behind reason: StopReason) throws -> StopReason {
+    /// Records any corruption for the next start, and returns `corrupted` if it is to follow now.
+    func recordCorruption(behind reason: StopReason) throws -> StopReason {
         guard let opened = local.opened else { preconditionFailure("no roles have run") }
         local.status.withLock { $0.state = .stopping }
         if case .removed = reason { return try restartIfSuperseded(opened) ?? reason }
-        guard let damage = opened.replica.status.damage else { return reason }
+        guard let corruption = opened.replica.status.corruption else { return reason }
         local.status.withLock { $0.hasFinding = true }
         // No read may be served from a database with wrong keys.
-        if damage.part == .database { opened.replica.status.publishStopping() }
+        if corruption.part == .database { opened.replica.status.publishStopping() }
         if opened.cluster.members.map(\.id) == [opened.id],
-            local.prohibition != nil || !local.files.rebuilds(after: damage)
+            local.prohibition != nil || !local.files.rebuilds(after: corruption)
         {
             return reason
         }
         do {
-            try local.update { $0.damage = damage }
+            try local.update { $0.corruption = corruption }
         } catch {
             local.logger.error("cannot record the damage", metadata: ["error": "\(error)"])
             return reason
         }
         if case .signal = reason { return reason }
-        return .damaged(damage.description)
+        return .corrupted(corruption.description)
     }
 
     private func restartIfSuperseded(_ opened: OpenedMember) throws -> StopReason? {
         guard settings.mayHealItself,
-            let damage = supersession(
+            let corruption = supersession(
                 of: opened.id, in: opened.clusterID, try survey(around: opened))
         else { return nil }
         try local.update { $0.wasRemoved = true }
-        return .damaged(damage.description)
+        return .corrupted(corruption.description)
     }
 
     /// Asks the peers of a member whose files are open.

@@ -3,7 +3,7 @@
 
 import EtcdDataDirectory
 import EtcdMembership
-import EtcdServer
+import EtcdReplica
 import Logging
 import Raft
 import RuntimeCore
@@ -64,7 +64,7 @@ struct Verification: AdmissionState {
     private func admit(among peers: [PeerReport], hasRun: Bool = false, _ round: Round)
         -> Admission.Transition
     {
-        let forgotten = peers.filter(opened.sharesHistory).compactMap(\.acknowledgement)
+        let forgotten = peers.filter(opened.sharesLineage).compactMap(\.acknowledgement)
             .filter { $0.isBeyond(opened.summary.end) }
         opened.replica.status.recalledTerm = forgotten.map(\.term).max() ?? 0
         if hasRun || !forgotten.isEmpty || round.record.abstention == .lostEntries {
@@ -128,15 +128,16 @@ struct Verification: AdmissionState {
             guard let previous else { return .wait(milliseconds: Self.identityPauseMilliseconds) }
             evidence.isHeard = current.contains { $0.value > previous[$0.key] ?? .infinity }
         }
-        let (obstacle, reason): (Obstacle, String)
+        let (situation, reason): (Situation, String)
         switch evidence.decision {
         case .confirmed, .assumed, .copy: return nil
         case .heard:
             let place = "another address, from which a peer receives messages"
-            (obstacle, reason) = (.copy, round.copyError(of: opened, at: place).description)
+            situation = .copy
+            reason = round.copyError(of: opened, at: place).description
         case .foreign:
             let url = round.settings.peerURLs.first { !$0.contains("//localhost:") } ?? "URL"
-            obstacle = .moved
+            situation = .moved
             let title = opened.cluster.member(opened.id)?.title ?? "\(opened.id)"
             reason =
                 "the data directory is that of member \(title), and this process has neither its "
@@ -145,7 +146,8 @@ struct Verification: AdmissionState {
                 + "--peer-urls=\(url)"
         }
         var notice = Notice(
-            obstacle, "the cluster expects this member at another address; waiting", reason: reason)
+            situation, "the cluster expects this member at another address; waiting", reason: reason
+        )
         notice.metadata = ["peer-urls": "\(evidence.urls)"]
         return .wait(milliseconds: Self.identityPauseMilliseconds, notice)
     }
@@ -169,7 +171,7 @@ struct Verification: AdmissionState {
         if !witnesses.isEmpty {
             // The operator may be restoring one member after the other.
             if opened.summary.isRestored {
-                let notice = try round.conflict(of: opened.holdings, with: witnesses)
+                let notice = try round.conflict(of: opened.dataSummary, with: witnesses)
                 return .wait(milliseconds: Self.conflictPauseMilliseconds, notice)
             }
             return admit(among: witnesses, hasRun: true, round)
@@ -208,6 +210,6 @@ extension Round {
             description: "member \(opened.id) is already running at \(place), so "
                 + "\(settings.directory.root) is a copy of its data directory. To add a member, "
                 + "set another --data-dir and use --join; to use the data in a separate cluster, "
-                + "run etcd-swift recover on the copy", obstacle: .copy)
+                + "run etcd-swift recover on the copy", situation: .copy)
     }
 }

@@ -49,7 +49,7 @@ extension Bootstrap {
                     try fileSystem.rename(received, to: directory.database)
                     try fileSystem.syncDirectory(directory.snapshots)
                     backend = try open(directory, fileSystem, settings)
-                    HistoryRecord.markCopy(backend)
+                    LineageRecord.markCopy(backend)
                 } else {
                     try fileSystem.remove(received)
                 }
@@ -67,9 +67,9 @@ extension Bootstrap {
                 random: random,
                 savedIndex: savesIndex
                     ? IndexFiles(directory: directory.savedIndex, in: fileSystem) : nil)
-            var history = v3State.history
-            try history.complete(from: committed, after: snapshot, v3State)
-            v3State.history = history
+            var lineage = v3State.lineage
+            try lineage.complete(from: committed, after: snapshot, v3State)
+            v3State.lineage = lineage
             // Databases of releases before 3.5 may have no members, or after a restore only those
             // of the original cluster.
             let stored = DatabaseRecords.membership(in: backend, otherwise: Cluster()).members
@@ -86,7 +86,7 @@ extension Bootstrap {
             throw BootstrapError(
                 description: "cannot open the database \(directory.database): "
                     + explanation(of: error, in: directory, fileSystem),
-                damage: StorageDamage(found: error))
+                corruption: StorageCorruption(found: error))
         }
     }
 
@@ -119,14 +119,14 @@ extension Bootstrap {
         } catch {
             throw BootstrapError(
                 description: "cannot open the database \(directory.database): "
-                    + explanation(of: error, in: directory, fileSystem), obstacle: .missingFiles)
+                    + explanation(of: error, in: directory, fileSystem), situation: .missingFiles)
         }
         guard applied > 0 else { return }
         throw BootstrapError(
             description: "the database \(directory.database) holds entries up to \(applied), but "
                 + "there is no log in \(directory.log). If the log is on another disk, mount "
                 + "it, or set --wal-dir, which loses nothing. If it is lost: "
-                + "\(Remedy(directory, in: fileSystem))", obstacle: .missingFiles)
+                + "\(Remedy(directory, in: fileSystem))", situation: .missingFiles)
     }
 
     /// Removes files of an interrupted transfer or defragmentation.

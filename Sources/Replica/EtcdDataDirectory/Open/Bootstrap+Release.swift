@@ -21,7 +21,7 @@ extension Bootstrap {
     ///
     /// - Parameter snapshot: the membership in the newest snapshot.
     package static func versionToKeep(
-        in directory: DataDirectory, _ fileSystem: any FileSystem & Sendable, opened: OpenedLog,
+        in directory: DataDirectory, _ fileSystem: any FileSystem & Sendable, opened: OpenedWAL,
         snapshot: Cluster
     ) -> SemanticVersion? {
         let logged = (lastVersion(in: opened.entries) ?? snapshot.version).flatMap {

@@ -2,7 +2,7 @@
 
 package import EtcdMembership
 import EtcdProto
-import EtcdServer
+import EtcdReplica
 package import EtcdStateMachine
 package import EtcdWAL
 import Protobuf
@@ -33,26 +33,28 @@ package struct BootstrapError: Error, Sendable, CustomStringConvertible {
     package let description: String
     package let exitCode: Int32
     /// The row of start.md that has the next step; `nil` for an error of the machine.
-    package var obstacle: Obstacle?
+    package var situation: Situation?
     /// The damage that is the cause, if any.
-    package let damage: StorageDamage?
+    package let corruption: StorageCorruption?
 
     package init(
-        description: String, exitCode: Int32 = 1, obstacle: Obstacle? = nil,
-        damage: StorageDamage? = nil
+        description: String, exitCode: Int32 = 1, situation: Situation? = nil,
+        corruption: StorageCorruption? = nil
     ) {
-        (self.description, self.exitCode, self.damage) = (description, exitCode, damage)
-        self.obstacle = obstacle ?? damage.map { _ in .damaged }
+        self.description = description
+        self.exitCode = exitCode
+        self.corruption = corruption
+        self.situation = situation ?? corruption.map { _ in .corrupted }
     }
 
     /// The cluster has removed this member. The systemd unit does not restart after its exit code.
     package static let removed = BootstrapError(
         description: "the member has been permanently removed from the cluster; the data-dir used "
-            + "by this member must be removed", exitCode: 3, obstacle: .removed)
+            + "by this member must be removed", exitCode: 3, situation: .removed)
 }
 
 /// The opened log and its content. Not Sendable, because the log role takes ownership of the files.
-package struct OpenedLog {
+package struct OpenedWAL {
     package let wal: WAL
     package let snapshotter: Snapshotter
     package let localID: MemberID
@@ -73,7 +75,7 @@ package struct OpenedLog {
 }
 
 extension Replica.ConsensusStart {
-    package init(_ opened: borrowing OpenedLog) {
+    package init(_ opened: borrowing OpenedWAL) {
         self.init(
             hardState: opened.hardState, snapshot: opened.snapshotMetadata, entries: opened.entries)
     }
@@ -101,7 +103,7 @@ package enum Bootstrap {
         _ directory: DataDirectory, in fileSystem: any FileSystem & Sendable, localID: MemberID,
         clusterID: UInt64, initialMembers: [Member], release: SemanticVersion = .etcd37,
         segmentBytes: Int = Limits.walSegmentBytes
-    ) throws(BootstrapError) -> OpenedLog {
+    ) throws(BootstrapError) -> OpenedWAL {
         try checkUnused(directory, in: fileSystem)
         return try createLog(
             directory, in: fileSystem, localID: localID, clusterID: clusterID,
@@ -116,7 +118,7 @@ package enum Bootstrap {
         clusterID: UInt64, initialMembers: [Member], release: SemanticVersion,
         vote: MemberID = .none,
         segmentBytes: Int = Limits.walSegmentBytes
-    ) throws(BootstrapError) -> OpenedLog {
+    ) throws(BootstrapError) -> OpenedWAL {
         // The log contains them from its creation on: a later start uses an existing log as it is,
         // and a cluster without members cannot elect a leader.
         let entries = foundingEntries(initialMembers, of: release)
@@ -125,11 +127,11 @@ package enum Bootstrap {
             try fileSystem.createDirectory(directory.root, permissions: 0o700)
             try fileSystem.createDirectory(directory.snapshots, permissions: 0o700)
             var metadata: [UInt8] = []
-            LogMetadata(nodeID: localID.rawValue, clusterID: clusterID).encode(into: &metadata)
+            WALMetadata(nodeID: localID.rawValue, clusterID: clusterID).encode(into: &metadata)
             let wal = try WAL.create(
                 fileSystem: fileSystem, directory: directory.log, metadata: Bytes(metadata),
                 entries: entries, hardState: hardState ?? .initial, segmentBytes: segmentBytes)
-            return OpenedLog(
+            return OpenedWAL(
                 wal: wal,
                 snapshotter: Snapshotter(fileSystem: fileSystem, directory: directory.snapshots),
                 localID: localID, clusterID: clusterID, hardState: hardState ?? .initial,
@@ -163,9 +165,9 @@ package enum Bootstrap {
     package static func open(
         _ directory: DataDirectory, in fileSystem: any FileSystem & Sendable,
         segmentBytes: Int = Limits.walSegmentBytes
-    ) throws(BootstrapError) -> OpenedLog {
+    ) throws(BootstrapError) -> OpenedWAL {
         let snapshotter = Snapshotter(fileSystem: fileSystem, directory: directory.snapshots)
-        var examined: ExaminedLog?
+        var examined: ExaminedWAL?
         defer { examined?.close() }
         let plan: StartPlan
         do {
@@ -180,11 +182,11 @@ package enum Bootstrap {
             throw BootstrapError(
                 description: "cannot open the data directory, and nothing was changed: "
                     + explanation(of: error, in: directory, fileSystem),
-                damage: StorageDamage(found: error))
+                corruption: StorageCorruption(found: error))
         }
         guard let examined else { preconditionFailure("a plan without a log") }
         do {
-            let metadata = try LogMetadata(decoding: plan.contents.metadata)
+            let metadata = try WALMetadata(decoding: plan.contents.metadata)
             guard metadata.nodeID != MemberID.none.rawValue else {
                 throw WALError(.corrupt, "\(directory.log): the log has no member id")
             }
@@ -203,7 +205,7 @@ package enum Bootstrap {
                 try snapshotter.save(snapshot)
                 try wal.saveSnapshot(WALSnapshot(snapshot.metadata))
             }
-            return OpenedLog(
+            return OpenedWAL(
                 wal: wal, snapshotter: snapshotter, localID: MemberID(metadata.nodeID),
                 clusterID: metadata.clusterID, hardState: plan.contents.hardState,
                 entries: plan.contents.entries, snapshot: plan.snapshot, tear: tear,
@@ -218,14 +220,14 @@ package enum Bootstrap {
     static func explanation(
         of error: any Error, in directory: DataDirectory, _ fileSystem: any FileSystem & Sendable
     ) -> String {
-        guard let damage = StorageDamage(found: error) else { return "\(error)" }
-        let isInDatabase = damage.part == .database && !(error is StorageMismatch)
-        return "\(error). \(Remedy(directory, in: fileSystem, isDatabaseDamaged: isInDatabase))"
+        guard let corruption = StorageCorruption(found: error) else { return "\(error)" }
+        let isInDatabase = corruption.part == .database && !(error is StorageMismatch)
+        return "\(error). \(Remedy(directory, in: fileSystem, isDatabaseCorrupted: isInDatabase))"
     }
 
     /// Restores the v2 keys from the newest snapshot, and returns the membership in it. The apply
     /// role replaces the keys by those in the database if these are newer.
-    package static func restoreState(of opened: OpenedLog, into v2State: V2State)
+    package static func restoreState(of opened: OpenedWAL, into v2State: V2State)
         throws(BootstrapError) -> Cluster
     {
         guard let snapshot = opened.snapshot else { return Cluster() }

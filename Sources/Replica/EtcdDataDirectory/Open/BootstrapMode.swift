@@ -20,7 +20,7 @@ extension Bootstrap {
     package static func open(
         _ directory: DataDirectory, in fileSystem: any FileSystem & Sendable, mode: BootstrapMode,
         release: SemanticVersion, segmentBytes: Int = Limits.walSegmentBytes
-    ) throws(BootstrapError) -> OpenedLog {
+    ) throws(BootstrapError) -> OpenedWAL {
         switch mode {
         case .restart: try open(directory, in: fileSystem, segmentBytes: segmentBytes)
         case .newCluster(let local, let members):

@@ -14,8 +14,8 @@ package struct StorageMismatch: Error, Sendable, CustomStringConvertible {
     package let path: String
     package let description: String
     /// What a repair must replace. In doubt that is the log, whose repair replaces all files.
-    var part = StorageDamage.Part.log
-    var evidence = StorageDamage.Evidence.mismatch
+    var part = StorageCorruption.Part.log
+    var evidence = StorageCorruption.Evidence.mismatch
 }
 
 /// The state that a start finds in a data directory.
@@ -54,7 +54,7 @@ package struct StartPlan {
         // The log comes first, because its lock shows that another process uses the directory.
         var log = Result { try StartPlan.read(from: start, through: newest, directory, readLog) }
         if case .failure(let error) = log,
-            start.index == newest.index || (error as? WALError)?.isDamage == false
+            start.index == newest.index || (error as? WALError)?.isCorruption == false
         {
             throw error
         }
@@ -89,11 +89,12 @@ package struct StartPlan {
             contents.hardState.commit = max(contents.hardState.commit, database.applied)
         }
         // A single member would go on without its v2 keys, and record that in its log.
-        if let damage = database.v2KeysDamage, newest.index > 0,
+        if let corruption = database.v2KeysCorruption, newest.index > 0,
             StartPlan.wholeLog(of: directory, in: fileSystem) != nil
         {
             throw StorageMismatch(
-                path: database.path, description: "\(database.path): \(damage)", part: .database,
+                path: database.path, description: "\(database.path): \(corruption)",
+                part: .database,
                 evidence: .unreadable)
         }
         guard isSnapshotRebuilt else { return }
@@ -188,7 +189,8 @@ package struct StartPlan {
         if let change = contents.entries.last(where: {
             $0.kind != .normal && $0.index <= database.applied && !database.isReceived
         }) {
-            (metadata.index, metadata.term) = (change.index, change.term)
+            metadata.index = change.index
+            metadata.term = change.term
             contents.entries.removeFirst(change.index - record.index)
         } else if let confState = record.confState {
             metadata.confState = confState
@@ -207,7 +209,7 @@ struct StoredDatabase {
     private(set) var appliedTerm = Term(0)
     private(set) var cluster = Cluster()
     /// Why the v2 keys of a single member cannot be read. Other members get them from their peers.
-    private(set) var v2KeysDamage: V2KeysDamage?
+    private(set) var v2KeysCorruption: V2KeysCorruption?
     /// Whether a checksum error may be the reason for a database that is too old.
     private var hasInvalidMeta = false
 
@@ -226,7 +228,9 @@ struct StoredDatabase {
         var exists = try read(path, in: fileSystem)
         let received = DatabaseRecords.receivedPath(snapshot.index, in: directory.snapshots)
         if applied < snapshot.index, try read(received, in: fileSystem) {
-            (path, isReceived, exists) = (received, true, true)
+            path = received
+            isReceived = true
+            exists = true
         }
         if applied >= snapshot.index { return }
         guard exists else {
@@ -257,7 +261,7 @@ struct StoredDatabase {
         let backend = try Backend.openReadOnly(path: path, in: fileSystem, buckets: V3State.buckets)
         defer { backend.close() }
         read(backend)
-        if let damage = backend.views.damage { throw damage }
+        if let corruption = backend.views.corruption { throw corruption }
         return true
     }
 
@@ -266,7 +270,7 @@ struct StoredDatabase {
         applied = DatabaseRecords.appliedIndex(in: backend)
         appliedTerm = DatabaseRecords.appliedTerm(in: backend)
         cluster = DatabaseRecords.membership(in: backend, otherwise: Cluster())
-        v2KeysDamage = cluster.members.count == 1 ? V2KeysRecords.damage(in: backend) : nil
+        v2KeysCorruption = cluster.members.count == 1 ? V2KeysRecords.corruption(in: backend) : nil
     }
 
     /// Throws unless the database is the result of entries of this log.
@@ -306,7 +310,7 @@ struct StoredDatabase {
         }
     }
 
-    private func mismatch(_ difference: String, in part: StorageDamage.Part = .log)
+    private func mismatch(_ difference: String, in part: StorageCorruption.Part = .log)
         -> StorageMismatch
     {
         StorageMismatch(

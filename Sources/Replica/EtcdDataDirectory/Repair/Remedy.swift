@@ -18,25 +18,25 @@ package struct Remedy: Sendable, CustomStringConvertible {
 
     /// Reads all files, and changes none.
     ///
-    /// - Parameter isDatabaseDamaged: true if the caller has found that it is.
+    /// - Parameter isDatabaseCorrupted: true if the caller has found that it is.
     package init(
         _ directory: DataDirectory, in fileSystem: any FileSystem & Sendable,
-        isDatabaseDamaged: Bool = false
+        isDatabaseCorrupted: Bool = false
     ) {
         self.directory = directory
         // The running member may have found what the files alone do not show.
-        let recorded = RepairFiles(directory, in: fileSystem).record.damage?.part
-        let isDatabaseDamaged = isDatabaseDamaged || recorded == .database
+        let recorded = RepairFiles(directory, in: fileSystem).record.corruption?.part
+        let isDatabaseCorrupted = isDatabaseCorrupted || recorded == .database
         var database: StoredDatabase?
         var isIntact = false
         if let backend = try? Backend.openReadOnly(
             path: directory.database, in: fileSystem, buckets: V3State.buckets)
         {
             database = StoredDatabase(backend)
-            isIntact = !isDatabaseDamaged && backend.check().isEmpty
+            isIntact = !isDatabaseCorrupted && backend.check().isEmpty
             backend.close()
         }
-        if recorded == nil, isIntact || database == nil && !isDatabaseDamaged,
+        if recorded == nil, isIntact || database == nil && !isDatabaseCorrupted,
             let plan = try? StartPlan(directory, in: fileSystem),
             plan.snapshot.map({ (try? V2State().restore($0).get()) != nil }) ?? true
         {
@@ -61,7 +61,7 @@ package struct Remedy: Sendable, CustomStringConvertible {
                 + "loses later ones. On each such member, run: \(Self.continuation(of: directory))"
         } else {
             let log =
-                isIntact ? database.map { ReadableLog(directory, for: $0, in: fileSystem) } : nil
+                isIntact ? database.map { ReadableWAL(directory, for: $0, in: fileSystem) } : nil
             description = restore(database, with: log, in: fileSystem)
         }
     }
@@ -70,7 +70,7 @@ package struct Remedy: Sendable, CustomStringConvertible {
     ///
     /// - Parameter log: `nil` if the database cannot be used.
     private func restore(
-        _ database: StoredDatabase?, with log: ReadableLog?,
+        _ database: StoredDatabase?, with log: ReadableWAL?,
         in fileSystem: any FileSystem & Sendable
     ) -> String {
         let (local, isAlone) = membership(database, in: fileSystem)
@@ -87,7 +87,7 @@ package struct Remedy: Sendable, CustomStringConvertible {
         if let log {
             step =
                 "restore this member's database with the readable part of its log: \(log.outcome)"
-                + (log.damage == nil ? "" : ". Only a backup with a higher index loses less")
+                + (log.corruption == nil ? "" : ". Only a backup with a higher index loses less")
         } else {
             step =
                 "restore BACKUP, the newest one of this cluster since its last restore, in the "
@@ -149,14 +149,16 @@ package struct Remedy: Sendable, CustomStringConvertible {
     static func salvage(
         _ directory: DataDirectory, _ database: StoredDatabase?, in fileSystem: any FileSystem
     ) -> (Cluster, WALSalvage) {
-        var (cluster, index) = (database?.cluster ?? Cluster(), database?.applied ?? 0)
+        var cluster = database?.cluster ?? Cluster()
+        var index = database?.applied ?? 0
         if cluster.members.isEmpty,
             let files = try? Snapshotter(fileSystem: fileSystem, directory: directory.snapshots)
                 .survey(),
             let file = files.compactMap({ try? $0.content.get() }).first,
             let saved = try? V2State().restore(file).get()
         {
-            (cluster, index) = (saved, file.metadata.index)
+            cluster = saved
+            index = file.metadata.index
         }
         let log = WALSalvage(fileSystem: fileSystem, directory: directory.log, after: index)
         return (cluster, log)
@@ -164,7 +166,8 @@ package struct Remedy: Sendable, CustomStringConvertible {
 
     /// Returns a path beside `path` that no earlier repair has used.
     private static func unused(_ path: String, in fileSystem: any FileSystem) -> String {
-        var (candidate, number) = ("\(path).damaged", 1)
+        var candidate = "\(path).damaged"
+        var number = 1
         while (try? fileSystem.info(candidate)) != nil {
             number += 1
             candidate = "\(path).damaged\(number)"

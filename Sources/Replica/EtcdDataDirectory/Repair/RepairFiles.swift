@@ -3,7 +3,7 @@
 import EtcdBackend
 import EtcdMembership
 import EtcdProto
-package import EtcdServer
+package import EtcdReplica
 import EtcdStateMachine
 import EtcdWAL
 package import Raft
@@ -44,11 +44,11 @@ package struct RepairFiles: Sendable {
     package func readRecord() throws(FileError) -> AdmissionRecord {
         var record = try AdmissionRecord.read(from: directory, in: files) ?? AdmissionRecord()
         // The finding ends when the damaged files are moved away, also by an operator.
-        if let part = record.damage?.part,
+        if let part = record.corruption?.part,
             (try? Bootstrap.hasLog(directory, in: files)) == false
                 || part == .database && StoredDatabase.isMissing(in: directory, files)
         {
-            record.damage = nil
+            record.corruption = nil
         }
         return record
     }
@@ -73,8 +73,12 @@ package struct RepairFiles: Sendable {
         try move(from: directory.snapshots, as: "snap") { _ in true }
         try move(from: directory.savedIndex, as: "index") { _ in true }
         try update {
-            ($0.phase, $0.damage, $0.fetchedIndex) = (.returning, nil, nil)
-            ($0.conflict, $0.abstention, $0.wasRemoved) = (nil, nil, false)
+            $0.phase = .returning
+            $0.corruption = nil
+            $0.fetchedIndex = nil
+            $0.conflict = nil
+            $0.abstention = nil
+            $0.wasRemoved = false
         }
     }
 
@@ -84,7 +88,7 @@ package struct RepairFiles: Sendable {
     /// is no proof, because it has other causes, too.
     package func examineBusError() throws(FileError) {
         guard (try? files.info(busErrorMark)) != nil else { return }
-        if record.damage == nil, try files.info(directory.database) != nil {
+        if record.corruption == nil, try files.info(directory.database) != nil {
             let file = try files.open(directory.database, .read, permissions: 0)
             defer { file.close() }
             do throws(FileError) {
@@ -93,7 +97,7 @@ package struct RepairFiles: Sendable {
                 }
             } catch {
                 guard error.isUnreadable else { throw error }
-                try update { $0.damage = StorageDamage(.database, "\(error)") }
+                try update { $0.corruption = StorageCorruption(.database, "\(error)") }
             }
         }
         try files.remove(busErrorMark)
@@ -124,9 +128,9 @@ package struct RepairFiles: Sendable {
 
     /// Returns whether the member can rebuild its database from its own log, and nothing suggests
     /// that an operator has put that database there.
-    package func rebuilds(after damage: StorageDamage) -> Bool {
-        guard damage.part == .database,
-            damage.evidence == .unreadable || record.isInterruptedRebuild(damage),
+    package func rebuilds(after corruption: StorageCorruption) -> Bool {
+        guard corruption.part == .database,
+            corruption.evidence == .unreadable || record.isInterruptedRebuild(corruption),
             let log = StartPlan.wholeLog(of: directory, in: files)
         else { return false }
         guard
@@ -139,18 +143,23 @@ package struct RepairFiles: Sendable {
 
     /// Moves the database and the snapshot files aside, so that the next start applies the whole
     /// log.
-    package func rebuildDatabase(for damage: StorageDamage, at unixSeconds: Int) throws(FileError) {
-        try update { begin(.rebuilding, damage, in: &$0, at: unixSeconds) }
+    package func rebuildDatabase(for corruption: StorageCorruption, at unixSeconds: Int)
+        throws(FileError)
+    {
+        try update { begin(.rebuilding, corruption, in: &$0, at: unixSeconds) }
         try move(from: directory.savedIndex, as: "index") { _ in true }
         // The database is last, because the finding ends with it.
         try move(from: directory.snapshots, as: "snap") { $0 != directory.database }
         try move(from: directory.snapshots, as: "snap") { _ in true }
-        try update { ($0.damage, $0.fetchedIndex) = (nil, nil) }
+        try update {
+            $0.corruption = nil
+            $0.fetchedIndex = nil
+        }
     }
 
     /// Moves a damaged segment that the running member no longer needs aside, with all before it. A
     /// start of etcd reads all segments, and accepts no gap between them.
-    package func setAside(_ healed: LogHealing.Finding, at unixSeconds: Int) throws(FileError) {
+    package func setAside(_ healed: WALHealing.Finding, at unixSeconds: Int) throws(FileError) {
         let old = try WAL.segments(through: healed.segment, in: directory.log, fileSystem: files)
         try update { count(&$0, at: unixSeconds) }
         try move(from: directory.log, as: "wal", where: old.contains)
@@ -192,38 +201,49 @@ package struct RepairFiles: Sendable {
     /// must be durable, in their place. Does not change the log.
     ///
     /// - Returns: false if the member cannot start from the result, and needs a new id.
-    package func installDatabase(for damage: StorageDamage, at unixSeconds: Int) throws -> Bool {
+    package func installDatabase(for corruption: StorageCorruption, at unixSeconds: Int) throws
+        -> Bool
+    {
         let applied = try markReceived()
         try keepV2Keys()
-        try update { begin(.installing, damage, in: &$0, at: unixSeconds) }
+        try update { begin(.installing, corruption, in: &$0, at: unixSeconds) }
         let snapshots = try? Snapshotter(fileSystem: files, directory: directory.snapshots).survey()
         let unreadable = (snapshots ?? []).filter { (try? $0.content.get()) == nil }.map(\.path)
         try move(from: directory.savedIndex, as: "index") { _ in true }
         try move(from: directory.snapshots, as: "snap") {
             $0 == directory.database || unreadable.contains($0)
         }
-        try update { ($0.damage, $0.fetchedIndex) = (damage, applied) }
+        try update {
+            $0.corruption = corruption
+            $0.fetchedIndex = applied
+        }
         try files.rename(receivedDatabase, to: directory.database)
         try files.syncDirectory(directory.snapshots)
         do {
             _ = try StartPlan(directory, in: files)
         } catch {
-            if StorageDamage(found: error) == nil { throw error }
+            if StorageCorruption(found: error) == nil { throw error }
             return false
         }
-        try update { ($0.phase, $0.damage) = (.returning, nil) }
+        try update {
+            $0.phase = .returning
+            $0.corruption = nil
+        }
         return true
     }
 
     /// Moves log and database aside, so that the next start joins under a new id.
-    package func setAllAside(for damage: StorageDamage, as rejoin: Rejoin, at unixSeconds: Int)
+    package func setAllAside(
+        for corruption: StorageCorruption, as rejoin: Rejoin, at unixSeconds: Int
+    )
         throws(FileError)
     {
-        var damage = damage
-        damage.part = .log
+        var corruption = corruption
+        corruption.part = .log
         try update { record in
-            begin(.emptying, damage, in: &record, at: unixSeconds)
-            (record.rejoin, record.founder) = (rejoin, nil)
+            begin(.emptying, corruption, in: &record, at: unixSeconds)
+            record.rejoin = rejoin
+            record.founder = nil
         }
         try resume()
     }
@@ -258,9 +278,9 @@ package struct RepairFiles: Sendable {
             formerID: .none, clusterID: clusterID, peerURLs: others.flatMap(\.peerURLs),
             isLearner: own?.isLearner == true && !origin.wasVoter && !asVoter)
         rejoin.hasBegun = true
-        let damage = StorageDamage(
+        let corruption = StorageCorruption(
             .log, "an operator has given these files up", evidence: .mismatch)
-        try setAllAside(for: damage, as: rejoin, at: unixSeconds)
+        try setAllAside(for: corruption, as: rejoin, at: unixSeconds)
     }
 
     /// Returns this member as the log has had it last. The database may have applied its removal.
@@ -274,8 +294,12 @@ package struct RepairFiles: Sendable {
     /// Withdraws all findings, because an operator has made these files a cluster of their own.
     package func continueAlone() throws(FileError) {
         try update {
-            ($0.damage, $0.conflict, $0.abstention) = (nil, nil, nil)
-            ($0.rejoin, $0.replacement, $0.wasRemoved) = (nil, nil, false)
+            $0.corruption = nil
+            $0.conflict = nil
+            $0.abstention = nil
+            $0.rejoin = nil
+            $0.replacement = nil
+            $0.wasRemoved = false
         }
     }
 
@@ -285,7 +309,10 @@ package struct RepairFiles: Sendable {
     /// would fill up with them. All other files stay: an intact one may be the only copy of its
     /// writes.
     package func finish() throws(FileError) {
-        try update { ($0.phase, $0.fetchedIndex) = (.idle, nil) }
+        try update {
+            $0.phase = .idle
+            $0.fetchedIndex = nil
+        }
         let count = record.count
         for name in (try? files.list("\(directory.member)/damaged")) ?? [] {
             guard let number = UInt32(name), number < count, count - number >= Self.keptCount
@@ -312,7 +339,7 @@ package struct RepairFiles: Sendable {
             path: receivedDatabase, in: files, buckets: V3State.buckets,
             settings: Backend.Settings())
         defer { backend.close() }
-        HistoryRecord.markCopy(backend)
+        LineageRecord.markCopy(backend)
         try backend.commit()
         return DatabaseRecords.appliedIndex(in: backend)
     }
@@ -326,7 +353,9 @@ package struct RepairFiles: Sendable {
                 path: directory.database, in: files, buckets: V3State.buckets)
         else { return }
         defer { old.close() }
-        guard (try? V2KeysRecords.load(from: old)) != nil, old.views.damage == nil else { return }
+        guard (try? V2KeysRecords.load(from: old)) != nil, old.views.corruption == nil else {
+            return
+        }
         try V2KeysRecords.keep(of: old, in: receivedDatabase)
     }
 
@@ -335,13 +364,15 @@ package struct RepairFiles: Sendable {
     }
 
     private func begin(
-        _ phase: AdmissionRecord.Phase, _ damage: StorageDamage, in record: inout AdmissionRecord,
+        _ phase: AdmissionRecord.Phase, _ corruption: StorageCorruption,
+        in record: inout AdmissionRecord,
         at now: Int
     ) {
-        if record.phase != .installing, !record.isInterruptedRebuild(damage) {
+        if record.phase != .installing, !record.isInterruptedRebuild(corruption) {
             count(&record, at: now)
         }
-        (record.phase, record.damage) = (phase, damage)
+        record.phase = phase
+        record.corruption = corruption
     }
 
     /// Gives a new repair its number.

@@ -4,7 +4,7 @@ import EtcdBackend
 import EtcdMVCC
 package import EtcdMembership
 package import EtcdProto
-import EtcdServer
+import EtcdReplica
 import EtcdStateMachine
 import EtcdWAL
 package import Raft
@@ -18,7 +18,7 @@ package struct RepairOrigin: Sendable {
     /// Whether the member is a voter in these files, or was about to take the place of one.
     package var wasVoter = false
     /// Without the keys and the revision until `countKeys` has been called.
-    package var holdings = Holdings()
+    package var dataSummary = DataSummary()
     /// Of the newest revision; `nil` until `countKeys` has found the database intact.
     package var hash: HashKVResponse?
     /// The applied index of the database; 0 if it cannot be read.
@@ -29,13 +29,15 @@ extension RepairOrigin {
     /// Changes no file. The member must not be running.
     package init(_ directory: DataDirectory, in files: any FileSystem & Sendable) {
         var database: StoredDatabase?
-        var holdings = Holdings()
+        var dataSummary = DataSummary()
         if let backend = try? Backend.openReadOnly(
             path: directory.database, in: files, buckets: V3State.buckets)
         {
-            let (stored, record) = (StoredDatabase(backend), HistoryRecord(in: backend))
-            if backend.views.damage == nil {
-                (database, holdings.history) = (stored, record.history.id)
+            let stored = StoredDatabase(backend)
+            let record = LineageRecord(in: backend)
+            if backend.views.corruption == nil {
+                database = stored
+                dataSummary.lineage = record.lineage.id
             }
             backend.close()
         }
@@ -45,10 +47,11 @@ extension RepairOrigin {
             (cluster, log) = Remedy.salvage(directory, nil, in: files)
         }
         let applied = database?.applied ?? 0
-        holdings.end = LogEnd(term: log.hardState.term, index: log.entries.last?.index ?? applied)
-        holdings.lastTerm =
+        dataSummary.end = LogEnd(
+            term: log.hardState.term, index: log.entries.last?.index ?? applied)
+        dataSummary.lastTerm =
             database.flatMap { $0.recordsTerm ? $0.appliedTerm : nil } ?? 0
-        holdings.changedAt = Timeline(path: directory.times, in: files).lastChange?.time ?? 0
+        dataSummary.changedAt = Timeline(path: directory.times, in: files).lastChange?.time ?? 0
         let members = cluster.applying(log.entries, upTo: LogIndex(UInt64.max)).members
         let record = RepairFiles(directory, in: files).record
         let wasVoter =
@@ -57,10 +60,10 @@ extension RepairOrigin {
         self.init(
             localID: log.localID, clusterID: log.clusterID,
             members: members, wasVoter: wasVoter,
-            holdings: holdings, applied: applied)
+            dataSummary: dataSummary, applied: applied)
     }
 
-    /// Reads the whole database, and completes `holdings` if it is intact.
+    /// Reads the whole database, and completes `dataSummary` if it is intact.
     package mutating func countKeys(in directory: DataDirectory, _ files: any FileSystem & Sendable)
     {
         guard
@@ -68,9 +71,11 @@ extension RepairOrigin {
                 path: directory.database, in: files, buckets: V3State.buckets)
         else { return }
         defer { backend.close() }
-        guard let reader = try? MVCCStore.open(backend: backend).reader, backend.views.damage == nil
+        guard let reader = try? MVCCStore.open(backend: backend).reader,
+            backend.views.corruption == nil
         else { return }
-        (holdings.keys, holdings.revision) = (reader.keyCount, reader.currentRevision)
+        dataSummary.keys = reader.keyCount
+        dataSummary.revision = reader.currentRevision
         hash = try? reader.hashKV(at: 0)
     }
 }

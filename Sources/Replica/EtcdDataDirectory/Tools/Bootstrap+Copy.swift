@@ -70,7 +70,8 @@ extension Bootstrap {
         _ state: SourceState, to copy: DataDirectory, localID: MemberID, clusterID: UInt64,
         includesV3: Bool, in fileSystem: any FileSystem
     ) throws -> WALSnapshot {
-        let (snapshot, start) = (state.snapshot, state.start)
+        let snapshot = state.snapshot
+        let start = state.start
         var contents = state.log
         var version = try snapshot.map { try V2State().restore($0).get().version } ?? nil
         for position in contents.entries.indices {
@@ -91,7 +92,7 @@ extension Bootstrap {
             try Snapshotter(fileSystem: fileSystem, directory: copy.snapshots).save(snapshot)
         }
         var metadata: [UInt8] = []
-        LogMetadata(nodeID: localID.rawValue, clusterID: clusterID).encode(into: &metadata)
+        WALMetadata(nodeID: localID.rawValue, clusterID: clusterID).encode(into: &metadata)
         let wal = try WAL.create(
             fileSystem: fileSystem, directory: copy.log, metadata: Bytes(metadata),
             segmentBytes: Limits.walSegmentBytes)
@@ -173,7 +174,10 @@ private struct SourceState {
                 description: "\(source.log) lacks committed entries after the snapshot at index "
                     + "\(start.index)")
         }
-        (self.snapshot, self.start, v2Keys, self.log) = (snapshot, start, keys, log)
+        self.snapshot = snapshot
+        self.start = start
+        v2Keys = keys
+        self.log = log
     }
 }
 

@@ -39,7 +39,7 @@ extension Bootstrap {
     ///   - movesTo: new peer URLs of this member; `nil` keeps the present ones.
     ///   - requestID: a random number. Right after a restore, it gives the history its identity.
     package static func forceNewCluster(
-        _ opened: inout OpenedLog, applied: LogIndex, peerURLs: [String],
+        _ opened: inout OpenedWAL, applied: LogIndex, peerURLs: [String],
         movesTo: [String]? = nil, requestID: UInt64 = 0
     ) throws(BootstrapError) -> LoneMember {
         let end = max(opened.snapshotMetadata.index, opened.entries.last?.index ?? 0)
@@ -98,7 +98,7 @@ extension Bootstrap {
         var lineEnd: [UInt8] = []
         InternalRaftRequest(
             header: RequestHeader(id: requestID, username: "", authRevision: 0),
-            kind: HistoryChange(branch: HistoryBranch(0, index: kept.rawValue)).request
+            kind: LineageChange(branch: LineageBranch(0, index: kept.rawValue)).request
         ).encode(into: &lineEnd)
         appended.append(
             Entry(term: opened.hardState.term, index: result.last, data: Bytes(lineEnd)))
@@ -114,7 +114,7 @@ extension Bootstrap {
     }
 
     /// The voters and learners after all entries are applied, as raft counts them.
-    private static func members(of opened: OpenedLog) -> (
+    private static func members(of opened: OpenedWAL) -> (
         voters: Set<MemberID>, learners: Set<MemberID>
     ) {
         let start = opened.snapshotMetadata.confState

@@ -18,12 +18,12 @@ extension Bootstrap {
     /// - Parameter source: the data directory from which the database was copied.
     package static func replay(
         _ source: DataDirectory, into database: String, in fileSystem: any FileSystem & Sendable
-    ) throws -> ReadableLog {
+    ) throws -> ReadableWAL {
         let backend = try Backend.open(
             path: database, in: fileSystem, buckets: V3State.buckets,
             settings: Backend.Settings())
         defer { backend.close() }
-        let log = ReadableLog(source, for: StoredDatabase(backend), in: fileSystem)
+        let log = ReadableWAL(source, for: StoredDatabase(backend), in: fileSystem)
         // Even a database with the last entry lacks the v2 keys since the last snapshot.
         guard log.snapshot != nil || !log.entries.isEmpty else { return log }
         let v3State = try V3State(
@@ -59,7 +59,7 @@ extension Bootstrap {
 
     /// Restores the v2 keys as a start does, and returns the cluster version.
     private static func restoreV2Keys(
-        before log: ReadableLog, from backend: Backend, into v2State: V2State
+        before log: ReadableWAL, from backend: Backend, into v2State: V2State
     ) throws -> String? {
         var cluster = DatabaseRecords.membership(in: backend, otherwise: Cluster())
         if let snapshot = log.snapshot {
@@ -68,7 +68,7 @@ extension Bootstrap {
             v2State.updateStatus { $0.outdate() }
         }
         let applied = DatabaseRecords.appliedIndex(in: backend)
-        let isWhole = log.damage == nil && log.entries.last?.index ?? log.start.index >= applied
+        let isWhole = log.corruption == nil && log.entries.last?.index ?? log.start.index >= applied
         if isWhole, v2State.followsFromLog(beside: backend) { return cluster.version }
         // The log may have the keys of a damaged record.
         if let record = try? V2KeysRecords.load(from: backend) {

@@ -24,7 +24,7 @@ extension Bootstrap {
     package static func restore(
         _ directory: DataDirectory, in fileSystem: any FileSystem & Sendable, localID: MemberID,
         initialMembers: [Member], revisionBump: UInt64, segmentBytes: Int = Limits.walSegmentBytes
-    ) throws(BootstrapError) -> V2KeysDamage? {
+    ) throws(BootstrapError) -> V2KeysCorruption? {
         let initialMembers = initialMembers.sorted { $0.id < $1.id }
         // The state after the initial membership entries have been applied.
         let metadata = SnapshotMetadata(
@@ -37,11 +37,12 @@ extension Bootstrap {
             defer { backend.close() }
             let cluster = Cluster(members: initialMembers)
             DatabaseRecords.replaceMembership(with: cluster, in: backend)
-            var (data, damage) = (ClusterRecords.saved(cluster), V2KeysDamage?.none)
+            var data = ClusterRecords.saved(cluster)
+            var corruption = V2KeysCorruption?.none
             do {
                 data = try adoptV2Keys(at: metadata, cluster, in: backend) ?? data
             } catch {
-                damage = V2KeysDamage(description: "\(error)")
+                corruption = V2KeysCorruption(description: "\(error)")
             }
             if revisionBump > 0 { _ = try RevisionBump.apply(revisionBump, to: backend) }
             DatabaseRecords.setApplied(
@@ -56,7 +57,7 @@ extension Bootstrap {
             try opened.wal.saveSnapshot(
                 WALSnapshot(
                     index: metadata.index, term: metadata.term, confState: metadata.confState))
-            return damage
+            return corruption
         } catch let error as BootstrapError {
             throw error
         } catch {

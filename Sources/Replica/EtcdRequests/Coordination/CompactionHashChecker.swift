@@ -4,7 +4,7 @@
 import EtcdMVCC
 import EtcdMembership
 import EtcdProto
-import EtcdServer
+import EtcdReplica
 import EtcdStateMachine
 package import Logging
 import Raft

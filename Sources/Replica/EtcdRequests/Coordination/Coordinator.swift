@@ -1,7 +1,7 @@
 //  Runs a procedure on one member.
 
 import EtcdProto
-import EtcdServer
+import EtcdReplica
 package import EtcdStateMachine
 package import RuntimeCore
 
@@ -114,7 +114,7 @@ package struct Coordinator<Body: CoordinatedProcedure> {
                 forwarding: .leaderOnly(term), CallContext(), address)
         case .beginComparison:
             result = handler.proposer.propose(
-                HistoryChange.comparison.request, CallContext(), address)
+                LineageChange.comparison.request, CallContext(), address)
         case .hash(let request):
             let error = handler.maintenance.hashKV(request, address: address)
             if error == nil { open = OpenQuery(token: address.token, request: nil, deadline: nil) }

@@ -4,7 +4,7 @@
 import EtcdMVCC
 import EtcdMembership
 import EtcdProto
-import EtcdServer
+import EtcdReplica
 import EtcdStateMachine
 package import Logging
 import Raft
@@ -36,11 +36,15 @@ package struct CorruptionChecker: CoordinatedProcedure {
         switch (phase, event) {
         case (_, .termStarted), (_, .lateResponse): return .wait
         case (.sleeping, .wake) where handler.status.raftState == .leader:
-            (phase, wakeAt) = (.confirming, nil)
+            phase = .confirming
+            wakeAt = nil
             return .ask(.replica(.barrier))
         case (.confirming, .reply(.barrier)):
             var next = HashRound(among: handler.members.list, handler: handler, logger: logger)
-            defer { (phase, round) = (.asking, next) }
+            defer {
+                phase = .asking
+                round = next
+            }
             return .ask(next.begin(now: now))
         case (.asking, _):
             if let query = round?.take(event, now: now) { return .ask(query) }

@@ -31,7 +31,9 @@ struct HashRound: Sendable {
 
     /// - Parameter known: all members.
     init(among known: [Member], handler: RequestHandler, logger: Logger) {
-        (self.known, self.handler, self.logger) = (known, handler, logger)
+        self.known = known
+        self.handler = handler
+        self.logger = logger
         peers = known.filter { $0.id != handler.members.localID }
     }
 
@@ -42,14 +44,16 @@ struct HashRound: Sendable {
     mutating func begin(_ request: HashKVRequest = HashKVRequest(), now: Instant)
         -> CoordinatorQuery
     {
-        (self.request, began) = (request, now)
+        self.request = request
+        began = now
         return .replica(.hash(request))
     }
 
     /// Begins with a hash that this member has already. Returns the first query, if there is one.
     mutating func begin(with own: HashKVResponse, timeoutMilliseconds: UInt64) -> CoordinatorQuery?
     {
-        (ownHash, self.timeoutMilliseconds) = (own, timeoutMilliseconds)
+        ownHash = own
+        self.timeoutMilliseconds = timeoutMilliseconds
         guard answered < peers.count else { return nil }
         request.revision = asksForLatest ? 0 : own.revision
         return .peer(.hash(of: peers[answered], request, timeoutMilliseconds: timeoutMilliseconds))

@@ -24,7 +24,9 @@ package struct InitialCorruptionCheck: CoordinatedProcedure {
 
     /// - Parameter known: the members according to the applied log.
     package init(among known: [Member], handler: RequestHandler, logger: Logger) {
-        (self.known, self.handler, self.logger) = (known, handler, logger)
+        self.known = known
+        self.handler = handler
+        self.logger = logger
         round = HashRound(among: known, handler: handler, logger: logger)
     }
 

@@ -3,7 +3,7 @@
 import EtcdMVCC
 import EtcdMembership
 import EtcdProto
-import EtcdServer
+import EtcdReplica
 import EtcdStateMachine
 package import Logging
 import Raft
@@ -72,7 +72,10 @@ package struct KeyComparison: CoordinatedProcedure {
         case (.catchingUp, .reply(.barrier)):
             var next = HashRound(among: handler.members.list, handler: handler, logger: logger)
             next.asksForStatus = true
-            defer { (phase, round) = (.asking, next) }
+            defer {
+                phase = .asking
+                round = next
+            }
             return .ask(next.begin(takeRequest(), now: now))
         case (.asking, _):
             if round?.ownHash == nil { hashedIndex = handler.status.committed }
@@ -92,11 +95,12 @@ package struct KeyComparison: CoordinatedProcedure {
             now >= absent.retryAt && absent.peers.contains { handler.peers.activeSince($0) != nil }
         guard isBegun || now >= nextRound || hasNewDatabase || hasReturned,
             handler.members.list.count > 1,
-            handler.status.leader != .none, handler.status.damage == nil
+            handler.status.leader != .none, handler.status.corruption == nil
         else { return sleep(now) }
         if hasNewDatabase { retryMilliseconds = 0 }
         snapshots = reader.compactionHashes.replacements
-        (phase, wakeAt) = (.catchingUp, nil)
+        phase = .catchingUp
+        wakeAt = nil
         return .ask(.replica(isBegun ? .barrier : .beginComparison))
     }
 
@@ -212,7 +216,9 @@ package struct KeyComparison: CoordinatedProcedure {
     private func isUnambiguous(_ hash: HashKVResponse) -> Bool {
         if hash.compactRevision <= 0 { return true }
         var request = RangeRequest(key: [0], rangeEnd: [0])
-        (request.revision, request.limit, request.keysOnly) = (hash.revision, 1, true)
+        request.revision = hash.revision
+        request.limit = 1
+        request.keysOnly = true
         return (try? reader.range(request, countsAll: false))?.kvs.isEmpty == false
     }
 }

@@ -3,7 +3,7 @@
 
 import EtcdLease
 import EtcdMembership
-import EtcdServer
+import EtcdReplica
 import EtcdStateMachine
 package import Logging
 import Raft
@@ -74,7 +74,7 @@ package struct LeadershipTransfer: CoordinatedProcedure {
     private var awaitsSuccessor: Bool {
         let leader = handler.status.leader
         guard let since = handler.v3.lessor.timesUnclaimedSince,
-            leader == .none || handler.peers.history(of: leader) != nil
+            leader == .none || handler.peers.lineage(of: leader) != nil
         else { return false }
         let patience = 3 * handler.settings.electionMilliseconds
         return handler.clock.monotonic() < since.advanced(byMilliseconds: patience)

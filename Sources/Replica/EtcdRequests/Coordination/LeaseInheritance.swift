@@ -3,7 +3,7 @@
 import EtcdLease
 import EtcdMembership
 import EtcdProto
-import EtcdServer
+import EtcdReplica
 import EtcdStateMachine
 package import Logging
 import Raft
@@ -41,7 +41,8 @@ package struct LeaseInheritance: CoordinatedProcedure {
             guard let predecessor = handler.status.predecessor, predecessor != asked,
                 handler.v3.lessor.promotion?.term == predecessor.term.next.rawValue
             else { return .wait }
-            (asked, attempts) = (predecessor, 0)
+            asked = predecessor
+            attempts = 0
             return ask()
         case .wake: return ask()
         case .response(.leaseTimes(let times)):

@@ -4,7 +4,7 @@
 import EtcdLease
 import EtcdMembership
 package import EtcdProto
-import EtcdServer
+import EtcdReplica
 package import EtcdStateMachine
 import Raft
 package import RuntimeCore

@@ -1,7 +1,7 @@
 //  Negotiates the cluster version while this member leads (Protocol/etcd-3.7.md 1 and 2).
 
 import EtcdMembership
-import EtcdServer
+import EtcdReplica
 import EtcdStateMachine
 package import Logging
 import Raft
@@ -91,7 +91,7 @@ package struct VersionMonitor: CoordinatedProcedure {
         }
         if handler.status.raftState == .leader {
             decide(round.servers)
-            if !isEtcd, !round.servers.contains(nil) { handler.maintenance.shareHistory() }
+            if !isEtcd, !round.servers.contains(nil) { handler.maintenance.shareLineage() }
         }
         return endCheck(now)
     }

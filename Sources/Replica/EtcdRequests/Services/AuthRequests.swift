@@ -3,7 +3,7 @@
 import EtcdAuth
 import EtcdMembership
 package import EtcdProto
-import EtcdServer
+import EtcdReplica
 package import EtcdStateMachine
 import Logging
 import Raft
@@ -135,7 +135,7 @@ package final class AuthRequests: Sendable {
     /// Gives a simple token the form that the members of etcd accept. From 3.5.3 on, that has the
     /// index of the entry before the login. Members of this program accept both forms.
     private func forPeers(_ applied: AuthenticateResponse) -> AuthenticateResponse {
-        let etcds = replica.members.list.filter { peers.history(of: $0.id) == nil }
+        let etcds = replica.members.list.filter { peers.lineage(of: $0.id) == nil }
         guard let oldest = etcds.compactMap({ peers.release(of: $0.id) }).min(),
             oldest >= SemanticVersion(major: 3, minor: 5, patch: 3),
             let index = AuthStore.position(ofToken: applied.token)

@@ -59,7 +59,8 @@ struct DuplicateKeyCheck {
     }
 
     private mutating func add(_ branch: DuplicateKeyCheck) {
-        var (larger, smaller) = (puts, branch.puts)
+        var larger = puts
+        var smaller = branch.puts
         puts = []
         if larger.count < smaller.count { swap(&larger, &smaller) }
         larger.formUnion(smaller)
@@ -95,7 +96,8 @@ private struct DeletedKeys {
     func contains(_ key: Bytes) -> Bool {
         if single.contains(key) { return true }
         // The last range that begins at or before the key.
-        var (low, high) = (0, ranges.count)
+        var low = 0
+        var high = ranges.count
         while low < high {
             let middle = (low + high) / 2
             if ranges[middle].key <= key { low = middle + 1 } else { high = middle }

@@ -5,7 +5,7 @@ import EtcdAuth
 import EtcdMVCC
 import EtcdMembership
 package import EtcdProto
-import EtcdServer
+import EtcdReplica
 package import EtcdStateMachine
 import Raft
 import RuntimeCore

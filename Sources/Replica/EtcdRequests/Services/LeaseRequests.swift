@@ -3,7 +3,7 @@
 import EtcdAuth
 import EtcdLease
 package import EtcdProto
-import EtcdServer
+import EtcdReplica
 package import EtcdStateMachine
 import Raft
 package import RuntimeCore
@@ -65,7 +65,7 @@ package final class LeaseRequests: Sendable {
     // MARK: Permissions (Protocol/grpc-v3.md 8)
 
     /// Renewing a lease requires write permission for all its keys.
-    package func renewalError(_ id: Int64, _ context: CallContext) -> ServerError? {
+    package func keepAliveError(_ id: Int64, _ context: CallContext) -> ServerError? {
         guard v3.auth.isEnabled else { return nil }
         return access.authenticationError(context)
             ?? access.rejection(context) { $0.writeError(toLease: id) }

@@ -5,7 +5,7 @@ package import EtcdBackupPolicy
 import EtcdMVCC
 import EtcdMembership
 package import EtcdProto
-import EtcdServer
+import EtcdReplica
 package import EtcdStateMachine
 import Raft
 import RuntimeCore
@@ -72,20 +72,20 @@ package final class MaintenanceRequests: Sendable {
 
     /// Proposes a new branch of the backups. There is no reply: the next attempt to make a backup
     /// proposes it again if it is lost.
-    package func propose(_ branch: HistoryBranch) {
-        proposer.proposeInternal(HistoryChange(branch: branch).request)
+    package func propose(_ branch: LineageBranch) {
+        proposer.proposeInternal(LineageChange(branch: branch).request)
     }
 
     /// Proposes the id of the history if a member lacks it, as after it has run etcd. Assigns one
     /// if all lack it. Call it on the leader, when the peers have just reported theirs.
     ///
     /// Waits until all members run this program, because an absent one may have an id.
-    package func shareHistory() {
+    package func shareLineage() {
         // Before the id, which an entry may set in between.
         let applied = status.applied
-        var ids = [v3.historyID]
+        var ids = [v3.lineageID]
         for member in replica.members.list where member.id != replica.members.localID {
-            guard peers.activeSince(member.id) != nil, let id = peers.history(of: member.id)
+            guard peers.activeSince(member.id) != nil, let id = peers.lineage(of: member.id)
             else { return }
             ids.append(id)
         }
@@ -93,8 +93,8 @@ package final class MaintenanceRequests: Sendable {
         guard ids.contains(where: { !$0.hasBeginning }), known.count <= 1,
             !known.isEmpty || !ids.contains(where: \.hasBeginning)
         else { return }
-        let id = known.first ?? History.value(from: Bytes("\(proposer.makeID().rawValue)"))
-        proposer.proposeInternal(HistoryChange(id: id, known: applied).request)
+        let id = known.first ?? Lineage.value(from: Bytes("\(proposer.makeID().rawValue)"))
+        proposer.proposeInternal(LineageChange(id: id, known: applied).request)
     }
 
     /// Starts a leadership transfer; the caller observes `status.leader` until it is `target`.
@@ -145,7 +145,8 @@ package final class MaintenanceRequests: Sendable {
             v3.metrics.hashes.observe(
                 nanoseconds: replica.clock.monotonic().nanoseconds(since: start))
             address.deliver(
-                .v3(v3.backend.damage == nil ? .success(.hash(response)) : .failure(.damaged)))
+                .v3(v3.backend.corruption == nil ? .success(.hash(response)) : .failure(.corrupted))
+            )
         }
         return isAccepted ? nil : .tooManyRequests
     }

@@ -3,7 +3,7 @@
 
 import EtcdMembership
 package import EtcdProto
-import EtcdServer
+import EtcdReplica
 package import EtcdStateMachine
 package import EtcdV2Store
 import Raft
@@ -46,7 +46,8 @@ package final class V2Requests: Sendable {
     {
         if let error = writeError { return .failure(error) }
         guard hasRoom(for: request) else { return .failure(.databaseSpaceExceeded) }
-        let (id, release) = (proposer.makeID(), members.clusterRelease)
+        let id = proposer.makeID()
+        let release = members.clusterRelease
         var request = request
         request.id = id.rawValue
         let data =

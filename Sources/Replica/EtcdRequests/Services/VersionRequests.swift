@@ -2,7 +2,7 @@
 
 package import EtcdMembership
 package import EtcdProto
-import EtcdServer
+import EtcdReplica
 package import EtcdStateMachine
 import Raft
 import RuntimeCore

@@ -3,7 +3,7 @@
 package import EtcdMVCC
 import EtcdMembership
 package import EtcdProto
-import EtcdServer
+import EtcdReplica
 package import EtcdStateMachine
 package import RuntimeCore
 import Synchronization

@@ -53,13 +53,18 @@ package struct Applier {
         v3: V3State, v2State: V2State, now: ClockReading, registry: ProposalRegistry,
         members: MemberDirectory, logger: Logger, maxLearners: Int, timer: ApplyTimer?
     ) {
-        (self.v3, self.v2State, self.now, self.registry) = (v3, v2State, now, registry)
-        (self.members, self.logger, self.maxLearners) = (members, logger, maxLearners)
+        self.v3 = v3
+        self.v2State = v2State
+        self.now = now
+        self.registry = registry
+        self.members = members
+        self.logger = logger
+        self.maxLearners = maxLearners
         self.timer = timer
     }
 
     package func apply(_ entry: Entry, _ replies: inout ReplyBatches) -> Outcome {
-        v3.noteInHistory(entry)
+        v3.noteInLineage(entry)
         switch entry.kind {
         case .normal:
             do {
@@ -112,16 +117,16 @@ package struct Applier {
                 try setAttributes(of: member, json: Bytes(member.attributesJSON), at: entry.index)
                 return announced(by: request.id)
             case .range(let range):
-                guard let change = HistoryChange(range) else {
+                guard let change = LineageChange(range) else {
                     return applyV3(request, at: entry.index, &replies)
                 }
-                v3.history.apply(change, at: entry.index, applied: v3.appliedIndex)
+                v3.lineage.apply(change, at: entry.index, applied: v3.appliedIndex)
                 if change.compares, entry.index > v3.appliedIndex {
                     v3.views.comparisons.add(ComparisonPoint(at: entry.index, v3, v2State))
                     if let address = registry.take(request.id) { replies.add(address, .barrier) }
                 }
                 return .none
-            case .other(LogVersion.testField, _) where v3.settings.serverVersion >= .etcd36:
+            case .other(WALVersion.testField, _) where v3.settings.serverVersion >= .etcd36:
                 return .none
             case .other(let field, _):
                 return .failed(

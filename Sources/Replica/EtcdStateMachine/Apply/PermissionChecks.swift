@@ -12,7 +12,9 @@ package struct PermissionChecks {
     package let info: AuthInfo
 
     package init(auth: AuthStore, lessor: Lessor, info: AuthInfo) {
-        (self.auth, self.lessor, self.info) = (auth, lessor, info)
+        self.auth = auth
+        self.lessor = lessor
+        self.info = info
     }
 
     /// More than an audit record lists. Bounds the work for puts with a lease of many keys.

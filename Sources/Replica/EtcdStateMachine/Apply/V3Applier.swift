@@ -223,7 +223,7 @@ extension ServerError {
         case .responseTooLarge(let bytesMax): self = .responseTooLarge(bytesMax: bytesMax)
         // A member that installs a snapshot is behind for a moment: clients retry.
         case .unavailable: self = .timeoutWaitingForApply
-        case .corrupt: self = .damaged
+        case .corrupt: self = .corrupted
         }
     }
 

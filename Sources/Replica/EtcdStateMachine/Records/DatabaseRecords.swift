@@ -123,7 +123,7 @@ package enum DatabaseRecords {
         guard bucket == meta.name else { return false }
         let key = Bytes(Array(key))
         return key == consistentIndexKey || key == termKey || key == storageVersionKey
-            || key == History.key
+            || key == Lineage.key
     }
 
     // MARK: membership

@@ -41,7 +41,8 @@ package struct V2KeysRecords {
         in backend: Backend
     ) {
         var (status, storeIndex) = v2State.statusAndStoreIndex
-        (status.index, status.term) = (index, term)
+        status.index = index
+        status.term = term
         status.lastBareRequest = v2State.lastBareRequest
         v2State.noteSaved()
         let extent: Extent
@@ -136,8 +137,8 @@ package struct V2KeysRecords {
     }
 
     /// Why the v2 keys in the database cannot be used; `nil` if they can, or if there are none.
-    package static func damage(in backend: Backend) -> V2KeysDamage? {
-        do throws(V2KeysDamage) {
+    package static func corruption(in backend: Backend) -> V2KeysCorruption? {
+        do throws(V2KeysCorruption) {
             _ = try load(from: backend)
             return nil
         } catch {
@@ -154,7 +155,7 @@ package struct V2KeysRecords {
         guard record.status.isCurrent,
             record.status.index == DatabaseRecords.appliedIndex(in: backend)
         else {
-            throw V2KeysDamage(
+            throw V2KeysCorruption(
                 description: "the v2 keys in this file may be older than the rest of it, because "
                     + "its member had no current copy or had not saved it; use another backup")
         }
@@ -176,7 +177,7 @@ package struct V2KeysRecords {
     }
 
     /// Returns the status and the encoded store in the database; `nil` if there are none.
-    package static func load(from backend: Backend) throws(V2KeysDamage) -> (
+    package static func load(from backend: Backend) throws(V2KeysCorruption) -> (
         status: V2KeysStatus, store: Bytes
     )? {
         try load(bytesMax: backend.views.sizeBytes) { backend.get(bucket, key: $0) }
@@ -189,14 +190,16 @@ package struct V2KeysRecords {
     )? {
         let values = try UnlockedReader.contents(ofBucket: bucket.name, path: path, in: fileSystem)
         if values[headerKey] == nil, !values.isEmpty {
-            throw V2KeysDamage(description: "the saved v2 keys have no status")
+            throw V2KeysCorruption(description: "the saved v2 keys have no status")
         }
         return try load(bytesMax: values.count * chunkBytes) { values[$0] }
     }
 
-    private static func load(bytesMax: Int, _ value: (Bytes) -> Bytes?) throws(V2KeysDamage) -> (
-        status: V2KeysStatus, store: Bytes
-    )? {
+    private static func load(bytesMax: Int, _ value: (Bytes) -> Bytes?) throws(V2KeysCorruption)
+        -> (
+            status: V2KeysStatus, store: Bytes
+        )?
+    {
         guard let (status, extent) = try header(value) else { return nil }
         var store: [UInt8] = []
         store.reserveCapacity(min(extent.count, bytesMax))
@@ -207,14 +210,14 @@ package struct V2KeysRecords {
         }
         let content = Bytes(store)
         guard content.count == extent.count, CRC32C.checksum(content) == extent.checksum else {
-            throw V2KeysDamage(
+            throw V2KeysCorruption(
                 description: "the saved v2 keys have \(content.count) bytes of \(extent.count), or "
                     + "a wrong checksum")
         }
         return (status, content)
     }
 
-    private static func header(_ value: (Bytes) -> Bytes?) throws(V2KeysDamage) -> (
+    private static func header(_ value: (Bytes) -> Bytes?) throws(V2KeysCorruption) -> (
         status: V2KeysStatus, extent: Extent
     )? {
         guard let header = value(headerKey) else { return nil }
@@ -234,7 +237,8 @@ package struct V2KeysRecords {
             }
             return try status(from: fields)
         } catch {
-            throw V2KeysDamage(description: "the status of the saved v2 keys is damaged: \(error)")
+            throw V2KeysCorruption(
+                description: "the status of the saved v2 keys is damaged: \(error)")
         }
     }
 
@@ -260,7 +264,7 @@ package struct V2KeysRecords {
 }
 
 /// The v2 keys in the database cannot be read.
-package struct V2KeysDamage: Error, Sendable, CustomStringConvertible {
+package struct V2KeysCorruption: Error, Sendable, CustomStringConvertible {
     package let description: String
 
     package init(description: String) { self.description = description }

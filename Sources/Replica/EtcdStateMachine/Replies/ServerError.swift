@@ -21,7 +21,7 @@ package enum ServerError: Error, Sendable, Hashable {
     case noSpace
     case corrupt
     /// A read has met damage in the database of this member.
-    case damaged
+    case corrupted
     case memberIDExists
     case memberIDRemoved(UInt64)
     case memberNotFound(UInt64)
@@ -86,7 +86,7 @@ package enum ServerError: Error, Sendable, Hashable {
         case .requestTooLarge: "etcdserver: request is too large"
         case .noSpace: "etcdserver: no space"
         case .corrupt: "etcdserver: corrupt cluster"
-        case .damaged: "etcdserver: the database of this member is damaged; use another member"
+        case .corrupted: "etcdserver: the database of this member is damaged; use another member"
         case .memberIDExists: "membership: ID exists"
         case .memberIDRemoved: "membership: ID removed"
         case .memberNotFound: "membership: ID not found"

@@ -399,7 +399,8 @@ extension IndexLeaf {
         let memory = UnsafeRawBufferPointer(start: node.base, count: IndexNode.byteCount)
         let offset = node.offset(slot)
         guard offset >= node.entriesStart, offset + 2 <= memory.count else { return nil }
-        let (length, flags) = (suffixLength(word(slot)), flags(slot))
+        let length = suffixLength(word(slot))
+        let flags = flags(slot)
         if length != Self.external {
             // The head of a short key is padded with zeros.
             let padding = (node.slotWord(slot) & ~0xFFFF) << (8 * length)
@@ -432,9 +433,11 @@ extension IndexLeaf {
     /// Whether the keys ascend strictly.
     var isSorted: Bool {
         (0..<node.count).dropFirst().allSatisfy { slot in
-            let (before, head) = (node.slotWord(slot - 1) >> 16, node.slotWord(slot) >> 16)
+            let before = node.slotWord(slot - 1) >> 16
+            let head = node.slotWord(slot) >> 16
             if before != head { return before < head }
-            let (left, right) = (rest(slot - 1), rest(slot))
+            let left = rest(slot - 1)
+            let right = rest(slot)
             let order = KeyOrder.compare(left.bytes, right.bytes)
             return order != 0 ? order < 0 : left.suffixLength < right.suffixLength
         }

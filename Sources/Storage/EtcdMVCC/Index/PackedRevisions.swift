@@ -48,7 +48,8 @@ struct PackedRevisions {
         while offset < bytes.count {
             let (revision, next) = entry(at: offset)
             if revision.main > main { break }
-            (found, offset) = (revision, next)
+            found = revision
+            offset = next
         }
         return found
     }

@@ -3,7 +3,7 @@
 package import RuntimeCore
 
 /// Knows which leases exist and which keys are attached to them. Called on the apply thread while a
-/// write is applied, in the order of the changes; `EtcdServer` adapts the lessor to it.
+/// write is applied, in the order of the changes; `EtcdReplica` adapts the lessor to it.
 package protocol LeaseAttachments: AnyObject {
     func contains(_ lease: Int64) -> Bool
     func attach(_ key: Bytes, to lease: Int64)

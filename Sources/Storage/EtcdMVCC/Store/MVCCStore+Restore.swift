@@ -33,7 +33,7 @@ final class StoreContent {
         restoreIndex(from: backend)
         if let problem { throw problem }
         // A corrupt page ends the scan in the same way as the end of the bucket.
-        if let damage = backend.views.damage { throw .corrupt("\(damage)") }
+        if let corruption = backend.views.corruption { throw .corrupt("\(corruption)") }
         if let finished { finishedCompaction = finished }
         compactRevision = finishedCompaction
         if let scheduled, scheduled > compactRevision {

@@ -122,7 +122,7 @@ extension RevisionView {
         passed.release()
         if let problem { throw problem }
         // A corrupt page ends the scan in the same way as the end of the bucket.
-        if let damage = reader.views.damage { throw .corrupt("\(damage)") }
+        if let corruption = reader.views.corruption { throw .corrupt("\(corruption)") }
         return wasCurrentAtStart == false ? nil : crc
     }
 

@@ -5,10 +5,10 @@ package import RuntimeCore
 import Synchronization
 
 extension StoreReader: WatchHistory {
-    package var isDamaged: Bool { hasMissedEvents.load(ordering: .relaxed) }
+    package var isCorrupted: Bool { hasMissedEvents.load(ordering: .relaxed) }
 
-    private func noteDamage() {
-        if views.damage != nil { hasMissedEvents.store(true, ordering: .relaxed) }
+    private func noteCorruption() {
+        if views.corruption != nil { hasMissedEvents.store(true, ordering: .relaxed) }
     }
 
     /// Calls `body` with the changes of `from...through` in order, but of at most `maxRevisions`
@@ -41,7 +41,7 @@ extension StoreReader: WatchHistory {
             body(StoreEvent(key, Bytes(Array(record)), fields))
             return true
         }
-        noteDamage()
+        noteCorruption()
         return isComplete ? through : covered
     }
 
@@ -54,7 +54,7 @@ extension StoreReader: WatchHistory {
             let previous = try? revisionView.candidate(of: key, at: main)
         else { return nil }
         let record = revisionView.view.record(of: previous.revision)
-        if record == nil { noteDamage() }
+        if record == nil { noteCorruption() }
         return record
     }
 }

@@ -136,7 +136,7 @@ package final class StoreReader: Sendable {
     /// Returns the reason why a record in the index is missing in the view of a read at `revision`.
     func missing(_ record: Revision, at revision: Int64) -> MVCCError {
         if replacing.load(ordering: .acquiring) { return .unavailable }
-        if let damage = views.damage { return .corrupt("\(damage)") }
+        if let corruption = views.corruption { return .corrupt("\(corruption)") }
         if revision < compactRevision { return .compacted }
         return .corrupt("no record of revision \(record.main), \(record.sub)")
     }

@@ -10,7 +10,7 @@ package protocol WatchHistory: AnyObject {
     var compactRevision: Int64 { get }
     /// Whether a result may have been incomplete because of damage. Watchers then receive no more
     /// events, and resume at another member.
-    var isDamaged: Bool { get }
+    var isCorrupted: Bool { get }
 
     /// Calls `body` with the events of revisions `from...through` in order, but of at most
     /// `maxRevisions` revisions that have any. Returns the last revision covered; never stops

@@ -13,7 +13,7 @@ extension WatchHub {
         var batch = takeBatch()
         var budget = CatchUpBudget(
             revisions: settings.runRevisionsMax, bytes: settings.runBytesMax)
-        while !batch.isEmpty, !budget.isUsedUp, !history.isDamaged {
+        while !batch.isEmpty, !budget.isUsedUp, !history.isCorrupted {
             scan(&batch, &budget)
         }
         for number in batch.reversed() { queue.prepend(reference(to: number)) }
@@ -65,7 +65,7 @@ extension WatchHub {
                 bytes += event.record.count + CatchUpBudget.eventBytes
                 collect(event, in: &window)
             }
-            if history.isDamaged { return }
+            if history.isCorrupted { return }
             precondition(last >= start, "history makes no progress")
             cursor = last + 1
             budget.spend(revisions: Int(cursor - start), bytes: bytes)

@@ -71,7 +71,7 @@ extension WatchHub {
     }
 
     func offer(_ events: EncodedEvents, to number: Int32, revision: Int64) -> Bool {
-        if history.isDamaged { return false }
+        if history.isCorrupted { return false }
         let count = events.count
         let stream = watchers[number].stream
         let isTaken = streams[stream].outbox.offer(

@@ -316,7 +316,8 @@ package final class WatchHub {
     }
 
     func remove(_ number: Int32) {
-        let (id, stream) = (watchers[number].id, watchers[number].stream)
+        let id = watchers[number].id
+        let stream = watchers[number].stream
         vacate(number)
         streams[stream].watchers.remove(number, hash: hash(id))
         updateOutboxBounds(stream)

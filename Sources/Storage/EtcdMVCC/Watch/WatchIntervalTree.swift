@@ -64,7 +64,8 @@ struct WatchIntervalTree {
 
     /// `nil` if the range is not in the tree.
     func value(of range: KeyRange) -> Int32? {
-        let (start, end) = (range.start, Self.bound(of: range))
+        let start = range.start
+        let end = Self.bound(of: range)
         var index = root
         while index != Self.none {
             let node = Int(index)
@@ -201,7 +202,8 @@ struct WatchIntervalTree {
     /// Returns `tree` without `node`.
     private mutating func removing(_ node: Int32, from tree: Int32) -> Int32 {
         precondition(tree != Self.none, "a range that is not in the tree")
-        let (left, right) = (nodes[Int(tree)].left, nodes[Int(tree)].right)
+        let left = nodes[Int(tree)].left
+        let right = nodes[Int(tree)].right
         if tree == node { return merge(left, right) }
         if isOrdered(tree, before: node) {
             let below = removing(node, from: right)

@@ -92,8 +92,10 @@ extension Output {
 
     private func hex(_ header: ResponseHeader?) -> OutputText {
         var rest = header ?? ResponseHeader()
-        let (cluster, member) = (rest.clusterID, rest.memberID)
-        (rest.clusterID, rest.memberID) = (0, 0)
+        let cluster = rest.clusterID
+        let member = rest.memberID
+        rest.clusterID = 0
+        rest.memberID = 0
         return """
             {"cluster_id":"\(hex: cluster)","member_id":"\(hex: member)"\(following: rest)}
             """

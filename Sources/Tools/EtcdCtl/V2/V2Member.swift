@@ -23,7 +23,8 @@ struct V2Member: Sendable {
     init(id: String) {
         self.id = id
         name = ""
-        (peerURLs, clientURLs) = ([], [])
+        peerURLs = []
+        clientURLs = []
     }
 
     static func list(_ cluster: V2Cluster) async throws(V2Failure) -> [V2Member] {

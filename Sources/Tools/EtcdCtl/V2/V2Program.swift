@@ -56,7 +56,9 @@ struct V2Program {
     /// - Returns: the exit code.
     func run(_ words: [String]) async -> Int32 {
         var invocation = ToolInvocation(program: root.name)
-        var (command, path, words) = (root, root.name, words)
+        var command = root
+        var path = root.name
+        var words = words
         // The program and each group have their own flags, which end at the name of a subcommand.
         while true {
             if let body = command.body {
@@ -83,7 +85,8 @@ struct V2Program {
             guard let next = command.subcommands.first(where: { $0.name == topic }) else {
                 return report(V2CommandError(text: "No help topic for '\(topic)'\n", exitCode: 3))
             }
-            (command, path) = (next, "\(path) \(topic)")
+            command = next
+            path = "\(path) \(topic)"
             if isHelp { return show(V2Help.command(command, path: path)) }
         }
     }

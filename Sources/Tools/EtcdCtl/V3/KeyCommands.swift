@@ -136,7 +136,10 @@ struct KeyArguments: Sendable, Equatable {
         .text("range-end", "Take the keys from the key up to this one, which is not included"),
     ]
 
-    init(key: Bytes, end: Bytes) { (self.key, self.end) = (key, end) }
+    init(key: Bytes, end: Bytes) {
+        self.key = key
+        self.end = end
+    }
 
     /// For a command with `flags` and at most one argument.
     init(requiredBy invocation: ToolInvocation) throws(ToolError) {
@@ -163,7 +166,8 @@ struct KeyArguments: Sendable, Equatable {
     /// The invocation must have an argument.
     init(_ invocation: ToolInvocation) throws(ToolError) {
         let arguments = invocation.arguments.map { ArgumentText.bytes($0) }
-        let (isPrefix, isOpen) = (invocation.isOn("prefix"), invocation.isOn("from-key"))
+        let isPrefix = invocation.isOn("prefix")
+        let isOpen = invocation.isOn("from-key")
         if isPrefix, isOpen {
             throw .arguments(
                 "`--prefix` and `--from-key` cannot be set at the same time, choose one")

@@ -91,7 +91,7 @@ enum LeaseCommands {
                 try? context.output.show(response)
                 return 0
             }
-            var renewals = LeaseRenewals(
+            var renewals = LeaseKeepAlives(
                 of: id, client: context.cluster, until: context.settings.newDeadline)
             while let response = try await next(&renewals) { try context.output.show(response) }
             if context.output.format == .simple {
@@ -102,7 +102,7 @@ enum LeaseCommands {
 
     /// Returns `nil` if the lease is gone, or has not been renewed within its time to live.
     private static func next(
-        _ renewals: inout LeaseRenewals
+        _ renewals: inout LeaseKeepAlives
     ) async throws(ToolError) -> LeaseKeepAliveResponse? {
         do throws(GRPCStatus) {
             return try await renewals.next()

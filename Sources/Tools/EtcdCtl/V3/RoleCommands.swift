@@ -135,7 +135,8 @@ enum RoleCommands {
     private static func range(
         _ arguments: [String], _ invocation: ToolInvocation
     ) throws(ToolError) -> (key: Bytes, end: Bytes) {
-        let (isPrefix, isOpen) = (invocation.isOn("prefix"), invocation.isOn("from-key"))
+        let isPrefix = invocation.isOn("prefix")
+        let isOpen = invocation.isOn("from-key")
         let key = ArgumentText.bytes(arguments[0])
         if isPrefix, isOpen, key.isEmpty || arguments.count == 1 {
             throw .arguments("--from-key and --prefix flags are mutually exclusive")

@@ -20,7 +20,9 @@ enum TxnSyntax {
         guard let open = line.firstIndex(of: UInt8(ascii: "(")) else { throw malformed() }
         let target = String(decoding: line[..<open], as: UTF8.self)
         var rest = line[(open + 1)...]
-        var (key, operation, value) = (Bytes.empty, "", Bytes.empty)
+        var key = Bytes.empty
+        var operation = ""
+        var value = Bytes.empty
         func incomplete() -> ToolError {
             let parts: OutputText = "(\(quoted: key)) \(operation) \(quoted: value)"
             return malformed("; got \(target)\(String(decoding: parts.bytes, as: UTF8.self))")

@@ -127,7 +127,8 @@ enum UserCommands {
                 throw ToolError.arguments(
                     "user grant command requires user name and role name as its argument")
             }
-            let (user, role) = (invocation.arguments[0], invocation.arguments[1])
+            let user = invocation.arguments[0]
+            let role = invocation.arguments[1]
             let context = try await CommandContext(invocation)
             let response = try await context.call(
                 AuthUserGrantRoleRequest(user: user, role: role),
@@ -143,7 +144,8 @@ enum UserCommands {
                 throw ToolError.arguments(
                     "user revoke-role requires user name and role name as its argument")
             }
-            let (user, role) = (invocation.arguments[0], invocation.arguments[1])
+            let user = invocation.arguments[0]
+            let role = invocation.arguments[1]
             let context = try await CommandContext(invocation)
             let response = try await context.call(
                 AuthUserRevokeRoleRequest(name: user, role: role),

@@ -69,7 +69,7 @@ extension Diagnosis {
             Finding(
                 .problem, "no-leader",
                 "\(names(affected)) \(affected.count == 1 ? "has" : "have") no leader: writes fail",
-                evidence: evidence, step: needsOthers ? Obstacle.noMajority.step : nil,
+                evidence: evidence, step: needsOthers ? Situation.noMajority.step : nil,
                 next: .log(member: first.title))
         ]
     }

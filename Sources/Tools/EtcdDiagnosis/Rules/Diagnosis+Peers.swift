@@ -63,9 +63,8 @@ extension Diagnosis {
     /// Reports members that applied nothing between the readings, although entries were committed
     /// before.
     static let stalled: Rule = { measured in
-        let (applied, committed) = (
-            "etcd_server_proposals_applied_total", "etcd_server_proposals_committed_total"
-        )
+        let applied = "etcd_server_proposals_applied_total"
+        let committed = "etcd_server_proposals_committed_total"
         let due = measured.members.compactMap { $0.metrics?.earlier[committed] }.max() ?? 0
         return measured.members.compactMap { member in
             guard let metrics = member.metrics, let index = metrics.latest[applied], index < due,

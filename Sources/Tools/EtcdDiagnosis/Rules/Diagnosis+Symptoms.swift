@@ -88,7 +88,7 @@ extension Diagnosis {
     }
 
     /// Reports members that wait beside the cluster. They serve no client, so their peers tell.
-    static let otherHistories: Rule = { measured in
+    static let otherLineages: Rule = { measured in
         if let conflict = measured.conflict {
             return [
                 Finding(
@@ -104,12 +104,12 @@ extension Diagnosis {
             guard let metrics = member.metrics?.latest else { return [] }
             let keys = Int(metrics["etcd_debugging_mvcc_keys_total"] ?? 0)
             let revision = member.status?.header?.revision ?? 0
-            return metrics.otherHistories.filter { reported.insert($0.member).inserted }.map {
+            return metrics.otherLineages.filter { reported.insert($0.member).inserted }.map {
                 Finding(
                     .problem, "other-history",
                     "\($0.member) waits with data that this cluster does not continue",
                     evidence:
-                        "\($0.member) has \($0.holdings); \(member.title) serves \(keys) keys "
+                        "\($0.member) has \($0.dataSummary); \(member.title) serves \(keys) keys "
                         + "at revision \(revision) now. If the cluster runs on wrong or empty "
                         + "directories, put the right ones back. The first command keeps the "
                         + "cluster's data; the second keeps that of \($0.member), and needs the "

@@ -12,10 +12,10 @@ extension Diagnosis {
             return member.wait.map { (member.title, $0, isMissed ? ": \(consequence)" : "") }
         }
         let all = members + measured.waiting.map { ($0.title, $0.wait, "") }
-        let rows: [Obstacle?] = Obstacle.allCases + [nil]
-        return rows.flatMap { row in all.filter { $0.1.obstacle == row } }.map {
+        let rows: [Situation?] = Situation.allCases + [nil]
+        return rows.flatMap { row in all.filter { $0.1.situation == row } }.map {
             title, wait, effect in
-            let situation = wait.obstacle.map { "situation \($0.rawValue) in start.md" }
+            let situation = wait.situation.map { "situation \($0.rawValue) in start.md" }
             let known = [situation ?? "it names no obstacle", wait.reason].filter { !$0.isEmpty }
             return Finding(
                 .problem, "member-waits", "\(title) \(wait.activity.summary)\(effect)",
@@ -28,8 +28,8 @@ extension Diagnosis {
 extension MemberWait {
     /// Members that reject each other's certificates seem to be down, although they run.
     fileprivate var step: String? {
-        guard obstacle == .noMajority, reason.contains("tls: ") || reason.contains("x509: ") else {
-            return obstacle?.step
+        guard situation == .noMajority, reason.contains("tls: ") || reason.contains("x509: ") else {
+            return situation?.step
         }
         return "check the issuer, names and dates of its certificates, and of those of the members "
             + "that it names (tls.md#if-a-certificate-is-rejected)"
@@ -48,7 +48,7 @@ extension MemberWait.Activity {
     }
 }
 
-extension Obstacle {
+extension Situation {
     /// What the operator does, as in start.md.
     var step: String {
         switch self {
@@ -78,7 +78,7 @@ extension Obstacle {
         case .lostQuorum:
             "start the other members; if they are lost, recover from the member with the newest "
                 + "log (restore.md#lost-quorum)"
-        case .damaged: "stop it, run `etcd-swift check` on it, and follow the last line"
+        case .corrupted: "stop it, run `etcd-swift check` on it, and follow the last line"
         case .noMajority:
             "start the other members, and check that they reach each other; only if they are lost, "
                 + "recover from the member whose data you want (restore.md#lost-quorum)"

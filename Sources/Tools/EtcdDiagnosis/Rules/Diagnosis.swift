@@ -12,7 +12,7 @@ enum Diagnosis {
         certificates, versions, downgrade, polling, watches, leases, failedProposals, slowRequests,
         brokenLinks, slowLinks, otherClusters, stalled, failingBackups, oldBackup, backupStore,
         failures, descriptors, slowWatchers, readOnlyV2Keys, auditLog, uncompared, heldVersion,
-        tlsFiles, repairs, repairLogins, otherHistories, gaps,
+        tlsFiles, repairs, repairLogins, otherLineages, gaps,
     ]
 
     /// Returns all findings, the most severe first.

@@ -3,7 +3,7 @@
 import EtcdAdmission
 import EtcdDataDirectory
 import EtcdMembership
-import EtcdServer
+import EtcdReplica
 import Logging
 import Raft
 import RuntimeCore
@@ -29,7 +29,8 @@ extension SimulatedMember {
             settings.forcesNewCluster = settings.forcesNewCluster && !ignoresForce
             settings.repairs = settings.repairs && member.release.program == .etcdSwift
             let isPlanted = member.plan.mutation == .offersOneID
-            (log, self.ignoresForce) = (ProcedureHost(), ignoresForce)
+            log = ProcedureHost()
+            self.ignoresForce = ignoresForce
             local = LocalMember(
                 settings, files: member.disk, clock: member.clock,
                 seed: isPlanted ? UInt64(2 * member.number) : member.random.next(),
@@ -137,11 +138,11 @@ extension SimulatedCluster {
                 occurrences[occurrence] += 1
             }
             if text.hasPrefix("repaired the member"), member.start?.local.isServing == true,
-                exchange(&member.damage.isHealing, with: false)
+                exchange(&member.corruption.isHealing, with: false)
             {
                 occurrences[.healedLog] += 1
             }
-            if level >= .error, plan.hasOneHistory, !member.damage.wasDamaged {
+            if level >= .error, plan.hasOneLineage, !member.corruption.wasCorrupted {
                 throw Violation(description: "false alarm of m\(member.number): \(text)")
             }
         }
@@ -178,10 +179,10 @@ extension SimulatedCluster {
         case .announce(let text):
             member.lastReason = text
             // Of two members, one that has lost acknowledged entries waits for `recover`.
-            if start.local.obstacle == .lostQuorum, member.damage.mayNeedOperator {
+            if start.local.situation == .lostQuorum, member.corruption.mayNeedOperator {
                 throw OperatorNeeded()
             }
-            if start.local.obstacle == .behind, plan.damage != nil { moveLeader(for: member) }
+            if start.local.situation == .behind, plan.corruption != nil { moveLeader(for: member) }
         }
     }
 
@@ -191,7 +192,7 @@ extension SimulatedCluster {
         throws -> Admission.Event
     {
         try custody?.check(mode, of: member)
-        if case .existingCluster(let local, _, _) = mode, plan.hasOneHistory,
+        if case .existingCluster(let local, _, _) = mode, plan.hasOneLineage,
             let owner = members.first(where: { $0.id == local.id && $0 !== member })
         {
             throw Violation(description: "m\(member.number) starts with the id of m\(owner.number)")
@@ -200,7 +201,8 @@ extension SimulatedCluster {
             let (process, summary, wasTorn) = try member.open(mode)
             custody?.noteOpened(mode, by: member)
             if wasTorn { occurrences[.tornLog] += 1 }
-            (start.opened, start.isListening) = (process, true)
+            start.opened = process
+            start.isListening = true
             return .opened(
                 OpenedMember(
                     process.replica, summary: summary, handler: process.handler,
@@ -220,12 +222,13 @@ extension SimulatedCluster {
         }
         try custody?.checkVoting(of: member, start.local)
         process.startRoles(diskFaults: member.diskFaults, random: member.random.split())
-        (member.process, member.refusal) = (process, nil)
+        member.process = process
+        member.refusal = nil
         trace.add(time.now, member.number, "starts as \(member.id)")
         for peer in members { peer.process?.connectivity.disconnect(member.id) }
-        if plan.hasOneHistory { try checkers.restarted(member) }
+        if plan.hasOneLineage { try checkers.restarted(member) }
         // Only these runs have directories with a former id.
-        if plan.damage != nil || !plan.hasOneHistory { dialPeers(of: member) }
+        if plan.corruption != nil || !plan.hasOneLineage { dialPeers(of: member) }
         try startProcedures(of: member)
         try admit(member, Admission(start.local))
         if let promotion = PromotionProcedure(start.local) {
@@ -248,8 +251,8 @@ extension SimulatedCluster {
         case .signal: return
         case .removed: member.refusal = .removed
         case .failed(let error): member.refusal = error
-        case .damaged, .repaired, .otherHistory:
-            if plan.hasOneHistory, !member.damage.wasDamaged {
+        case .corrupted, .repaired, .otherLineage:
+            if plan.hasOneLineage, !member.corruption.wasCorrupted {
                 guard "\(reason)".contains(SimulatedDisk.rejection) else {
                     throw Violation(description: "false alarm of m\(member.number): \(reason)")
                 }
@@ -263,12 +266,13 @@ extension SimulatedCluster {
         guard let error = member.refusal else { return }
         member.logged.insert(error.description)
         member.lastReason = error.description
-        if error.obstacle == .removed {
+        if error.situation == .removed {
             // The supervisor does not restart a removed member.
-            (member.isRetired, member.wasRemoved) = (plan.hasOneHistory, true)
+            member.isRetired = plan.hasOneLineage
+            member.wasRemoved = true
             return
         }
-        if plan.hasOneHistory { try check(error, of: member, hadRoles: hadRoles) }
+        if plan.hasOneLineage { try check(error, of: member, hadRoles: hadRoles) }
         planRestart(of: member)
     }
 
@@ -279,7 +283,7 @@ extension SimulatedCluster {
             if hadRoles { occurrences[.stopAfterError] += 1 }
             return
         }
-        if member.damage.mayNeedOperator { throw OperatorNeeded() }
+        if member.corruption.mayNeedOperator { throw OperatorNeeded() }
         let joins = member.wasAdded || !member.settings.newcomer.endpoints.isEmpty
         guard joins, try !Bootstrap.hasLog(SimulatedMember.directory, in: member.disk) else {
             throw Violation(description: "m\(member.number) cannot continue: \(error)")

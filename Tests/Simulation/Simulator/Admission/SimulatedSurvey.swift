@@ -6,8 +6,8 @@ import EtcdDataDirectory
 import EtcdMVCC
 import EtcdMembership
 import EtcdProto
+import EtcdReplica
 import EtcdRequests
-import EtcdServer
 import EtcdStateMachine
 import Raft
 import RuntimeCore
@@ -43,7 +43,8 @@ extension SimulatedCluster {
         guard peer.release.program == .etcdSwift, caller.release.program == .etcdSwift else {
             var reduced = PeerReport(ofEtcd: report.cluster, at: url)
             if question.identifiesEtcd, peer !== caller, report.member == question.member {
-                (reduced.member, reduced.clusterID) = (report.member, report.clusterID)
+                reduced.member = report.member
+                reduced.clusterID = report.clusterID
             }
             return reduced
         }
@@ -79,11 +80,11 @@ extension SimulatedCluster {
         _ done: @escaping SimulatedHost.Action<Admission.Event>
     ) {
         if machine(at: source.peerURLs)?.release.program == .etcd, plan.hasUsers, !member.hasLogin {
-            let error = BootstrapError(description: "permission denied", obstacle: .noLogin)
+            let error = BootstrapError(description: "permission denied", situation: .noLogin)
             return host.after(0) { try done(.failed(error)) }
         }
         request(source.peerURLs, by: member, in: host) { peer, _, respond in
-            guard let process = peer.process, process.replica.status.damage?.part != .database
+            guard let process = peer.process, process.replica.status.corruption?.part != .database
             else { return respond(nil) }
             let address = process.procedures.address { reply in
                 if case .database(let pinned) = reply { respond(pinned.image) }
@@ -114,7 +115,8 @@ extension SimulatedCluster {
             Void,
         done: @escaping SimulatedHost.Action<[String: Value]>
     ) {
-        var (values, pending): ([String: Value], Int) = ([:], urls.count)
+        var values: [String: Value] = [:]
+        var pending: Int = urls.count
         host.after(Self.timeoutNanoseconds) {
             if exchange(&pending, with: 0) > 0 { try done(values) }
         }
@@ -128,7 +130,8 @@ extension SimulatedCluster {
                 else { return }
                 host.after(back - time.now) {
                     guard pending > 0 else { return }
-                    (values[url], pending) = (value, pending - 1)
+                    values[url] = value
+                    pending = pending - 1
                     if pending == 0 { try done(values) }
                 }
             }

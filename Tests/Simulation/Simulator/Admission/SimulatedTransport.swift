@@ -2,7 +2,7 @@
 
 import EtcdAdmission
 import EtcdMembership
-import EtcdServer
+import EtcdReplica
 import EtcdStateMachine
 import Raft
 import RuntimeCore
@@ -12,7 +12,7 @@ extension SimulatedCluster {
 
     /// Returns the machine that receives the messages of `sender` for this id.
     func receiver(_ id: MemberID, of sender: SimulatedMember) -> SimulatedMember? {
-        if plan.hasOneHistory { return member(id) }
+        if plan.hasOneLineage { return member(id) }
         let copies = members.filter { $0.id == id && isConnected($0, to: sender) }
         return copies.first { knows(sender, theAddressOf: $0) } ?? copies.first
     }
@@ -22,8 +22,8 @@ extension SimulatedCluster {
     func admits(_ sender: SimulatedMember, as id: MemberID, at target: SimulatedMember) throws
         -> Bool
     {
-        guard plan.hasOneHistory else { return sender.id == id && isConnected(sender, to: target) }
-        guard sender.id == id, hasOtherHistory(sender, than: target) else { return true }
+        guard plan.hasOneLineage else { return sender.id == id && isConnected(sender, to: target) }
+        guard sender.id == id, hasOtherLineage(sender, than: target) else { return true }
         throw Violation(
             description: "m\(target.number) takes m\(sender.number) for another history")
     }
@@ -32,16 +32,16 @@ extension SimulatedCluster {
     func isConnected(_ one: SimulatedMember, to other: SimulatedMember) -> Bool {
         guard let own = one.process?.replica.members, let theirs = other.process?.replica.members
         else { return false }
-        return own.clusterID == theirs.clusterID && !hasOtherHistory(one, than: other)
+        return own.clusterID == theirs.clusterID && !hasOtherLineage(one, than: other)
             && (knows(one, theAddressOf: other) || knows(other, theAddressOf: one))
     }
 
-    private func hasOtherHistory(_ one: SimulatedMember, than other: SimulatedMember) -> Bool {
-        guard let own = one.process?.replica.v3.historyID,
-            let theirs = other.process?.replica.v3.historyID
+    private func hasOtherLineage(_ one: SimulatedMember, than other: SimulatedMember) -> Bool {
+        guard let own = one.process?.replica.v3.lineageID,
+            let theirs = other.process?.replica.v3.lineageID
         else { return false }
         let tell =
-            plan.hasOneHistory || [one, other].allSatisfy { $0.release.program == .etcdSwift }
+            plan.hasOneLineage || [one, other].allSatisfy { $0.release.program == .etcdSwift }
         return tell && own.differs(from: theirs)
     }
 
@@ -66,7 +66,7 @@ extension SimulatedCluster {
                 called.start?.local.noteCaller([member.peerURL])
                 if let theirs = called.process?.replica, theirs.members.isRemoved(member.id),
                     theirs.members.clusterID == known.clusterID,
-                    !theirs.v3.historyID.beginsDifferently(from: process.replica.v3.historyID)
+                    !theirs.v3.lineageID.beginsDifferently(from: process.replica.v3.lineageID)
                 {
                     return try stopRoles(
                         of: member, .removed("m\(called.number) rejects its stream"))

@@ -14,7 +14,7 @@ struct BackupPlan: Sendable {
     /// Returns `nil` for a run without backups.
     static func draw(_ random: inout RandomSource, for plan: SimulationPlan) -> BackupPlan? {
         switch plan.mutation {
-        case .trustsDamagedBackups?: return BackupPlan(retention: .newest(1), damages: true)
+        case .trustsCorruptedBackups?: return BackupPlan(retention: .newest(1), damages: true)
         case .keepsTooFewBackups?, .continuesOtherLine?: return BackupPlan()
         case .stopsBackups?: return BackupPlan(fails: true)
         case nil where plan.releases.kind != .mixed && random.oneIn(3):

@@ -1,8 +1,8 @@
 //  Scheduled backups by the production code in each process, into a store with faults.
 
 import EtcdBackupPolicy
+import EtcdReplica
 import EtcdRequests
-import EtcdServer
 import Logging
 import Raft
 import RuntimeCore
@@ -53,7 +53,7 @@ final class SimulatedBackups {
     /// Whether the store has an intact backup from after the end of the faults.
     var hasNewBackup: Bool {
         guard let healedAt else { return false }
-        return store.present.contains { $0.savedAt > healedAt && $0.damagedAt == .max }
+        return store.present.contains { $0.savedAt > healedAt && $0.corruptedAt == .max }
     }
 
     private var now: UInt64 { cluster.time.now }
@@ -70,7 +70,8 @@ final class SimulatedBackups {
                 try start(in: member, process)
             }
             if cluster.isHealed {
-                (store.capacity, healedAt) = (.max, healedAt ?? now)
+                store.capacity = .max
+                healedAt = healedAt ?? now
             } else {
                 strike()
             }
@@ -122,7 +123,7 @@ final class SimulatedBackups {
     /// Changes a file, truncates it or removes it.
     private func damage(_ name: String) {
         cluster.trace.add(now, nil, "\(name) is damaged")
-        cluster.occurrences[.damagedBackup] += 1
+        cluster.occurrences[.corruptedBackup] += 1
         store.damage(name, size: SimulatedStore.fileBytes / (random.oneIn(3) ? 2 : 1), at: now)
         if random.oneIn(4) { store.remove(name, at: now) }
     }
@@ -146,7 +147,7 @@ final class SimulatedBackups {
         let checked = job.state.checked.take()
         if case .failed(let error) = event {
             if mutation == .stopsBackups { return }
-            if let checked, error.kind == .damaged { job.state.look.damaged.insert(checked) }
+            if let checked, error.kind == .corrupted { job.state.look.corrupted.insert(checked) }
         }
         try job.resume(event)
     }
@@ -170,8 +171,9 @@ final class SimulatedBackups {
         case .list:
             job.state.look = SimulatedStore.Look(began: now, wall: job.host.clock.now().wall)
             request(job) { [self] in .backups(store.present.map(\.backup)) }
-        case .readHistory: readHistory(job)
-        case .openDatabase: respond(.opened(size: SimulatedStore.fileBytes, damage: []), to: job)
+        case .readLineage: readLineage(job)
+        case .openDatabase:
+            respond(.opened(size: SimulatedStore.fileBytes, corruption: []), to: job)
         case .save(let name): request(job) { [self] in try save(name, job) }
         case .check(let file):
             job.state.checked = BackupName(file.name)
@@ -184,15 +186,15 @@ final class SimulatedBackups {
         }
     }
 
-    private func readHistory(_ job: Job) {
+    private func readLineage(_ job: Job) {
         calls.send(to: job.member, { $0.reads.linearizableBarrier(address: $1) }) { [self] result in
             job.host.after(0) { [self] in
                 guard case .success = result,
-                    var history = job.member.process?.replica.backupHistory
+                    var lineage = job.member.process?.replica.backupLineage
                 else { return try run(job, Self.unavailable) }
-                if mutation == .continuesOtherLine { history.branch = SimulatedStore.otherBranch }
-                job.state.look.line = history.line
-                try run(job, .history(history))
+                if mutation == .continuesOtherLine { lineage.branch = SimulatedStore.otherBranch }
+                job.state.look.line = lineage.line
+                try run(job, .lineage(lineage))
             }
         }
     }
@@ -210,8 +212,8 @@ final class SimulatedBackups {
         cluster.occurrences[.savedBackup] += 1
         store.write(file, at: now)
         // It may replace a damaged file of the same name.
-        job.state.look.damaged.remove(name)
-        let rarity = mutation == .trustsDamagedBackups ? 2 : 5
+        job.state.look.corrupted.remove(name)
+        let rarity = mutation == .trustsCorruptedBackups ? 2 : 5
         if plan.damages, !cluster.isHealed, random.oneIn(rarity) { damage(file.name) }
         request(job) { [self] in
             let response = check(file.name)
@@ -224,8 +226,8 @@ final class SimulatedBackups {
 
     private func check(_ name: String) -> BackupProcedure.Event {
         guard let file = store.file(name) else { return .failed(BackupError("no such file")) }
-        if file.damagedAt == .max || mutation == .trustsDamagedBackups { return .done }
-        return .failed(BackupError("its SHA-256 does not match", kind: .damaged))
+        if file.corruptedAt == .max || mutation == .trustsCorruptedBackups { return .done }
+        return .failed(BackupError("its SHA-256 does not match", kind: .corrupted))
     }
 
     private func remove(_ name: String, _ job: Job) throws -> BackupProcedure.Event {

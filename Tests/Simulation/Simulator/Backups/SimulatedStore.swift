@@ -10,7 +10,7 @@ struct SimulatedStore {
         var backup: StoredBackup
         /// 0 for the files of other clusters and branches.
         let savedAt: UInt64
-        var damagedAt = UInt64.max
+        var corruptedAt = UInt64.max
         var removedAt = UInt64.max
 
         var index: UInt64 { backup.name.index }
@@ -26,7 +26,7 @@ struct SimulatedStore {
         /// Whether the store has no room for that backup.
         var lacksRoom = false
         /// The files that it has found damaged.
-        var damaged: Set<BackupName> = []
+        var corrupted: Set<BackupName> = []
     }
 
     static let fileBytes = 1_000
@@ -38,7 +38,7 @@ struct SimulatedStore {
 
     /// Begins with backups of another cluster, and of another branch of this one.
     init(clusterID: UInt64) {
-        let line = BackupHistory(
+        let line = BackupLineage(
             cluster: clusterID, member: 0, index: 0, revision: 0, branch: Self.otherBranch
         ).line
         for number in 1...4 {
@@ -69,8 +69,8 @@ struct SimulatedStore {
     }
 
     mutating func damage(_ name: String, size: Int = fileBytes, at time: UInt64) {
-        guard let position = position(of: name), files[position].damagedAt == .max else { return }
-        files[position].damagedAt = time
+        guard let position = position(of: name), files[position].corruptedAt == .max else { return }
+        files[position].corruptedAt = time
         files[position].backup = StoredBackup(StoredFile(name: name, size: size))!
     }
 
@@ -78,14 +78,14 @@ struct SimulatedStore {
     func objection(toRemoving file: File, in look: Look, by plan: BackupPlan) -> String? {
         let backup = file.backup.name
         if file.savedAt == 0 || backup.line != look.line { return "it belongs to another line" }
-        if files.contains(where: { $0.backup.name == backup && $0.damagedAt != .max }) {
+        if files.contains(where: { $0.backup.name == backup && $0.corruptedAt != .max }) {
             return nil
         }
         let newer = files.filter {
             $0.backup.name.line == backup.line && $0.backup.name != backup && $0.index >= file.index
                 && $0.removedAt >= look.began
         }
-        let intact = newer.filter { $0.damagedAt > max(look.began, $0.savedAt) }
+        let intact = newer.filter { $0.corruptedAt > max(look.began, $0.savedAt) }
         let good = Set(intact.map(\.backup.name)).count
         if good == 0 { return "it is the newest good backup" }
         let kept: Int
@@ -98,7 +98,7 @@ struct SimulatedStore {
             if (-plan.intervalNanoseconds...nanoseconds).contains(age) { return "it is too young" }
             kept = Int(nanoseconds / plan.intervalNanoseconds)
         }
-        let remaining = Set(newer.map(\.backup.name)).subtracting(look.damaged).count
+        let remaining = Set(newer.map(\.backup.name)).subtracting(look.corrupted).count
         return remaining < max(2, kept) ? "only \(remaining) newer backups remain" : nil
     }
 }

@@ -4,8 +4,8 @@ import EtcdBackend
 import EtcdMVCC
 import EtcdMembership
 import EtcdProto
+import EtcdReplica
 import EtcdRequests
-import EtcdServer
 import EtcdStateMachine
 import Raft
 import RuntimeCore
@@ -29,7 +29,7 @@ package struct Divergence {
         plan.mailboxCapacity = nil
         plan.interruptions = InterruptionPlan()
         plan.releases = ReleasePlan(kind: .undecided)
-        plan.corruption = CorruptionPlan(
+        plan.hashChecks = HashCheckPlan(
             checksPeriodically: check == .periodic, checksCompactions: check == .compactions,
             isPlanted: true)
         let cluster = try SimulatedCluster(plan: plan, random: random.split(), isVerbose: false)

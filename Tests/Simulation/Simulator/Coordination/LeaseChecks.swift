@@ -1,8 +1,8 @@
 //  Lease requests of clients and peers, and when a member may answer them.
 
 import EtcdLease
+import EtcdReplica
 import EtcdRequests
-import EtcdServer
 import EtcdStateMachine
 import Raft
 import RuntimeCore
@@ -10,14 +10,14 @@ import RuntimeCore
 /// A client's lease request.
 final class LeaseCall {
     let lease: Int64
-    let isRenewal: Bool
+    let isKeepAlive: Bool
     /// The time of the run at which it was sent. A renewal counts from here.
     let start: UInt64
     var outcome: LeaseQuery.Outcome?
 
-    init(lease: Int64, isRenewal: Bool, start: UInt64) {
+    init(lease: Int64, isKeepAlive: Bool, start: UInt64) {
         self.lease = lease
-        self.isRenewal = isRenewal
+        self.isKeepAlive = isKeepAlive
         self.start = start
     }
 }
@@ -56,7 +56,7 @@ extension SimulatedCluster {
         var (isRevoked, isDue) = (false, false)
         switch (request, origin) {
         case (.timeToLive, .peer): needed = status.committed
-        case (.renew(let lease), _) where isLeading && plan.hasOneHistory:
+        case (.renew(let lease), _) where isLeading && plan.hasOneLineage:
             isRevoked = checkers.oracle.model.leases[lease] == nil
             isDue = !isRevoked && member.mustRenewAtOnce(lease)
         default: break

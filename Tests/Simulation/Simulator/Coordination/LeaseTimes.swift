@@ -4,8 +4,8 @@
 
 import EtcdLease
 import EtcdProto
+import EtcdReplica
 import EtcdRequests
-import EtcdServer
 import EtcdStateMachine
 import Raft
 import RuntimeCore
@@ -97,7 +97,7 @@ extension Simulation {
     private mutating func renew(_ lease: Int64?) throws {
         guard let lease else { return }
         let leader = try awaitPrimary()
-        let call = LeaseCall(lease: lease, isRenewal: true, start: cluster.time.now)
+        let call = LeaseCall(lease: lease, isKeepAlive: true, start: cluster.time.now)
         try cluster.queryLease(.renew(lease), from: .client(CallContext()), at: leader) {
             call.outcome = $0
         }

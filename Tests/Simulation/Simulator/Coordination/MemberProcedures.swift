@@ -1,21 +1,21 @@
 //  The procedures that the daemon runs at a start, in the background and before a stop.
 
 import EtcdMembership
+import EtcdReplica
 import EtcdRequests
-import EtcdServer
 import Raft
 import RuntimeCore
 
 /// The corruption checks of a run.
-package struct CorruptionPlan: Sendable {
+package struct HashCheckPlan: Sendable {
     package var checksAtStart = false
     package var checksPeriodically = false
     package var checksCompactions = false
     /// Whether the data of a member is changed. Otherwise no check may find anything.
     package var isPlanted = false
 
-    static func draw(_ random: inout RandomSource) -> CorruptionPlan {
-        CorruptionPlan(
+    static func draw(_ random: inout RandomSource) -> HashCheckPlan {
+        HashCheckPlan(
             checksAtStart: random.oneIn(3), checksPeriodically: random.oneIn(3),
             checksCompactions: random.oneIn(3))
     }
@@ -41,24 +41,24 @@ extension SimulatedCluster {
             monitor.isEtcd = member.release.program == .etcd
             process.procedures.versionMonitor = try SimulatedDriver(monitor, on: member, in: self)
         }
-        if plan.damage != nil || !plan.hasOneHistory && member.release.program == .etcdSwift {
+        if plan.corruption != nil || !plan.hasOneLineage && member.release.program == .etcdSwift {
             let check = KeyComparison(
-                periodMilliseconds: plan.hasOneHistory ? period : 10_000, handler: handler,
+                periodMilliseconds: plan.hasOneLineage ? period : 10_000, handler: handler,
                 logger: logger)
             try SimulatedDriver(check, on: member, in: self)
         }
-        if plan.corruption.checksAtStart {
+        if plan.hashChecks.checksAtStart {
             // Unlike in the daemon, the roles run in the meantime.
             let check = InitialCorruptionCheck(
                 among: handler.members.list, handler: handler, logger: logger)
             try SimulatedDriver(check, on: member, in: self) { try $0.get() }
         }
-        if plan.corruption.checksPeriodically {
+        if plan.hashChecks.checksPeriodically {
             let checker = CorruptionChecker(
                 periodMilliseconds: period, handler: handler, logger: logger)
             try SimulatedDriver(checker, on: member, in: self)
         }
-        if plan.corruption.checksCompactions {
+        if plan.hashChecks.checksCompactions {
             let checker = CompactionHashChecker(
                 periodMilliseconds: period, handler: handler, logger: logger)
             try SimulatedDriver(checker, on: member, in: self)
@@ -78,7 +78,7 @@ extension SimulatedCluster {
             [unowned self, unowned member, unowned process] isTransferred in
             if isHealed { return }
             try dispatchProcedures(of: member, process)
-            if plan.hasOneHistory {
+            if plan.hasOneLineage {
                 try checkers.oracle.checkState(of: process, member: member.number, "before a stop")
             }
             trace.add(time.now, member.number, "stops")

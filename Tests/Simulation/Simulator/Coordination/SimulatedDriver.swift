@@ -122,7 +122,7 @@ extension SimulatedCluster {
             trace.add(time.now, member.number, text)
             if text.hasPrefix("successfully checked hash") { occurrences[.comparedCompaction] += 1 }
             if text.hasPrefix("the keys agree") { occurrences[.agreedWithMajority] += 1 }
-            if level >= .error, !plan.corruption.isPlanted, plan.hasOneHistory {
+            if level >= .error, !plan.hashChecks.isPlanted, plan.hasOneLineage {
                 throw Violation(description: "m\(member.number) reports an error: \(text)")
             }
         }

@@ -2,14 +2,14 @@
 
 import EtcdAdmission
 import EtcdDataDirectory
+import EtcdReplica
 import EtcdRequests
-import EtcdServer
 import Raft
 import RuntimeCore
 
 struct DamageHistory {
     /// Without this, every finding is a false alarm.
-    var wasDamaged = false
+    var wasCorrupted = false
     /// Whether the cluster is too small to repair what has happened.
     var mayNeedOperator = false
     /// Whether the log lacked something at the last start that the member had promised.
@@ -25,11 +25,11 @@ extension SimulatedCluster {
     /// Returns whether a member that has been admitted may run, although it may have forgotten
     /// promises. It cannot know that while the members that do are down or cut off.
     func mayForget(_ member: SimulatedMember) throws -> Bool {
-        guard exchange(&member.damage.hasForgotten, with: false) else { return true }
-        if member.damage.mayNeedOperator { throw OperatorNeeded() }
+        guard exchange(&member.corruption.hasForgotten, with: false) else { return true }
+        if member.corruption.mayNeedOperator { throw OperatorNeeded() }
         guard
             member.start?.local.abstention == .lostEntries
-                || plan.damage?.isOnlyFault == true && plan.lossOneIn == 0
+                || plan.corruption?.isOnlyFault == true && plan.lossOneIn == 0
                 || othersAgree(without: member)
         else { return false }
         trace.add(time.now, member.number, "has forgotten promises")
@@ -50,7 +50,7 @@ extension SimulatedCluster {
     /// Takes the step of the row `behind`, until the member no longer names it.
     func moveLeader(for member: SimulatedMember) {
         host(member).after(2_000_000_000) { [unowned self] in
-            guard member.obstacle == .behind, let id = member.process?.replica.status.leader
+            guard member.situation == .behind, let id = member.process?.replica.status.leader
             else { return }
             let successor = running.filter { $0.isServing && $0.id != id }.randomElement(
                 using: &random)
@@ -65,10 +65,10 @@ extension SimulatedCluster {
     /// Lets some members crash at one of the next operations of the healing of their log.
     func interruptHealing(of member: SimulatedMember, _ outputs: [ApplyOutput]) {
         for case .log(.leaveSegment) in outputs {
-            member.damage.isHealing = true
+            member.corruption.isHealing = true
             guard !isHealed, random.oneIn(3) else { continue }
             member.diskFaults.plan(.crash, at: .any, after: random.below(40))
-            member.damage.mayNeedOperator = plan.memberCount < 3
+            member.corruption.mayNeedOperator = plan.memberCount < 3
             occurrences[.crashInHealing] += 1
         }
     }

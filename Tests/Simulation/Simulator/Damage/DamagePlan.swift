@@ -18,18 +18,21 @@ struct DamagePlan: Sendable {
 
     /// Leaves errors of disks and changes of the membership to the damage and its repairs.
     func shape(_ plan: inout SimulationPlan) {
-        plan.damage = self
+        plan.corruption = self
         if plan.memberCount == 1 { plan.memberCount = smallCount }
         plan.releases = ReleasePlan(kind: .uniform)
-        (plan.changesMembership, plan.diskFills) = (false, false)
+        plan.changesMembership = false
+        plan.diskFills = false
         plan.interruptions.diskErrors = false
         // That check ends a start that cannot read its keys.
-        plan.corruption.checksAtStart = false
+        plan.hashChecks.checksAtStart = false
         plan.safetyMilliseconds += 15_000
         plan.kv.pauseMilliseconds = max(plan.kv.pauseMilliseconds, 200)
         plan.kv.writesLargeValues = false
         guard isOnlyFault else { return }
-        (plan.crashes, plan.partitions, plan.transfersLeadership) = (false, false, false)
+        plan.crashes = false
+        plan.partitions = false
+        plan.transfersLeadership = false
         plan.interruptions = InterruptionPlan()
     }
 

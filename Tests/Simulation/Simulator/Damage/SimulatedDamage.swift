@@ -3,7 +3,7 @@
 import EtcdAdmission
 import EtcdBackend
 import EtcdDataDirectory
-import EtcdServer
+import EtcdReplica
 import EtcdStateMachine
 import Raft
 import RuntimeCore
@@ -34,7 +34,7 @@ final class SimulatedDamage {
     private func isServing(_ member: SimulatedMember) -> Bool {
         guard let process = member.process else { return false }
         return member.isServing && member.start?.local.isRepairing == false
-            && process.replica.status.damage == nil
+            && process.replica.status.corruption == nil
     }
 
     private func planNext() {
@@ -75,11 +75,11 @@ final class SimulatedDamage {
             try cluster.crash(member, restartAfter: UInt64(1 + random.below(1_000)) * 1_000_000)
         }
         // Only a running member can heal its log without a majority of others.
-        member.damage.mayNeedOperator =
-            isSmall && (!member.isRunning || cluster.plan.damage?.isOnlyFault == false)
+        member.corruption.mayNeedOperator =
+            isSmall && (!member.isRunning || cluster.plan.corruption?.isOnlyFault == false)
         affected.append(member.peerURL)
-        member.damage.wasDamaged = true
-        member.process?.mayBeDamaged = true
+        member.corruption.wasCorrupted = true
+        member.process?.mayBeCorrupted = true
         // Only a checksum error is repaired without the operator's permission.
         member.settings.clusterState = older == nil ? .new : .auto
         if let older { rollBack(member, to: older) } else { damageSector(of: member) }
@@ -102,19 +102,20 @@ final class SimulatedDamage {
         let paths = files(of: member).keys.sorted().filter { !disk.syncedSectors(of: $0).isEmpty }
         let database = paths.filter { $0 == Self.directory.database }
         let all: [(kind: Occurrence, paths: [String])] = [
-            (.damagedDatabase, database), (.damagedDatabase, database),
-            (.damagedLog, paths.filter { $0.hasSuffix(".wal") }),
-            (.damagedSnapshot, paths.filter { $0.hasSuffix(".snap") }),
+            (.corruptedDatabase, database), (.corruptedDatabase, database),
+            (.corruptedWAL, paths.filter { $0.hasSuffix(".wal") }),
+            (.corruptedSnapshot, paths.filter { $0.hasSuffix(".snap") }),
             (.damagedIndex, paths.filter { $0.hasPrefix(Self.directory.savedIndex) }),
         ]
         let target = any(of: all.filter { !$0.paths.isEmpty })
         let path = any(of: target.paths, prefersLast: true)
-        let sector = any(of: disk.syncedSectors(of: path), prefersLast: target.kind == .damagedLog)
+        let sector = any(
+            of: disk.syncedSectors(of: path), prefersLast: target.kind == .corruptedWAL)
         // The log of a single member replaces its database only until a segment is purged.
-        if cluster.plan.memberCount == 1, target.kind == .damagedDatabase,
-            !RepairFiles(Self.directory, in: disk).rebuilds(after: StorageDamage(.database, ""))
+        if cluster.plan.memberCount == 1, target.kind == .corruptedDatabase,
+            !RepairFiles(Self.directory, in: disk).rebuilds(after: StorageCorruption(.database, ""))
         {
-            member.damage.mayNeedOperator = true
+            member.corruption.mayNeedOperator = true
         }
         var bytes = Array(disk[path]![sector])
         let kind = any(of: [Occurrence.flippedBit, .zeroedSector, .misdirected, .unreadableSector])

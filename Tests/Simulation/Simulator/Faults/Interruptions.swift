@@ -1,7 +1,7 @@
 //  Faults that interrupt a process in the middle of its work: crashes at disk operations, I/O
 //  errors and pauses.
 
-import EtcdServer
+import EtcdReplica
 import Raft
 import RuntimeCore
 

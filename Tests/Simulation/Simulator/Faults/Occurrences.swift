@@ -45,7 +45,7 @@ package enum Occurrence: String, Sendable, CaseIterable {
     case replacement = "removals by --replace"
     case promotion = "promotions of newcomers"
     case savedBackup = "saved backups"
-    case damagedBackup = "damaged backups"
+    case corruptedBackup = "damaged backups"
     case storeError = "errors of the backup store"
     case expiredBackup = "backups removed by the retention"
     case earlyRemoval = "backups removed from a full store"
@@ -55,9 +55,9 @@ package enum Occurrence: String, Sendable, CaseIterable {
     case misdirected = "misdirected sectors"
     case unreadableSector = "unreadable sectors"
     case rolledBack = "rolled-back directories"
-    case damagedLog = "damaged logs"
-    case damagedDatabase = "damaged databases"
-    case damagedSnapshot = "damaged snapshot files"
+    case corruptedWAL = "damaged logs"
+    case corruptedDatabase = "damaged databases"
+    case corruptedSnapshot = "damaged snapshot files"
     case damagedIndex = "damaged indexes"
     case damagedLeader = "damaged leaders"
     case healedLog = "logs healed by a running member"
@@ -91,7 +91,7 @@ package enum Occurrence: String, Sendable, CaseIterable {
         )
         return switch kind {
         case .ordinary: Array(ordinary)
-        case .damage: Array(rest.prefix { $0 != .missingVolume })
+        case .corruption: Array(rest.prefix { $0 != .missingVolume })
         case .operator: Array(rest.drop { $0 != .missingVolume })
         }
     }
@@ -100,7 +100,7 @@ package enum Occurrence: String, Sendable, CaseIterable {
 /// The raw value is the option of `etcd-sim`.
 package enum RunKind: String, Sendable {
     case ordinary = ""
-    case damage = "--damage"
+    case corruption = "--damage"
     case `operator` = "--operator"
 }
 

@@ -1,7 +1,7 @@
 //  Connections that close and are then refused: by a process that has ended, or by a firewall in
 //  front of a leader that is alive.
 
-import EtcdServer
+import EtcdReplica
 import Raft
 import RuntimeCore
 

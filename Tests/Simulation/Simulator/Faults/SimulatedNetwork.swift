@@ -9,7 +9,8 @@ struct SimulatedNetwork {
         let to: Int
 
         init(from: SimulatedMember, to: SimulatedMember) {
-            (self.from, self.to) = (from.number, to.number)
+            self.from = from.number
+            self.to = to.number
         }
     }
 

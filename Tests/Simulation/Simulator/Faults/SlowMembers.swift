@@ -1,8 +1,8 @@
 //  Members with slow disks or priorities, and the check that the leadership settles on the best.
 
 import EtcdMembership
+import EtcdReplica
 import EtcdRequests
-import EtcdServer
 import Raft
 import RuntimeCore
 
@@ -30,7 +30,8 @@ struct LeadershipPlan: Sendable {
     func shape(_ plan: inout SimulationPlan) {
         plan.latencyMicrosecondsMax = min(plan.latencyMicrosecondsMax, 2_000)
         plan.diskMicrosecondsMax = min(plan.diskMicrosecondsMax, 2_000)
-        (plan.lossOneIn, plan.mailboxCapacity) = (0, nil)
+        plan.lossOneIn = 0
+        plan.mailboxCapacity = nil
         if slowMembers > 1 { plan.changesMembership = false }
     }
 
@@ -44,7 +45,7 @@ struct LeadershipPlan: Sendable {
 
 extension SimulatedCluster {
     /// Returns how much longer than others a member's log role has taken for these outputs.
-    func slowness(of member: SimulatedMember, _ outputs: [LogOutput]) -> UInt64 {
+    func slowness(of member: SimulatedMember, _ outputs: [WALOutput]) -> UInt64 {
         let hasSynced = outputs.contains { output in
             if case .persisted(let number) = output { number > 0 } else { false }
         }

@@ -6,8 +6,8 @@ import EtcdBackend
 import EtcdDataDirectory
 import EtcdMembership
 import EtcdProto
+import EtcdReplica
 import EtcdRequests
-import EtcdServer
 import EtcdStateMachine
 import Raft
 import RuntimeCore
@@ -29,7 +29,10 @@ final class JoinEndpoints {
     private var silence: [MemberID: UInt64] = [:]
 
     init(of member: SimulatedMember, in host: SimulatedHost) {
-        (cluster, local, self.host, random) = (host.cluster, member, host, member.random.split())
+        cluster = host.cluster
+        local = member
+        self.host = host
+        random = member.random.split()
         calls = SimulatedCalls(portNumber: 900 + member.number, cluster: host.cluster)
     }
 
@@ -50,7 +53,7 @@ final class JoinEndpoints {
     /// because a cluster without a leader may have closed them only after a restart.
     private var reachableEndpoint: SimulatedMember? {
         endpoint.flatMap {
-            link(to: $0).outbound && ($0.isServing || cluster.plan.hasOneHistory) ? $0 : nil
+            link(to: $0).outbound && ($0.isServing || cluster.plan.hasOneLineage) ? $0 : nil
         }
     }
 
@@ -116,7 +119,7 @@ final class JoinEndpoints {
                     switch result {
                     case .success(let value): try respond(event(value))
                     case .failure(let error):
-                        try respond(.failed(error.text, JoinFailure(error).obstacle))
+                        try respond(.failed(error.text, JoinFailure(error).situation))
                     }
                 }
             }
@@ -240,7 +243,7 @@ final class JoinEndpoints {
         throws
     {
         // The entry of an earlier start has no machine, or this one.
-        if let member = cluster.member(id), member !== local, cluster.plan.hasOneHistory {
+        if let member = cluster.member(id), member !== local, cluster.plan.hasOneLineage {
             let isNamed = [member.name, "\(id)"].contains(local.settings.newcomer.replaces)
             guard isNamed, silence[id] ?? 0 >= Self.silenceNanoseconds else {
                 throw Violation(
@@ -297,7 +300,7 @@ final class JoinEndpoints {
             cluster.member($0.id).map { !$0.isRetired && $0 !== local } == true
                 || $0.id == local.id && local.isRunning
         }
-        if intact > voters.count / 2 || !cluster.plan.hasOneHistory { return }
+        if intact > voters.count / 2 || !cluster.plan.hasOneLineage { return }
         throw Violation(
             description: "the newcomer \(action), and only \(intact) of \(voters.count) voters "
                 + "have data")

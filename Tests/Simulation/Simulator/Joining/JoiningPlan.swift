@@ -36,7 +36,9 @@ struct JoiningPlan: Sendable {
     func shape(_ plan: inout SimulationPlan) {
         if purpose != .addition { plan.memberCount = max(plan.memberCount, 3) }
         if plan.mutation != nil {
-            (plan.crashes, plan.partitions, plan.transfersLeadership) = (false, false, false)
+            plan.crashes = false
+            plan.partitions = false
+            plan.transfersLeadership = false
             plan.kv.silence()
         }
         plan.changesMembership = false

@@ -2,7 +2,7 @@
 
 import EtcdAdmission
 import EtcdMembership
-import EtcdServer
+import EtcdReplica
 import Raft
 import RuntimeCore
 
@@ -17,7 +17,9 @@ final class SimulatedNewcomer {
     private var named: SimulatedMember?
 
     init(plan: JoiningPlan, cluster: SimulatedCluster, random: inout RandomSource) {
-        (self.plan, self.cluster, self.random) = (plan, cluster, random.split())
+        self.plan = plan
+        self.cluster = cluster
+        self.random = random.split()
         let milliseconds = plan.isEarly ? random.below(300) : 2_000 + 1_000 * random.below(3)
         cluster.after(UInt64(milliseconds) * 1_000_000) { [self] in try begin() }
     }
@@ -99,7 +101,8 @@ final class SimulatedNewcomer {
     }
 
     private func endFaults(of machine: SimulatedMember) throws {
-        (machine.hidden, machine.blocked) = ([], [])
+        machine.hidden = []
+        machine.blocked = []
         guard plan.purpose == .mistake else { return }
         try cluster.crash(machine, restartAfter: 0)
         machine.settings.newcomer.replaces = ""

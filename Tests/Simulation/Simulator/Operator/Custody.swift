@@ -7,7 +7,7 @@ import EtcdDataDirectory
 import EtcdMVCC
 import EtcdMembership
 import EtcdProto
-import EtcdServer
+import EtcdReplica
 import EtcdStateMachine
 import EtcdWAL
 import Raft
@@ -243,8 +243,8 @@ final class Custody {
     var hasForked: Bool {
         let replicas = cluster.members.compactMap(\.process?.replica)
         return replicas.contains { one in
-            let own = one.v3.historyID
-            let related = replicas.map(\.v3.historyID).filter { $0.value == own.value }
+            let own = one.v3.lineageID
+            let related = replicas.map(\.v3.lineageID).filter { $0.value == own.value }
             return related.contains { $0.differs(from: own) }
                 || one.status.conflictsWithLeader && related.count == replicas.count
         }
@@ -252,7 +252,7 @@ final class Custody {
 
     /// Throws if a member serves other keys than its leader had at the same revision. One
     /// that has noticed it is about to stop serving.
-    func checkHistories() throws {
+    func checkLineages() throws {
         founded.formUnion(cluster.members.filter(\.isRunning).map(\.id))
         for member in cluster.members where member.isServing {
             guard let own = member.process?.replica, own.status.raftState == .follower,

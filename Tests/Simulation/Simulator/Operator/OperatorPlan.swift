@@ -46,7 +46,8 @@ struct OperatorPlan: Sendable {
     /// Few drawn plans get that far.
     static var outage: OperatorPlan {
         var plan = OperatorPlan()
-        (plan.mistakes, plan.isOutage) = ([.bootsWithoutVolume], true)
+        plan.mistakes = [.bootsWithoutVolume]
+        plan.isOutage = true
         return plan
     }
 
@@ -54,15 +55,21 @@ struct OperatorPlan: Sendable {
 
     init(_ random: inout RandomSource, mutation: Mutation?) {
         voters = [1, 2, 3, 3, 3, 3, 3, 5][random.below(8)]
-        (hasLearner, hasUsers) = (random.oneIn(4), random.oneIn(4))
+        hasLearner = random.oneIn(4)
+        hasUsers = random.oneIn(4)
         clusterState = [.new, .existing, .auto][random.below(3)]
         hasEtcd = voters > 2 && clusterState != .auto && random.oneIn(4)
-        (isEarly, hasFaults) = (!hasEtcd && random.oneIn(6), random.oneIn(2))
+        isEarly = !hasEtcd && random.oneIn(6)
+        hasFaults = random.oneIn(2)
         var kinds = Mistake.allCases.filter { !hasEtcd || $0 != .leavesForceSet }
         if random.oneIn(5) { kinds = kinds.filter(\.isHarmless) }
         if isEarly { kinds = [.bootsWithoutVolume, .empties] }
         if mutation != nil {
-            (voters, clusterState, hasEtcd, isEarly, kinds) = (3, .auto, false, true, [.empties])
+            voters = 3
+            clusterState = .auto
+            hasEtcd = false
+            isEarly = true
+            kinds = [.empties]
         }
         mistakes = (0...random.below(4)).map { _ in kinds[random.below(kinds.count)] }
     }
@@ -70,14 +77,25 @@ struct OperatorPlan: Sendable {
     /// Returns the plan of the machines.
     func machines(_ random: inout RandomSource, mutation: Mutation?) -> SimulationPlan {
         var plan = SimulationPlan.draw(&random, mutation: nil, bug: nil)
-        (plan.hasOneHistory, plan.hasUsers, plan.mutation) = (false, hasUsers, mutation)
-        (plan.memberCount, plan.releases) = (voters, ReleasePlan(kind: .uniform))
-        (plan.mailboxCapacity, plan.leadership, plan.corruption) = (nil, nil, CorruptionPlan())
+        plan.hasOneLineage = false
+        plan.hasUsers = hasUsers
+        plan.mutation = mutation
+        plan.memberCount = voters
+        plan.releases = ReleasePlan(kind: .uniform)
+        plan.mailboxCapacity = nil
+        plan.leadership = nil
+        plan.hashChecks = HashCheckPlan()
         plan.latencyMicrosecondsMax = min(plan.latencyMicrosecondsMax, 20_000)
         plan.diskMicrosecondsMax = min(plan.diskMicrosecondsMax, 20_000)
         plan.interruptions.diskErrors = false
-        if needsSnapshots { (plan.snapshotCount, plan.catchUpEntries) = (10, 0) }
-        if !hasFaults { (plan.lossOneIn, plan.interruptions) = (0, InterruptionPlan()) }
+        if needsSnapshots {
+            plan.snapshotCount = 10
+            plan.catchUpEntries = 0
+        }
+        if !hasFaults {
+            plan.lossOneIn = 0
+            plan.interruptions = InterruptionPlan()
+        }
         return plan
     }
 

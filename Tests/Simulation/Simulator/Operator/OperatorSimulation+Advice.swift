@@ -6,8 +6,8 @@ import EtcdAdmission
 import EtcdBackend
 import EtcdDataDirectory
 import EtcdMembership
+import EtcdReplica
 import EtcdRequests
-import EtcdServer
 import EtcdStateMachine
 import EtcdWAL
 import Raft
@@ -20,10 +20,10 @@ extension OperatorSimulation {
         where cluster.members[number].lastReason.contains("bad membership change") {
             throw DocumentedLimit(description: "m\(number) has the database of another cluster")
         }
-        let named = Obstacle.allCases.lazy.compactMap { [cluster] obstacle in
-            cluster.members.first { $0.obstacle == obstacle }.map { (obstacle, $0) }
+        let named = Situation.allCases.lazy.compactMap { [cluster] situation in
+            cluster.members.first { $0.situation == situation }.map { (situation, $0) }
         }
-        guard let (obstacle, member) = named.first else {
+        guard let (situation, member) = named.first else {
             for member in copies.sorted().map({ cluster.members[$0] })
             where member.process?.replica.members.isLocalLearner == (member !== learner) {
                 throw DocumentedLimit(description: "m\(member.number) has the role of a copy")
@@ -33,12 +33,13 @@ extension OperatorSimulation {
             return try takeDataOfPeers(on: outvoted)
         }
         cluster.trace.add(
-            cluster.time.now, member.number, "the operator follows \(obstacle.rawValue): \(states)")
-        followed.append(obstacle)
+            cluster.time.now, member.number, "the operator follows \(situation.rawValue): \(states)"
+        )
+        followed.append(situation)
         // As `diagnose` shows it. The log repeats a reason only each minute.
         let present = member.start?.local.wait?.reason ?? ""
         let reason = present.isEmpty ? member.lastReason : present
-        switch obstacle {
+        switch situation {
         case .noLogin:
             for machine in cluster.members { machine.hasLogin = true }
         case .wrongSettings where reason.contains("--max-learners"):
@@ -61,8 +62,8 @@ extension OperatorSimulation {
             if try updateAddress(of: member) { return }
             member.settings.newcomer.name = formerName(of: member)
             try restartWithAuto([member])
-        case .damaged where leader(of: cluster.members) == nil: try continueCluster(from: nil)
-        case .missingFiles, .copy, .moved, .damaged:
+        case .corrupted where leader(of: cluster.members) == nil: try continueCluster(from: nil)
+        case .missingFiles, .copy, .moved, .corrupted:
             keep(only: cluster.members.filter { $0 !== member })
             stop(member)
             member.disk.restore(from: SimulatedDisk())
@@ -164,8 +165,8 @@ extension OperatorSimulation {
 
     private func logEnd(of member: SimulatedMember) -> (Term, LogIndex)? {
         let (disk, directory) = (SimulatedDisk(copying: member.disk), SimulatedMember.directory)
-        let damage = RepairFiles(directory, in: disk).record.damage
-        guard damage == nil,
+        let corruption = RepairFiles(directory, in: disk).record.corruption
+        guard corruption == nil,
             let log = try? Bootstrap.open(
                 directory, in: disk, segmentBytes: cluster.plan.segmentBytes),
             !log.isBehindDatabase,

@@ -171,7 +171,8 @@ extension OperatorSimulation {
             try start([member])
             if plan.isOutage { try pass(random.below(10_000)) }
         }
-        (volumes, rightSettings) = ([:], [:])
+        volumes = [:]
+        rightSettings = [:]
     }
 
     // MARK: machines
@@ -180,7 +181,8 @@ extension OperatorSimulation {
     func stop(_ member: SimulatedMember) {
         if random.oneIn(2) { member.stop() } else { member.kill() }
         member.diskFaults.cancel()
-        (member.isRetired, member.refusal) = (true, nil)
+        member.isRetired = true
+        member.refusal = nil
     }
 
     /// Starts the machines in any order, with pauses.

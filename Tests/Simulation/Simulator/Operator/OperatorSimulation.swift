@@ -5,8 +5,8 @@ import EtcdAdmission
 import EtcdDataDirectory
 import EtcdMembership
 import EtcdProto
+import EtcdReplica
 import EtcdRequests
-import EtcdServer
 import EtcdStateMachine
 import Raft
 import RuntimeCore
@@ -42,7 +42,7 @@ package final class OperatorSimulation {
     /// The machine that is to be a learner in the end.
     var learner: SimulatedMember?
     /// The rows of start.md that the operator has followed.
-    var followed: [Obstacle] = []
+    var followed: [Situation] = []
     private var writes = 0
     private var isWriting = true
 
@@ -51,7 +51,8 @@ package final class OperatorSimulation {
     )
         throws
     {
-        (self.plan, random) = (plan, RandomSource(seed: seed))
+        self.plan = plan
+        random = RandomSource(seed: seed)
         cluster = try SimulatedCluster(
             plan: plan.machines(&random, mutation: mutation), random: random.split(),
             isVerbose: isVerbose)
@@ -114,7 +115,7 @@ package final class OperatorSimulation {
         try takeMistakesBack()
         try recover()
         // A volume that returns is an older copy if its member has caught up without it.
-        var excused: [Obstacle] = [.noLogin, .removed]
+        var excused: [Situation] = [.noLogin, .removed]
         if plan.clusterState != .auto { excused.append(.behind) }
         if 2 * outdatedVolumes >= plan.voters { excused += [.lostQuorum, .noMajority] }
         if plan.mistakes.allSatisfy(\.isHarmless), !plan.isEarly,
@@ -146,14 +147,16 @@ package final class OperatorSimulation {
         let machine = cluster.addMachine()
         learner = machine
         machine.settings.initialMembers = initialMembers(cluster.members)
-        (machine.settings.clusterState, machine.settings.newcomer.promotes) = (.auto, false)
+        machine.settings.clusterState = .auto
+        machine.settings.newcomer.promotes = false
         try cluster.start(machine)
         guard try wait(times: 10, for: { machine.isServing }) else {
             throw Violation(description: "no learner joins: \(states)")
         }
         // As if `member add --learner` had added it.
         if plan.clusterState != .auto, random.oneIn(2) {
-            (machine.settings.clusterState, machine.settings.newcomer.promotes) = (.existing, true)
+            machine.settings.clusterState = .existing
+            machine.settings.newcomer.promotes = true
         }
     }
 
@@ -196,7 +199,8 @@ package final class OperatorSimulation {
                 throw custody.loss(of: lost, text)
             }
         }
-        (isWriting, required) = (true, custody.acknowledged)
+        isWriting = true
+        required = custody.acknowledged
         guard try wait(for: { custody.acknowledged != required }) else {
             throw Violation(description: "the cluster takes no write: \(states)")
         }
@@ -231,7 +235,7 @@ package final class OperatorSimulation {
                     + " in term \($0.replica.status.term) at \($0.replica.status.applied)"
             }
             return "m\(member.number) \(member.id) \(state)\(role ?? "")"
-                + (member.isServing ? " serves" : "") + (member.obstacle.map { " \($0)" } ?? "")
+                + (member.isServing ? " serves" : "") + (member.situation.map { " \($0)" } ?? "")
         }.joined(separator: "; ")
     }
 
@@ -258,7 +262,7 @@ package final class OperatorSimulation {
         let calls = calls ?? SimulatedCalls(portNumber: 800, cluster: cluster)
         cluster.after(UInt64(20 + random.below(250)) * 1_000_000) { [unowned self] in
             write(through: calls)
-            try custody.checkHistories()
+            try custody.checkLineages()
             let serving = cluster.members.filter { $0.isServing && $0 !== learner }
             guard isWriting, let member = serving.randomElement(using: &random) else { return }
             writes += 1
@@ -294,5 +298,5 @@ package final class OperatorSimulation {
 
 extension SimulatedMember {
     /// The row of start.md that this machine names in its log.
-    var obstacle: Obstacle? { start?.local.obstacle ?? refusal?.obstacle }
+    var situation: Situation? { start?.local.situation ?? refusal?.situation }
 }

@@ -3,7 +3,7 @@
 
 import EtcdMembership
 import EtcdProto
-import EtcdServer
+import EtcdReplica
 import EtcdStateMachine
 import EtcdV2Store
 import Raft

@@ -2,7 +2,7 @@
 
 import EtcdBackend
 import EtcdDataDirectory
-import EtcdServer
+import EtcdReplica
 import EtcdStateMachine
 import Raft
 import RuntimeCore

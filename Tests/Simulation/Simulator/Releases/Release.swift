@@ -1,7 +1,7 @@
 //  The program and release that a simulated member runs. Members of etcd are the production roles,
 //  changed at their boundary to what etcd does with v2 keys (Protocol/etcd-3.7.md 0 and 3.2).
 
-import EtcdServer
+import EtcdReplica
 import EtcdStateMachine
 package import RuntimeCore
 

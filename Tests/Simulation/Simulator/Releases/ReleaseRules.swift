@@ -1,7 +1,7 @@
 //  The rules of etcd and etcd-swift for operators who change the releases of members.
 
 import EtcdMembership
-import EtcdServer
+import EtcdReplica
 import EtcdStateMachine
 import Raft
 import RuntimeCore

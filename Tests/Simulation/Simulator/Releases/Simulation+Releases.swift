@@ -1,8 +1,8 @@
 //  The part of a run in which members change their releases, and its end.
 
 import EtcdMembership
+import EtcdReplica
 import EtcdRequests
-import EtcdServer
 import EtcdStateMachine
 import EtcdV2Store
 import Raft

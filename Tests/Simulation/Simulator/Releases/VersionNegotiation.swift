@@ -2,8 +2,8 @@
 //  who cancels downgrades.
 
 import EtcdMembership
+import EtcdReplica
 import EtcdRequests
-import EtcdServer
 import EtcdStateMachine
 import Raft
 import RuntimeCore

@@ -8,7 +8,7 @@ struct AddressRules {
 
     let settings: Settings
     let member: ConfiguredMember
-    let findings: ConfigFindings
+    let findings: ConfigDiagnostics
 
     /// Returns the URLs that this member advertises.
     func check() -> (peers: [ConfigURL], clients: [ConfigURL]) {

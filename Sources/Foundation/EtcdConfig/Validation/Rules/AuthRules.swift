@@ -12,7 +12,7 @@ struct AuthRules {
     private static let ttlSecondsMax: UInt64 = 10_000_000_000
 
     let settings: Settings
-    let findings: ConfigFindings
+    let findings: ConfigDiagnostics
 
     /// Rejects the same values as etcd, with its message and the reason.
     func tokens() -> ServerConfig.AuthTokens {

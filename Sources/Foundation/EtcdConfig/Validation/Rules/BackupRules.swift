@@ -2,7 +2,7 @@
 
 struct BackupRules {
     let settings: Settings
-    let findings: ConfigFindings
+    let findings: ConfigDiagnostics
 
     /// Returns `nil` without backups, and after an error.
     func check() -> BackupSettings? {
@@ -13,10 +13,9 @@ struct BackupRules {
         let retention = value("backup-retention") { () throws(ValueError) in
             try BackupRetention(text)
         }
-        let (endpoint, region, file) = (
-            settings.text("backup-s3-endpoint"), settings.text("backup-s3-region"),
-            settings.text("backup-s3-credentials-file")
-        )
+        let endpoint = settings.text("backup-s3-endpoint")
+        let region = settings.text("backup-s3-region")
+        let file = settings.text("backup-s3-credentials-file")
         let s3 = value("backup-s3-endpoint") { () throws(ValueError) in
             try S3Settings(endpoint: endpoint, region: region, credentialsFile: file)
         }

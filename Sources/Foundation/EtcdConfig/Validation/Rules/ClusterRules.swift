@@ -7,7 +7,7 @@ struct ClusterRules {
     let member: ConfiguredMember
     /// The peer URLs that this member advertises.
     let peerURLs: [ConfigURL]
-    let findings: ConfigFindings
+    let findings: ConfigDiagnostics
 
     /// Returns the entries of the initial cluster, or only the local ones if none are given.
     func check() -> [ClusterEntry] {

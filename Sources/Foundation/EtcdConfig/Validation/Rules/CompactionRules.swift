@@ -2,7 +2,7 @@
 
 struct CompactionRules {
     let settings: Settings
-    let findings: ConfigFindings
+    let findings: ConfigDiagnostics
 
     /// Returns `off` after an error.
     func check() -> ServerConfig.Compaction {

@@ -9,7 +9,7 @@ struct DiscoveryRules {
 
     let settings: Settings
     let member: ConfiguredMember
-    let findings: ConfigFindings
+    let findings: ConfigDiagnostics
 
     func check() {
         if Self.serviceSettings.contains(where: settings.hasText),

@@ -2,7 +2,7 @@
 
 struct FeatureGateRules {
     let settings: Settings
-    let findings: ConfigFindings
+    let findings: ConfigDiagnostics
 
     /// Returns the enabled gates.
     func check() -> Set<FeatureGate> {

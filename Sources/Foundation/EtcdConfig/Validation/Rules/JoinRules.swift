@@ -5,7 +5,7 @@ struct JoinRules {
     let member: ConfiguredMember
     /// The peer URLs that this member advertises.
     let peerURLs: [ConfigURL]
-    let findings: ConfigFindings
+    let findings: ConfigDiagnostics
 
     func check() {
         findings.tolerating(if: member.isInitialized && settings.join == nil) { checkLogin() }

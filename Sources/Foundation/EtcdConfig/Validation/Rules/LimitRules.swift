@@ -4,7 +4,7 @@ import RuntimeCore
 
 struct LimitRules {
     let settings: Settings
-    let findings: ConfigFindings
+    let findings: ConfigDiagnostics
 
     func check() {
         checkTiming()

@@ -9,7 +9,7 @@ struct LogRules {
     }
 
     let settings: Settings
-    let findings: ConfigFindings
+    let findings: ConfigDiagnostics
 
     func check() -> Result {
         checkLogger()

@@ -8,7 +8,7 @@ struct OwnEntryRules {
     let member: ConfiguredMember
     /// The peer URLs that this member advertises.
     let peerURLs: [ConfigURL]
-    let findings: ConfigFindings
+    let findings: ConfigDiagnostics
 
     /// - Parameter given: the text of `entries`, for messages and corrections.
     func check(_ entries: [ClusterEntry], given: String) {

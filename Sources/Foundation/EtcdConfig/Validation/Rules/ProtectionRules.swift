@@ -2,7 +2,7 @@
 
 struct ProtectionRules {
     let settings: Settings
-    let findings: ConfigFindings
+    let findings: ConfigDiagnostics
 
     func checkV2() {
         if settings.isV2Open {
@@ -45,7 +45,8 @@ struct ProtectionRules {
             (config.listenClientURLs + config.listenClientHTTPURLs).contains(
                 where: \.scheme.isSecure)
         else { return }
-        let (client, peer) = (config.clientTLS, config.peerTLS)
+        let client = config.clientTLS
+        let peer = config.peerTLS
         let separate = settings.line("peer-trusted-ca-file", "/path/to/peer-ca.crt")
         if let url = config.openPeerURLs.first {
             findings.warning(

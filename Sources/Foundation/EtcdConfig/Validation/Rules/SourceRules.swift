@@ -4,7 +4,7 @@
 struct SourceRules {
     let settings: Settings
     let member: ConfiguredMember
-    let findings: ConfigFindings
+    let findings: ConfigDiagnostics
 
     /// - Parameter invalidVariables: the entries of the environment without `=`.
     func check(invalidVariables: [String]) {

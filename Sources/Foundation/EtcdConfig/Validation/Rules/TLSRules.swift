@@ -2,7 +2,7 @@
 
 struct TLSRules {
     let settings: Settings
-    let findings: ConfigFindings
+    let findings: ConfigDiagnostics
 
     /// Returns the TLS settings for clients and for peers, after checking them.
     func check() -> (client: TLSSettings, peer: TLSSettings) {

@@ -4,7 +4,7 @@ struct TracingRules {
     private static let samplesMax: Int64 = 1_000_000
 
     let settings: Settings
-    let findings: ConfigFindings
+    let findings: ConfigDiagnostics
 
     /// Returns `nil` if tracing is disabled, or if a setting is invalid.
     func check() -> TracingSettings? {

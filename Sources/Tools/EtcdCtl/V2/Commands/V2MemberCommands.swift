@@ -60,7 +60,8 @@ enum V2MemberCommands {
         guard invocation.arguments.count == 2 else {
             throw V2CommandError.plain("Provide a name and a single member peerURL")
         }
-        let (name, url) = (invocation.arguments[0], invocation.arguments[1])
+        let name = invocation.arguments[0]
+        let url = invocation.arguments[1]
         let cluster = try await V2Cluster(invocation)
         try check([url])
         let added = try await plain { () throws(V2Failure) in

@@ -15,7 +15,8 @@ enum V2WriteCommands {
         ],
         body: { invocation in
             let keys = try await V2Keys(invocation)
-            let (key, value) = (try keys.key(), try keys.value())
+            let key = try keys.key()
+            let value = try keys.value()
             let response =
                 invocation.isOn("in-order")
                 ? try await keys.append(value, to: key)

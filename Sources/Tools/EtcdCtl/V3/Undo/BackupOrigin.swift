@@ -42,14 +42,15 @@ extension V3UndoKeys {
 
 extension CommandContext {
     /// Unknown with etcd.
-    func historyID() async -> HistoryID {
+    func lineageID() async -> LineageID {
         let times = try? await cluster.call(RevisionTimes(), until: settings.newDeadline)
-        return HistoryID(text: times?.history ?? "")
+        return LineageID(text: times?.history ?? "")
     }
 
     /// Returns why a backup is of another history, judging by its records; `nil` if none says so.
     func difference(from origin: BackupReader.Origin) async -> String? {
-        let (own, other) = (await historyID(), HistoryID(text: origin.history))
+        let own = await lineageID()
+        let other = LineageID(text: origin.history)
         if own.differs(from: other) { return "it has another history id" }
         // All members may have been replaced since.
         if own.value != 0, own.value == other.value { return nil }

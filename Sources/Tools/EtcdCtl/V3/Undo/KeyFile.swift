@@ -15,7 +15,7 @@ struct KeyFile: Sendable {
     struct Attempt: Sendable {
         /// In hexadecimal.
         let cluster: String
-        var history = HistoryID.unknown
+        var history = LineageID.unknown
         let range: KeyArguments
         let isV2: Bool
         var keepsNew = false
@@ -104,7 +104,7 @@ struct KeyFile: Sendable {
             let began = undo["began"]?.unsigned
         else { return }
         attempt = Attempt(
-            cluster: cluster, history: HistoryID(text: undo["history"]?.text ?? ""),
+            cluster: cluster, history: LineageID(text: undo["history"]?.text ?? ""),
             range: KeyArguments(key: key, end: end),
             isV2: undo["v2"]?.bool == true, keepsNew: undo["keep_new"]?.bool == true,
             start: UndoPlan.Start(revision: Int64(clamping: began), found: found))
@@ -119,7 +119,10 @@ struct KeyFile: Sendable {
 // MARK: On disk
 
 extension KeyFile {
-    init(keys: KeySet, attempt: Attempt? = nil) { (self.keys, self.attempt) = (keys, attempt) }
+    init(keys: KeySet, attempt: Attempt? = nil) {
+        self.keys = keys
+        self.attempt = attempt
+    }
 
     /// - Parameter path: `-` for standard input.
     init(path: String) throws(ToolError) {
@@ -155,7 +158,8 @@ extension KeyFile {
     func save(for cluster: String) throws(FileError) -> String {
         // Nobody can guess the name, and so put a link there.
         let name = "etcd-undo-\(cluster)-\(String(SystemEntropy.seed() | 1 << 63, radix: 16)).json"
-        let (files, path) = (PosixFileSystem(), "\(Self.folder)/\(name)")
+        let files = PosixFileSystem()
+        let path = "\(Self.folder)/\(name)"
         do throws(FileError) {
             try files.replaceAtomically(
                 path, temporary: "\(path).part", with: bytes, permissions: 0o600)

@@ -30,7 +30,9 @@ struct Loss: Sendable {
     private var foreign = -1
 
     private init(kind: ChangeSummary.Kind, revision: Int64, firstKey: Bytes) {
-        (self.kind, revisions, self.firstKey) = (kind, revision...revision, firstKey)
+        self.kind = kind
+        revisions = revision...revision
+        self.firstKey = firstKey
     }
 
     /// Names all that an undo would touch, such as `2 keys deleted: "a", "b"; 1 created: "c"`.
@@ -73,7 +75,8 @@ struct Loss: Sendable {
         while let revision = rest.first?.revision {
             let part = rest.prefix { $0.revision == revision }
             rest = rest.dropFirst(part.count)
-            var (touched, lost): ([Bytes], [Bytes]) = ([], [])
+            var touched: [Bytes] = []
+            var lost: [Bytes] = []
             var kind = ChangeSummary.Kind.deleted
             for event in part {
                 guard let pair = event.kv else { continue }
@@ -115,7 +118,8 @@ struct Loss: Sendable {
         at revision: Int64, _ lost: [Bytes], _ touched: [Bytes], _ times: [Int64: RevisionTime]
     ) -> Bool {
         let last = revisions.upperBound
-        let (before, now) = (times[last]?.time ?? 0, times[revision]?.time ?? 0)
+        let before = times[last]?.time ?? 0
+        let now = times[revision]?.time ?? 0
         let length = shared(with: touched)
         let staysInDirectory = length >= Self.directory(of: firstKey).count
         let pauseMax =

@@ -126,7 +126,7 @@ struct Restoration {
         guard case .undo(let range, let isV2) = purpose else { return nil }
         let permanent = Set(present.pairs.values.filter { $0.lease == 0 }.map(\.key))
         let attempt = KeyFile.Attempt(
-            cluster: try await keys.clusterID(), history: await keys.v3?.historyID() ?? .unknown,
+            cluster: try await keys.clusterID(), history: await keys.v3?.lineageID() ?? .unknown,
             range: range, isV2: isV2, keepsNew: keepsNew,
             start: start ?? UndoPlan.Start(revision: present.revision, found: permanent))
         do throws(FileError) {
@@ -244,7 +244,8 @@ struct Restoration {
                             ?? ""))
             }
         }
-        let (listed, conflicts) = (Set(plan.leased.prefix(UndoPlan.linesMax)), Set(plan.conflicts))
+        let listed = Set(plan.leased.prefix(UndoPlan.linesMax))
+        let conflicts = Set(plan.conflicts)
         for key in rest.leased where !listed.contains(key) { UndoPlan.showLeased(key) }
         let differing = rest.changes.filter {
             !conflicts.contains($0.key) && outcomes[$0.key] ?? .restored == .restored

@@ -135,7 +135,7 @@ enum UndoCommand {
             throw ToolError("\(path) is for cluster \(attempt.cluster), but this is \(cluster)")
         }
         // Revisions of another history do not show what has changed since the first attempt.
-        if await keys.v3?.historyID().differs(from: attempt.history) == true {
+        if await keys.v3?.lineageID().differs(from: attempt.history) == true {
             throw ToolError(
                 "the cluster has been restored or formed again since this undo began. Nothing was "
                     + "changed; `import` can write the old keys of the file.")
@@ -180,14 +180,14 @@ enum UndoCommand {
             ToolOutput.write("Back to revision \(backup.revision) of \(backup.file):\n")
             doubt = try await (keys as? V3UndoKeys)?.difference(from: old, of: backup.origin)
         }
-        if let doubt { try warn(ofOtherHistory: doubt, invocation) }
+        if let doubt { try warn(ofOtherLineage: doubt, invocation) }
         return Restoration(
             keys: keys, wanted: old, purpose: .undo(range, isV2: isV2),
             keepsNew: invocation.isOn("keep-new"), invocation: invocation)
     }
 
     /// Throws unless somebody will read the warning before the writes, or has expected it.
-    private static func warn(ofOtherHistory reason: String, _ invocation: ToolInvocation)
+    private static func warn(ofOtherLineage reason: String, _ invocation: ToolInvocation)
         throws(ToolError)
     {
         let text = "is of another cluster, or from before a restore: \(reason)"

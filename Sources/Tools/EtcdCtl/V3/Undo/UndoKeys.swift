@@ -137,7 +137,8 @@ struct V3UndoKeys: UndoKeys {
         async throws(GRPCStatus) -> KeySet
     {
         var request = range
-        (request.limit, request.revision) = (Self.pageLimit, revision)
+        request.limit = Self.pageLimit
+        request.revision = revision
         let progress = ProgressLine("reading", unit: "keys")
         defer { progress.finish() }
         var pairs: [Bytes: KeyValue] = [:]

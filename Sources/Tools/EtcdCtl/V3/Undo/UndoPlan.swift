@@ -54,9 +54,11 @@ struct UndoPlan: Sendable {
     init(old: KeySet, present: KeySet, start: Start? = nil, keepsNew: Bool = false) {
         var writes: [UndoChange] = []
         for key in (old.absent ?? Set(present.pairs.keys)).union(old.pairs.keys).sorted() {
-            let (earlier, now) = (old.pairs[key], present.pairs[key])
+            let earlier = old.pairs[key]
+            let now = present.pairs[key]
             if keepsNew, earlier == nil { continue }
-            let (hadLease, hasLease) = (earlier?.lease ?? 0 != 0, now?.lease ?? 0 != 0)
+            let hadLease = earlier?.lease ?? 0 != 0
+            let hasLease = now?.lease ?? 0 != 0
             if earlier?.value == now?.value, hadLease == hasLease { continue }
             if hadLease || earlier == nil && hasLease {
                 leased.append(key)

@@ -1,0 +1,243 @@
+//  Executes the queries of `Admission` for a real process. It decides nothing.
+
+package import EtcdAdmission
+package import EtcdClient
+package import EtcdConfig
+package import EtcdDataDirectory
+import EtcdHTTPClient
+package import EtcdHTTPServer
+import EtcdMembership
+import EtcdNet
+package import EtcdProcessSupport
+import EtcdProto
+import EtcdStateMachine
+package import EtcdTransport
+package import Logging
+package import NIOCore
+import NIOHTTP1
+import Raft
+package import RuntimeCore
+import RuntimePosix
+
+/// What only the daemon can do for `Admission`.
+package protocol AdmissionHost {
+    /// Serves the peer and metrics ports until `open` is called, unless they are served already.
+    mutating func listen(peers: any HTTPHandler, metrics: any HTTPHandler) async throws
+    /// - Parameter joined: the version of the cluster that a new member joins.
+    mutating func open(_ mode: BootstrapMode, joined: SemanticVersion?) async throws -> OpenedMember
+    /// Stores the response to the call Snapshot durably at `path`.
+    func saveSnapshot(to path: String, _ settings: ClientSettings, deadline: NIODeadline)
+        async throws
+}
+
+package struct AdmissionDriver: Sendable {
+    private static let versionTimeout = TimeAmount.seconds(3)
+    private static let hashTimeout = TimeAmount.minutes(2)
+    private static let transferTimeout = TimeAmount.minutes(30)
+    /// The SHA-256 that follows the database in a response to Snapshot.
+    private static let digestBytes = 32
+
+    package let local: LocalMember
+    package let delivery = ExpectedDelivery()
+    package let clients: WaitingPorts
+    let config: ServerConfig
+    let queries: ClusterQueries
+    let systemd: ServiceManager
+    let links: PeerLinkProbe
+
+    /// - Parameter queries: must keep no connections, so that each request resolves the names
+    ///   again.
+    package init(
+        _ config: ServerConfig, queries: ClusterQueries, clients: WaitingPorts,
+        systemd: ServiceManager, logger: Logger
+    ) {
+        self.config = config
+        self.queries = queries
+        self.systemd = systemd
+        self.clients = clients
+        local = LocalMember(
+            AdmissionSettings(config), files: PosixFileSystem(), clock: SystemClock(),
+            seed: SystemEntropy.seed(), logger: logger)
+        links = PeerLinkProbe(
+            peerURLs: local.settings.newcomer.peerURLs, serverVersion: config.serverVersion)
+    }
+
+    /// Runs the procedure until the roles may start, or the process must end.
+    ///
+    /// - Throws: `DiscoveryClusterFull`, and the errors of `host` other than `BootstrapError`.
+    package func start(on host: inout some AdmissionHost) async throws -> Admission.Outcome {
+        var admission = Admission(local)
+        return try await admission.drive { query in
+            do {
+                switch query {
+                case .listen:
+                    try await host.listen(
+                        peers: AdmissionHandler(self, next: links),
+                        metrics: WaitingProbes(local: local))
+                    return .done
+                case .open(let mode):
+                    return .opened(try await host.open(mode, joined: versionToKeep(joining: mode)))
+                case .fetchDatabase(let member, let question):
+                    return await attempt { try await fetchDatabase(of: member, question, host) }
+                default: return try await perform(query)
+                }
+            } catch let error as BootstrapError {
+                return .failed(error)
+            }
+        }
+    }
+
+    /// Runs the procedure beside the roles.
+    ///
+    /// - Parameter reason: why the roles are about to stop, if they are.
+    /// - Returns: why the process must end; `nil` as soon as the task is cancelled.
+    package func run(stopping reason: StopReason? = nil) async -> StopReason? {
+        var admission = Admission(local, stopping: reason)
+        let outcome = try? await admission.drive { query in
+            let response = await unlessCancelled { try? await perform(query) }
+            try Task.checkCancellation()
+            return response
+        }
+        if case .stop(let reason)? = outcome { return reason }
+        return nil
+    }
+
+    private func perform(_ query: Admission.Query) async throws -> Admission.Event? {
+        switch query {
+        case .survey(let question): return .survey(await queries.survey(question))
+        case .hashes(let urls, let clusterID, let revision):
+            return .hashes(await hashes(at: urls, of: clusterID, revision: revision))
+        case .discover:
+            let discovery = ClusterDiscovery(
+                config: config, loop: queries.loop, systemd: systemd, logger: local.logger)
+            return .discovered(config.initialMembers(try await discovery.run()))
+        case .resolve(let urls):
+            return .resolved(await HostNames.comparison(of: urls, logger: local.logger))
+        case .checkRelease(let urls): try await checkRelease(of: urls)
+        case .checkLogin(let urls): return await attempt { try await checkLogin(at: urls) }
+        case .clusterOfJoin:
+            let status = try? await JoinClient.withClient(
+                config.joining, config, loop: queries.loop
+            ) {
+                try await $0.status()
+            }
+            return .clusterID(status?.header?.clusterID)
+        case .join(let newcomer): return .joined(try await join(as: newcomer))
+        case .announce(let text):
+            // The text is repeated each minute.
+            systemd.starting(status: text, moreSeconds: 120)
+            // Clients wait for a majority, as they do with etcd.
+            if local.situation != .noMajority { clients.refuseConnections() }
+            return nil
+        case .listen, .open, .fetchDatabase: preconditionFailure("\(query) needs a host")
+        }
+        return .done
+    }
+
+    private func attempt(_ body: () async throws -> Void) async -> Admission.Event {
+        do {
+            try await body()
+            return .done
+        } catch {
+            let situation = (error as? GRPCStatus).map { JoinFailure($0).situation }
+            return .failed(BootstrapError(description: "\(error)", situation: situation))
+        }
+    }
+
+    // MARK: Releases
+
+    /// Rejects a cluster whose version this member cannot join. Passes if no member reports one.
+    func checkRelease(of urls: [String]) async throws(BootstrapError) {
+        guard
+            let cluster = await queries.versions(from: urls, timeout: Self.versionTimeout)?.cluster
+        else { return }
+        let isDowngrading = await queries.isDowngrading(from: urls, timeout: Self.versionTimeout)
+        let joinable = config.serverVersion.joinableClusters(isDowngrading: isDowngrading)
+        if joinable.contains(cluster) { return }
+        throw BootstrapError(
+            description: "incompatible with current running cluster: it runs version \(cluster)"
+                + (isDowngrading ? " and is being downgraded" : "") + ", this member can join "
+                + "\(joinable.lowerBound) to \(joinable.upperBound). Set --emulated-version "
+                + "\(cluster.majorMinor), or use a program of that release",
+            situation: .wrongSettings)
+    }
+
+    /// Returns the version of the running cluster that a new member joins; `nil` for other starts,
+    /// and if no member responds.
+    private func versionToKeep(joining mode: BootstrapMode) async -> SemanticVersion? {
+        guard config.holdsVersion, case .existingCluster(let own, let known, _) = mode else {
+            return nil
+        }
+        let urls = known.filter { $0.id != own.id && $0.isStarted }.flatMap(\.peerURLs)
+        let versions = await queries.versions(from: urls, timeout: Self.versionTimeout)
+        return versions?.cluster?.settled ?? versions?.server
+    }
+
+    // MARK: Repairs
+
+    private func hashes(at urls: [String], of clusterID: UInt64, revision: Int64) async
+        -> [String: HashKVResponse]
+    {
+        let services = PeerServiceClient(client: queries.client, clusterID: clusterID, loops: [])
+        let pending = urls.map {
+            services.hashKV(
+                HashKVRequest(revision: revision), at: [$0], on: queries.loop,
+                timeout: Self.hashTimeout)
+        }
+        var hashes: [String: HashKVResponse] = [:]
+        for (url, hash) in zip(urls, pending) { hashes[url] = try? await hash.get() }
+        return hashes
+    }
+
+    private func fetchDatabase(of member: Member, _ own: Question, _ host: some AdmissionHost)
+        async throws
+    {
+        let files = PosixFileSystem()
+        let path = local.files.receivedDatabase
+        try files.createDirectory(parentPath(of: path), permissions: 0o700)
+        guard let peerURL = own.urls.first else {
+            try await host.saveSnapshot(
+                to: path, ClientSettings(member.clientURLs, asMemberWith: config),
+                deadline: .now() + Self.transferTimeout)
+            let file = try files.open(path, .readWrite, permissions: 0o600)
+            defer { file.close() }
+            try file.truncate(to: try file.size() - Self.digestBytes)
+            return try file.sync()
+        }
+        let request = HTTPClientRequest(
+            method: "POST", origin: peerURL,
+            target: "\(DatabaseDelivery.requestPath)\(own.member)",
+            headers: [
+                AdmissionHandler.clusterHeader: String(own.clusterID, radix: 16),
+                DatabaseDelivery.tokenHeader: delivery.begin(),
+            ])
+        defer { delivery.end() }
+        let response = try await queries.client.execute(
+            request, on: queries.loop, timeout: Self.transferTimeout, maximumBody: 4_096
+        ).get()
+        guard response.status == 200 else {
+            throw BootstrapError(description: String(buffer: response.body))
+        }
+        try files.rename(DatabaseRecords.receivedPath(0, in: parentPath(of: path)), to: path)
+    }
+}
+
+extension AdmissionSettings {
+    fileprivate init(_ config: ServerConfig) {
+        self.init(directory: DataDirectory(config), newcomer: Newcomer(config.joining, config))
+        clusterState = config.formsOrJoins ? .auto : config.isNewCluster ? .new : .existing
+        initialMembers = config.initialMembers(config.initialCluster)
+        discovers = config.discovery != nil
+        forcesNewCluster = config.forceNewCluster
+        repairs = config.repairsItself
+        repairLimit = config.repairLimit
+        platform = .current
+    }
+}
+
+extension ServerConfig {
+    fileprivate func initialMembers(_ entries: [ClusterEntry]) -> [Member] {
+        ClusterFormation.initialMembers(
+            entries.map { ($0.name, $0.url.text) }, token: initialClusterToken)
+    }
+}

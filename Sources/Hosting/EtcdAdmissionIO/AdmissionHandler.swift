@@ -1,0 +1,228 @@
+//  The two sides of the question that members ask each other, and what a process serves while it is
+//  not a member.
+
+import EtcdAdmission
+import EtcdConfig
+import EtcdDataDirectory
+import EtcdHTTPClient
+package import EtcdHTTPServer
+import EtcdMembership
+package import EtcdNet
+import EtcdPeerServices
+package import EtcdRequests
+package import EtcdTransport
+package import NIOCore
+import NIOHTTP1
+import Raft
+import RuntimeCore
+import RuntimePosix
+
+/// Adds the paths of the admission to a handler of the peer port. etcd responds to them with 404.
+package struct AdmissionHandler: HTTPHandler {
+    static let clusterHeader = "X-Etcd-Cluster-ID"
+
+    private let local: LocalMember
+    private let delivery: ExpectedDelivery
+    private let next: any HTTPHandler
+    private let running: (transport: PeerTransport, handler: RequestHandler)?
+
+    /// - Parameter running: `nil` while no replica exists.
+    package init(
+        _ driver: AdmissionDriver, next: any HTTPHandler,
+        running: (transport: PeerTransport, handler: RequestHandler)? = nil
+    ) {
+        local = driver.local
+        delivery = driver.delivery
+        self.next = next
+        self.running = running
+    }
+
+    package func plan(for head: EtcdHTTPServer.HTTPRequestHead, responder: any HTTPResponder)
+        -> HTTPBodyPlan
+    {
+        guard head.method == "POST", head.target == DatabaseDelivery.deliveryPath,
+            let token = head.headers.first(name: DatabaseDelivery.tokenHeader),
+            delivery.accept(token)
+        else { return next.plan(for: head, responder: responder) }
+        let files = SnapshotDirectory(
+            path: local.settings.directory.snapshots, fileSystem: PosixFileSystem())
+        return .stream(DatabaseReceiver(files: files, responder: responder))
+    }
+
+    package func handle(
+        _ head: EtcdHTTPServer.HTTPRequestHead, body: ByteBuffer, responder: any HTTPResponder
+    ) {
+        func caller(after path: String) -> (id: MemberID, clusterID: UInt64) {
+            let cluster = head.headers.first(name: Self.clusterHeader) ?? ""
+            let id = UInt64(head.target.dropFirst(path.count), radix: 16) ?? 0
+            return (MemberID(id), UInt64(cluster, radix: 16) ?? 0)
+        }
+        if head.method == "GET", head.target == MemberWait.path {
+            WaitHandler(local: local).handle(head, body: body, responder: responder)
+        } else if head.method == "GET", head.target.hasPrefix(PeerReport.path) {
+            let (id, clusterID) = caller(after: PeerReport.path)
+            var report = local.report(for: id, of: clusterID)
+            for (peer, counters) in running?.transport.traffic ?? [] {
+                report.receivedBytes[peer] = Double(counters.receivedBytes.total)
+            }
+            responder.respond(200, report.text)
+        } else if head.method == "POST", head.target.hasPrefix(DatabaseDelivery.requestPath),
+            let running, let token = head.headers.first(name: DatabaseDelivery.tokenHeader),
+            case (let id, running.handler.members.clusterID) = caller(
+                after: DatabaseDelivery.requestPath)
+        {
+            let member = MemberQueries(handler: running.handler, loop: responder.eventLoop)
+            responder.eventLoop.makeFutureWithTask {
+                try await running.transport.deliverDatabase(to: id, token: token, from: member)
+            }.assumeIsolated().whenComplete { result in
+                switch result {
+                case .success: responder.respond(200, "")
+                case .failure(let error): responder.respond(503, "\(error)")
+                }
+            }
+        } else {
+            if let urls = head.headers.first(name: "X-Peerurls") {
+                local.noteCaller(urls.split(separator: ",").map(String.init))
+            }
+            next.handle(head, body: body, responder: responder)
+        }
+    }
+}
+
+/// The token with which a peer may deliver its database, once.
+package final class ExpectedDelivery: Sendable {
+    private let token = Locked<String?>(nil)
+
+    func begin() -> String {
+        let new = String(UInt64.random(in: .min ... .max), radix: 16)
+        token.withLock { $0 = new }
+        return new
+    }
+
+    func accept(_ given: String) -> Bool { token.withLock { $0 == given && $0.take() != nil } }
+    func end() { token.withLock { $0 = nil } }
+}
+
+/// Serves the metrics ports of a process without a replica. It is alive, so that no supervisor
+/// interrupts it, and not ready.
+struct WaitingProbes: HTTPHandler {
+    let local: LocalMember
+
+    func plan(for head: EtcdHTTPServer.HTTPRequestHead, responder: any HTTPResponder)
+        -> HTTPBodyPlan
+    {
+        .ignore
+    }
+
+    func handle(
+        _ head: EtcdHTTPServer.HTTPRequestHead, body: ByteBuffer, responder: any HTTPResponder
+    ) {
+        switch head.target.prefix(while: { $0 != "?" }) {
+        case "/livez": responder.respond(200, "ok\n")
+        case "/metrics":
+            var text = MetricsText()
+            local.write(into: &text)
+            responder.respond(200, String(decoding: text.bytes, as: UTF8.self))
+        default:
+            responder.respond(
+                503, local.state == .empty ? "not a member yet\n" : "the member is being repaired\n"
+            )
+        }
+    }
+}
+
+/// Tells why the process serves no clients.
+struct WaitHandler: HTTPHandler {
+    let local: LocalMember
+
+    func plan(for head: EtcdHTTPServer.HTTPRequestHead, responder: any HTTPResponder)
+        -> HTTPBodyPlan
+    {
+        .ignore
+    }
+
+    func handle(
+        _ head: EtcdHTTPServer.HTTPRequestHead, body: ByteBuffer, responder: any HTTPResponder
+    ) {
+        let wait = local.wait
+        responder.respond(wait == nil ? 404 : 200, wait?.text ?? "")
+    }
+}
+
+extension AdmissionDriver {
+    /// Serves `MemberWait` on the local sockets until the process ends. It is only for `diagnose`,
+    /// so a name that another process has taken is no error.
+    package func reportWait(on loops: EventLoops) async {
+        let urls = (config.listenClientURLs + config.advertiseClientURLs).filter {
+            !$0.scheme.isUnix && $0.port != 0
+        }
+        for path in Set(urls.map { MemberWait.socketPath(host: $0.host, port: Int($0.port)) }) {
+            guard let socket = try? BoundSocket(.unix(path: path)) else { continue }
+            _ = try? await Listener.open(
+                socket, loops: loops, settings: ListenerSettings(maxConnections: 4),
+                handler: WaitHandler(local: local))
+        }
+    }
+}
+
+extension HTTPResponder {
+    fileprivate func respond(_ status: Int, _ text: String) {
+        respond(
+            status: status, headers: ["Content-Type": "text/plain; charset=utf-8"],
+            body: ByteBuffer(string: text))
+    }
+}
+
+extension ClusterQueries {
+    /// A peer that does not respond delays every start by this time.
+    private static let surveyTimeout = TimeAmount.seconds(2)
+
+    /// Asks at all URLs side by side.
+    func survey(_ question: Question) async -> Survey {
+        await withTaskGroup(of: (String, Result<PeerReport, BootstrapError>).self) { group in
+            for url in question.urls { group.addTask { (url, await report(from: url, question)) } }
+            var survey = Survey()
+            for await (url, result) in group {
+                switch result {
+                case .success(let report): survey.reports.append(report)
+                case .failure(let error): survey.failures[url] = error.description
+                }
+            }
+            survey.reports.sort { $0.url < $1.url }
+            return survey
+        }
+    }
+
+    private func report(from url: String, _ question: Question) async
+        -> Result<PeerReport, BootstrapError>
+    {
+        let id = question.member
+        let clusterID = question.clusterID
+        let timeout = Self.surveyTimeout
+        let request = HTTPClientRequest(
+            origin: url, target: "\(PeerReport.path)\(id)",
+            headers: [AdmissionHandler.clusterHeader: String(clusterID, radix: 16)])
+        let response: HTTPClientResponse
+        do {
+            response = try await client.execute(
+                request, on: loop, timeout: timeout, maximumBody: 1 << 20
+            ).get()
+        } catch {
+            return .failure(BootstrapError(description: HostLookup.problem(of: url) ?? "\(error)"))
+        }
+        if let report = PeerReport(text: String(buffer: response.body), from: url) {
+            return .success(report)
+        }
+        guard response.status == 404 else {
+            return .failure(BootstrapError(description: "responds with status \(response.status)"))
+        }
+        var report = PeerReport(ofEtcd: await members(from: [url], timeout: timeout), at: url)
+        if question.identifiesEtcd,
+            await isEtcd(at: url, member: id, clusterID: clusterID, timeout: timeout)
+        {
+            report.member = id
+            report.clusterID = clusterID
+        }
+        return .success(report)
+    }
+}

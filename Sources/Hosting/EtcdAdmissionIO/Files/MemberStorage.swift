@@ -1,0 +1,218 @@
+//  Opens the files of a member and restores its state.
+
+import EtcdAdmission
+package import EtcdAuth
+import EtcdBackend
+package import EtcdConfig
+package import EtcdDataDirectory
+import EtcdMembership
+package import EtcdReplica
+import EtcdStateMachine
+package import Logging
+import Raft
+package import RuntimeCore
+import RuntimePosix
+
+package struct MemberStorage: Sendable {
+    let config: ServerConfig
+    let directory: DataDirectory
+    let fileSystem = PosixFileSystem()
+    let logger: Logger
+    private let progress: StartProgress
+
+    package init(_ config: ServerConfig, progress: StartProgress, logger: Logger) {
+        self.config = config
+        self.progress = progress
+        self.logger = logger
+        directory = DataDirectory(config)
+    }
+
+    /// Opens or creates the log, restores the v2 store, and returns the membership in it.
+    func open(_ mode: BootstrapMode, v2State: V2State) throws(BootstrapError) -> (
+        OpenedWAL, Cluster
+    ) {
+        let opened = try progress.during("reading the log", of: 0) { () throws(BootstrapError) in
+            try Bootstrap.open(directory, in: fileSystem, mode: mode, release: config.serverVersion)
+        }
+        guard case .restart = mode else { return (opened, Cluster()) }
+        if let tear = opened.tear {
+            logger.warning(
+                "removed an incomplete write from the end of the log",
+                metadata: [
+                    "path": "\(tear.path)", "offset": "\(tear.offset)",
+                    "copy": "\(tear.path).broken",
+                ])
+        }
+        let cluster = try Bootstrap.restoreState(of: opened, into: v2State)
+        if cluster.isRemoved(opened.localID) { throw BootstrapError.removed }
+        logger.info(
+            "restarting local member",
+            metadata: [
+                "cluster-id": "\(String(opened.clusterID, radix: 16))",
+                "local-member-id": "\(opened.localID)",
+                "commit-index": "\(opened.hardState.commit)",
+                "snapshot-index": "\(opened.snapshotMetadata.index)",
+            ])
+        return (opened, cluster)
+    }
+
+    /// Opens or creates the database for the log's latest snapshot.
+    func openDatabase(
+        snapshot: SnapshotMetadata, committed: ArraySlice<Entry>, cluster: Cluster,
+        tokens: TokenKind, release: SemanticVersion
+    ) throws(BootstrapError) -> V3State {
+        let size = (try? fileSystem.info(directory.database))?.size ?? 0
+        let database = try progress.during("reading the database", of: size) {
+            () throws(BootstrapError) in
+            try Bootstrap.openV3State(
+                directory, in: fileSystem, snapshot: snapshot, committed: committed,
+                cluster: cluster,
+                settings: V3State.Settings(config, tokens: tokens, release: release),
+                random: RandomSource(seed: SystemEntropy.seed()),
+                willReplace: { applied in
+                    logger.info(
+                        "Recovering from snapshot backend",
+                        metadata: [
+                            "consistent-index": "\(applied)",
+                            "snapshot-index": "\(snapshot.index)",
+                        ])
+                })
+        }
+        defragmentIfWanted(database.backend)
+        return database
+    }
+
+    /// Applies `--bootstrap-defrag-threshold-megabytes`. A member without space for the copy starts
+    /// nevertheless.
+    private func defragmentIfWanted(_ backend: Backend) {
+        let threshold = config.defragmentThresholdBytes
+        if threshold == 0 { return }
+        let size = backend.views.sizeBytes
+        let used = backend.views.inUseBytes
+        var metadata: Logger.Metadata = [
+            "path": "\(backend.path)", "current-db-size": "\(SizeText.text(size))",
+            "current-db-size-in-use": "\(SizeText.text(used))",
+        ]
+        if UInt64(max(0, size - used)) < threshold {
+            metadata["bootstrap-defrag-threshold-bytes"] = .stringConvertible(threshold)
+            logger.info("Skipping defragmentation", metadata: metadata)
+            return
+        }
+        logger.info("defragmenting", metadata: metadata)
+        do throws(BackendError) {
+            try progress.during("defragmenting", of: used) { () throws(BackendError) in
+                try backend.finishDefragment(try backend.beginDefragment())
+            }
+            metadata["current-db-size"] = "\(SizeText.text(backend.views.sizeBytes))"
+            logger.info("finished defragmenting directory", metadata: metadata)
+        } catch {
+            logger.warning("defragmentation failed", metadata: ["error": "\(error)"])
+        }
+    }
+
+    /// Reads the keys for signed tokens.
+    package func tokens() throws(BootstrapError) -> TokenKind {
+        switch config.authTokens {
+        case .none: return .none
+        case .simple(let seconds): return .simple(seconds: seconds)
+        case .signed(let method, let publicFile, let privateFile, let ttlSeconds):
+            let publicKey = try keyFile(publicFile, option: "pub-key")
+            let privateKey = try keyFile(privateFile, option: "priv-key")
+            do throws(WebTokenKeyError) {
+                guard let algorithm = WebTokenAlgorithm(rawValue: method) else {
+                    throw .invalidOptions
+                }
+                return .signed(
+                    WebTokens(
+                        key: try WebTokenKey(
+                            algorithm, publicKey: publicKey, privateKey: privateKey),
+                        ttlSeconds: ttlSeconds))
+            } catch {
+                throw BootstrapError(description: "--auth-token: \(error)")
+            }
+        }
+    }
+
+    private func keyFile(_ path: String, option: String) throws(BootstrapError) -> Bytes? {
+        if path.isEmpty { return nil }
+        do throws(FileError) {
+            return Bytes(try fileSystem.readToEnd(path))
+        } catch {
+            throw BootstrapError(
+                description: "--auth-token: auth: invalid auth options (\(option): \(error))")
+        }
+    }
+
+    /// Applies `--force-new-cluster`.
+    ///
+    /// - Parameter applied: the applied index of the database.
+    func forceNewCluster(_ opened: inout OpenedWAL, applied: LogIndex) throws(BootstrapError) {
+        _ = try Bootstrap.forceNewCluster(
+            &opened, applied: applied, peerURLs: config.initialAdvertisePeerURLs.map(\.text),
+            requestID: SystemEntropy.seed())
+        logger.warning(
+            """
+            forcing a new cluster of this member alone; start it without \
+            --force-new-cluster from now on
+            """,
+            metadata: ["local-member-id": "\(opened.localID)"])
+    }
+}
+
+extension DataDirectory {
+    package init(_ config: ServerConfig) {
+        self.init(root: config.dataDirectory, walDirectory: config.walDirectory)
+    }
+}
+
+extension ReplicaConfiguration {
+    package init(_ config: ServerConfig, release: SemanticVersion) {
+        self.init(
+            name: config.name, clientURLs: config.advertiseClientURLs.map(\.text),
+            heartbeatMilliseconds: config.heartbeatMilliseconds,
+            electionMilliseconds: config.electionMilliseconds, preVote: config.preVote,
+            initialElectionTickAdvance: config.advancesInitialElectionTicks,
+            snapshotCount: config.snapshotCount,
+            snapshotCatchUpEntries: config.snapshotCatchupEntries,
+            maxSnapshots: Int(clamping: config.maxSnapshots),
+            maxWALs: Int(clamping: config.maxWALs), maxLearners: config.maxLearners,
+            maxRequestBytes: Int(clamping: config.maxRequestBytes),
+            strictReconfigCheck: config.strictReconfigCheck,
+            slowApplyMilliseconds: config.warningApplyMilliseconds,
+            maxTxnOperations: config.maxTxnOperations, compaction: AutoCompactor.Mode(config),
+            snapshotDirectory: DataDirectory(config).snapshots, serverVersion: release)
+        servesV2 = config.enableV2
+        leaderPriority = config.leaderPriority
+        changesLeaderProactively = config.changesLeaderProactively
+    }
+}
+
+extension AutoCompactor.Mode {
+    fileprivate init(_ config: ServerConfig) {
+        switch config.compaction {
+        case .off: self = .off
+        case .periodic(let milliseconds): self = .periodic(milliseconds: milliseconds)
+        case .revisions(let number): self = .revision(number)
+        case .quota(let milliseconds): self = .quota(milliseconds: milliseconds)
+        }
+    }
+}
+
+extension V3State.Settings {
+    init(_ config: ServerConfig, tokens: TokenKind, release: SemanticVersion) {
+        self.init(
+            quotaBytes: config.quotaBackendBytes, compactionBatch: config.compactionBatch,
+            compactionPauseMilliseconds: config.compactionPauseMilliseconds,
+            // 1.5 election timeouts, in whole seconds (Protocol/grpc-v3.md 8).
+            minimumLeaseSeconds: Int64((3 * config.electionMilliseconds / 2 + 999) / 1_000),
+            // etcd 3.3 stops at the log entry of a checkpoint.
+            checkpointsLeases: config.featureGates.contains(.leaseCheckpoint) && release >= .etcd34,
+            persistsLeaseCheckpoints: config.featureGates.contains(.leaseCheckpointPersist),
+            watchProgressMilliseconds: config.watchProgressMilliseconds,
+            commitMilliseconds: config.commitMilliseconds,
+            commitOperations: config.commitOperations, bcryptCost: config.bcryptCost,
+            memoryBytes: AvailableMemory.bytes(),
+            tokens: tokens, serverVersion: release)
+        scrubMilliseconds = config.scrubMilliseconds
+    }
+}

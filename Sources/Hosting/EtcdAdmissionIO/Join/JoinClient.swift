@@ -1,0 +1,276 @@
+//  Requests to the cluster of `--join`, over the client URLs of its members.
+
+import EtcdAdmission
+import EtcdClient
+import EtcdConfig
+import EtcdDataDirectory
+import EtcdGRPC
+import EtcdHTTPClient
+import EtcdMembership
+import EtcdNet
+import EtcdProcessSupport
+import EtcdProto
+import EtcdStateMachine
+import EtcdTLS
+import EtcdTransport
+import NIOCore
+import Raft
+import RuntimeCore
+import RuntimePosix
+
+/// Calls one member, so that a decision rests on one view of one cluster. A write that fails may
+/// have taken effect: the caller reads the member list again, from the next member.
+struct JoinClient: Sendable {
+    private static let timeout = TimeAmount.seconds(10)
+    private static let reportTimeout = TimeAmount.seconds(2)
+    private let client: Client
+    /// For `/metrics` of the client ports.
+    private let metrics: ClusterQueries
+    private let endpoints: [String]
+    private let ownURLs: [String]
+    private let requirement: TLSRequirement
+
+    /// Calls `body` with a client, which is closed afterwards.
+    static func withClient<Value: Sendable>(
+        _ join: JoinSettings, _ config: ServerConfig, attempt: Int = 0, loop: any EventLoop,
+        _ body: (JoinClient) async throws -> Value
+    ) async throws -> Value {
+        let client = try JoinClient(join, config, attempt: attempt, loop: loop)
+        defer { client.close() }
+        return try await body(client)
+    }
+
+    /// The caller must close the client.
+    ///
+    /// - Parameters:
+    ///   - known: client URLs to try before those of `--join`, unless that would give up TLS.
+    ///   - attempt: each attempt uses another endpoint.
+    init(
+        _ join: JoinSettings, _ config: ServerConfig, known: [String] = [], attempt: Int,
+        loop: any EventLoop
+    ) throws {
+        ownURLs = config.advertiseClientURLs.map(\.text)
+        requirement = TLSRequirement(join, config)
+        endpoints = try Newcomer(join, config).endpoints(
+            attempt: attempt, known: known.filter(requirement.permits), own: ownURLs)
+        var settings = try ClientSettings([endpoints[0]], join, config)
+        client = try Client(settings, loop: loop)
+        settings.tls.dials = true
+        metrics = ClusterQueries(
+            client: HTTPClient(loops: loop, tls: try TLSContext(settings.tls)), loop: loop)
+    }
+
+    func close() {
+        client.close()
+        metrics.client.shutdown()
+    }
+
+    fileprivate static func password(in path: String) throws(BootstrapError) -> String {
+        do throws(FileError) {
+            var text = String(decoding: try PosixFileSystem().contents(of: path), as: UTF8.self)
+            while text.last?.isNewline == true { text.removeLast() }
+            return text
+        } catch {
+            throw BootstrapError(description: "--join-password-file: \(error)", situation: .noLogin)
+        }
+    }
+
+    // MARK: Requests
+
+    func members(linearizable: Bool) async throws(GRPCStatus) -> RunningCluster {
+        let response = try await call(
+            MemberListRequest(linearizable: linearizable))
+        return RunningCluster(response.members, response.header)
+    }
+
+    /// Requests the members, the leader and the reports of all members.
+    ///
+    /// - Parameters:
+    ///   - peers: for requests to the peer ports.
+    ///   - links: returns the state of the connections to the members.
+    func survey(
+        peers: ClusterQueries, links: @Sendable (RunningCluster) async -> [MemberID: PeerLink]
+    ) async throws(GRPCStatus) -> JoinSurvey {
+        // The endpoint may not have applied the removal that another one has acknowledged, or may
+        // still follow a lost leader. Before 3.5, only a read of a key waits for the cluster.
+        let endpoint = try await status()
+        let release = SemanticVersion(endpoint.version) ?? .etcd37
+        if release < .etcd35 {
+            try await call(
+                RangeRequest(key: Bytes("_"), keysOnly: true))
+        }
+        let cluster = try await members(linearizable: true)
+        let leader = MemberID(try await status().leader)
+        let leaderURLs = cluster.members.first { $0.id == leader }?.peerURLs ?? []
+        let began = SystemClock().monotonic()
+        async let versions = peers.versions(from: leaderURLs, timeout: Self.reportTimeout)
+        async let reported = reports(of: cluster.members, peers: peers)
+        let linked = await links(cluster)
+        let version = await versions?.cluster?.settled ?? release
+        var survey = JoinSurvey(
+            time: began, cluster: cluster, leader: leader, reports: await reported, links: linked,
+            hasLearners: version >= .etcd34)
+        survey.databaseBytes = Int(clamping: endpoint.dbSize)
+        if release.addsOnlyWithAllVoters, survey.reports.count < cluster.members.count - 1 {
+            let states = await peers.survey(Question(urls: cluster.members.flatMap(\.peerURLs)))
+                .reports
+            // This program reports the release that it emulates, but needs only a quorum.
+            survey.needsAllVoters = !cluster.members.contains { member in
+                let isCalled =
+                    member.id.rawValue == endpoint.header?.memberID
+                    || member.clientURLs.contains(where: endpoints.contains)
+                return isCalled && states[member].map { $0.isRunning && !$0.isEtcd } == true
+            }
+            survey.leaving = cluster.members.filter { states[$0]?.isLeaving == true }.map(\.id)
+        }
+        survey.time = SystemClock().monotonic()
+        return survey
+    }
+
+    private func reports(of members: [Member], peers: ClusterQueries) async
+        -> [MemberID: PeerTraffic]
+    {
+        let advertised = members.flatMap(\.clientURLs).filter(requirement.permits)
+        var sources: [(peer: [String], client: [String])] = members.map { member in
+            let others = member.clientURLs.filter { !ownURLs.contains($0) }
+            return (member.peerURLs, others.filter(requirement.permits))
+        }
+        for url in endpoints where !advertised.contains(url) { sources.append(([], [url])) }
+        let timeout = Self.reportTimeout
+        return await withTaskGroup(of: PeerTraffic?.self) { group in
+            for (peer, client) in sources {
+                group.addTask {
+                    let reports = await peers.survey(Question(urls: peer)).reports
+                    if let own = reports.first(where: { $0.member != .none }) {
+                        return PeerTraffic(member: own.member, receivedBytes: own.receivedBytes)
+                    }
+                    return await metrics.traffic(from: client, timeout: timeout)
+                }
+            }
+            var reports: [MemberID: PeerTraffic] = [:]
+            for await report in group {
+                guard let report, members.contains(where: { $0.id == report.member }) else {
+                    continue
+                }
+                reports[report.member] = report
+            }
+            return reports
+        }
+    }
+
+    /// Returns the member at the first endpoint that responds, if it has no leader. Needs no login.
+    func memberWithoutLeader() async -> MemberID? {
+        await metrics.memberWithoutLeader(at: endpoints, timeout: Self.reportTimeout)
+    }
+
+    func add(_ peerURLs: [String], isLearner: Bool) async throws(GRPCStatus) -> (
+        Member, RunningCluster
+    ) {
+        let response = try await call(
+            MemberAddRequest(peerURLs: peerURLs, isLearner: isLearner))
+        guard let member = response.member else {
+            throw GRPCStatus(.internal, "the response to MemberAdd has no member")
+        }
+        return (Member(member), RunningCluster(response.members, response.header))
+    }
+
+    func remove(_ id: MemberID) async throws(GRPCStatus) {
+        try await call(
+            MemberRemoveRequest(id: id.rawValue))
+    }
+
+    func promote(_ id: MemberID) async throws(GRPCStatus) {
+        try await call(
+            MemberPromoteRequest(id: id.rawValue))
+    }
+
+    /// Throws unless this client may change the membership. The call needs the same role, and
+    /// changes nothing.
+    func checkPermission() async throws(GRPCStatus) { try await call(AuthUserListRequest()) }
+
+    /// Returns the status of a voter.
+    func status() async throws(GRPCStatus) -> StatusResponse {
+        let response = try await call(StatusRequest())
+        if response.isLearner { throw GRPCStatus(.learnerNotSupported, of: .etcd37) }
+        return response
+    }
+
+    @discardableResult
+    private func call<Request: ClientRequest>(
+        _ request: Request
+    ) async throws(GRPCStatus) -> Request.Response {
+        try await client.call(request, timeout: JoinClient.timeout)
+    }
+}
+
+extension ClientSettings {
+    /// The settings with which this member calls the advertised client URLs of another one.
+    init(_ urls: [String], asMemberWith config: ServerConfig) throws {
+        let permitted = urls.filter(TLSRequirement(config.joining, config).permits)
+        if permitted.isEmpty { throw BootstrapError(description: "it has no usable client URL") }
+        try self.init(permitted, config.joining, config)
+    }
+
+    fileprivate init(_ urls: [String], _ join: JoinSettings, _ config: ServerConfig)
+        throws(BootstrapError)
+    {
+        self.init(endpoints: urls)
+        tls = MemberTLS.optionsAsClient(config) ?? TLSOptions(config.peerTLS)
+        // These lists restrict the clients of this member, not the servers that it calls.
+        tls.allowedCommonNames = []
+        tls.allowedHostNames = []
+        if !join.user.isEmpty {
+            user = ClientSettings.User(
+                name: join.user, password: try JoinClient.password(in: join.passwordFile))
+        }
+    }
+}
+
+extension JoinFailure {
+    /// Recognises errors by their texts, which are those of etcd.
+    init(_ status: GRPCStatus) {
+        self.init(
+            status.message, isUnavailable: [.unavailable, .deadlineExceeded].contains(status.code)
+        ) { status.message == GRPCStatus($0, of: .etcd37).message }
+    }
+}
+
+extension TLSRequirement {
+    /// Without endpoints, a member that serves its clients with TLS sends no password without it.
+    init(_ join: JoinSettings, _ config: ServerConfig) {
+        let usesOwn = join.endpoints.isEmpty && !join.user.isEmpty
+        self.init(given: usesOwn ? config.advertiseClientURLs.map(\.text) : join.endpoints)
+    }
+}
+
+extension Newcomer {
+    init(_ join: JoinSettings, _ config: ServerConfig) {
+        self.init(
+            name: config.name, peerURLs: config.initialAdvertisePeerURLs.map(\.text),
+            endpoints: join.endpoints, replaces: join.replaces, promotes: join.promotes,
+            maxLearners: config.maxLearners, electionMilliseconds: config.electionMilliseconds)
+    }
+}
+
+extension RunningCluster {
+    fileprivate init(_ members: [ClusterMember], _ header: ResponseHeader?) {
+        self.init(members: members.map { Member($0) }, clusterID: header?.clusterID ?? 0)
+    }
+}
+
+extension Member {
+    fileprivate init(_ member: ClusterMember) {
+        self.init(
+            id: MemberID(member.id), peerURLs: member.peerURLs, isLearner: member.isLearner,
+            name: member.name, clientURLs: member.clientURLs)
+    }
+}
+
+extension SemanticVersion {
+    /// Whether this release of etcd rejects a new member with "unhealthy cluster" while any voter
+    /// is down. A quorum suffices since 3.5.30 and 3.6.11.
+    fileprivate var addsOnlyWithAllVoters: Bool {
+        line == SemanticVersion.etcd36.line
+            ? patch < 11 : self < SemanticVersion(major: 3, minor: 5, patch: 30)
+    }
+}

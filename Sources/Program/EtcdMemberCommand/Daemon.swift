@@ -1,0 +1,150 @@
+//  The program as a library: from command-line arguments to the exit code.
+
+import EtcdAdmission
+import EtcdAdmissionIO
+import EtcdConfig
+import EtcdDataDirectory
+import EtcdLogging
+import EtcdNet
+import EtcdProcessSupport
+import EtcdProxyCommands
+import EtcdTLS
+import Glibc
+import Logging
+import RuntimeCore
+import RuntimePosix
+
+package enum Daemon {
+    /// Runs until a signal, a removal or a failure ends it.
+    ///
+    /// - Parameter arguments: the arguments without the program name.
+    /// - Returns: the exit code: 0 for a requested stop, 1 for a failure, 2 for an invalid command
+    ///   line, 3 for a removed member.
+    package static func run(arguments: [String]) async -> Int32 {
+        // A disconnected client is an error of its connection, not of the process.
+        signal(SIGPIPE, SIG_IGN)
+        // Ignored until the member handles it: systemd would treat an end by SIGHUP as a requested
+        // stop, and not restart the member.
+        signal(SIGHUP, SIG_IGN)
+        StartSignals.trap()
+        let outcome = ConfigLoader.load(
+            arguments: arguments, environment: ProcessEnvironment.variables,
+            readFile: { try PosixFileSystem().readToEnd($0) }, host: host)
+        switch outcome {
+        case .help(let text), .version(let text), .print(let text):
+            FileDescriptors.write(text, to: STDOUT_FILENO)
+            return 0
+        case .check(let text, let exitCode):
+            FileDescriptors.write(text, to: STDOUT_FILENO)
+            return exitCode
+        case .failure(let message, let exitCode):
+            QueuedLog.reportFailure(message)
+            return exitCode
+        case .run(var config, let notices):
+            if ProcessRestart.hasIgnoredForce { config.forceNewCluster = false }
+            return await run(config, notices: notices)
+        }
+    }
+
+    private static func run(_ config: ServerConfig, notices: [ConfigNotice]) async -> Int32 {
+        FileDescriptors.raiseLimit()
+        // Before the log, which needs threads itself.
+        let threads = Processors.current.count + Processors.fixedThreads
+        if let problem = ThreadCheck.problem(starting: threads) {
+            FileDescriptors.write("etcd-swift: \(problem)\n", to: STDERR_FILENO)
+            return 1
+        }
+        let clock = SystemClock()
+        let sink: LogSink
+        do {
+            sink = try LogSink(config, clock: clock)
+        } catch {
+            let advice = Platform.current.advice(for: "\(error)").map { "; \($0)" } ?? ""
+            QueuedLog.reportFailure("etcd-swift: \(error)\(advice)\n")
+            return 1
+        }
+        let logger = Logger(sink, isJSON: config.logFormat == .json, clock: clock)
+        StartSignals.report(logger)
+        for notice in notices { logger.log(notice) }
+        prepareForCrash(config, logger)
+        let systemd = ServiceManager()
+        do {
+            if ServiceChoice.of(config, in: PosixFileSystem(), logger: logger) == .proxy {
+                let proxy = try await ProxyService(
+                    starting: config, systemd: systemd, logger: logger)
+                return await proxy.runUntilStopped()
+            }
+            let member = try await MemberService(
+                starting: config, systemd: systemd, clock: clock, log: sink, logger: logger)
+            return await member.runUntilStopped()
+        } catch let restart as ProcessRestart {
+            return restart.run(systemd: systemd, logger: logger)
+        } catch let full as DiscoveryClusterFull {
+            return await fallBack(config, full, systemd: systemd, logger: logger)
+        } catch {
+            return fail(error, systemd: systemd, logger: logger)
+        }
+    }
+
+    /// Decides what a crash leaves behind: a record in every log, and a core dump only on request.
+    private static func prepareForCrash(_ config: ServerConfig, _ logger: Logger) {
+        for output in config.logOutputs {
+            switch output {
+            case .file(let path): CrashReport.addFile(path)
+            case .standardOutput: CrashReport.addStandardOutput()
+            // Standard error always receives the record; systemd passes it to the journal.
+            case .standardError, .journal: break
+            }
+        }
+        if config.allowsCoreDumps {
+            let isPossible = CoreDump.enable()
+            logger.warning(
+                isPossible
+                    ? "core dumps are enabled; they contain values, passwords and private keys"
+                    : "core dumps are impossible: their hard limit is 0; raise LimitCORE or ulimit")
+        } else if !CoreDump.disable() {
+            logger.warning("core dumps may contain passwords")
+        }
+    }
+
+    /// Serves a full discovered cluster as a proxy.
+    private static func fallBack(
+        _ config: ServerConfig, _ full: DiscoveryClusterFull, systemd: ServiceManager,
+        logger: Logger
+    ) async -> Int32 {
+        logger.warning(
+            "discovery cluster is full, falling back to proxy",
+            metadata: ["fallback-proxy": "proxy", "error": "\(full)"])
+        do {
+            let proxy = try await ProxyService(
+                starting: config, peerURLs: full.members.map(\.url.text), systemd: systemd,
+                logger: logger)
+            return await proxy.runUntilStopped()
+        } catch {
+            return fail(error, systemd: systemd, logger: logger)
+        }
+    }
+
+    /// Reports why the start has failed, and returns the exit code.
+    private static func fail(_ error: any Error, systemd: ServiceManager, logger: Logger) -> Int32 {
+        var metadata = Platform.current.logFields(
+            for: "\(error)", (error as? BootstrapError)?.situation)
+        metadata["error"] = "\(error)"
+        logger.critical("cannot start", metadata: metadata)
+        systemd.status("cannot start: \(error)")
+        return (error as? BootstrapError)?.exitCode ?? 1
+    }
+
+    static var host: ConfigHost {
+        ConfigHost(
+            defaultAddress: HostAddresses.ofDefaultRoute,
+            // If a log may exist, the settings of a first start are not required. The start itself
+            // reports why the directory cannot be read.
+            isInitialized: { data, wal in
+                (try? Bootstrap.hasLog(
+                    DataDirectory(root: data, walDirectory: wal), in: PosixFileSystem())) ?? true
+            }, invalidVariables: ProcessEnvironment.entries.filter { !$0.contains("=") },
+            resolve: HostAddresses.resolve, sharesAuthority: SharedAuthority.exists,
+            container: Platform.current == .host ? nil : MountedFiles())
+    }
+}

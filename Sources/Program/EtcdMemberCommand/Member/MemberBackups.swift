@@ -1,0 +1,100 @@
+//  Scheduled backups of a running member (`--backup-url`).
+
+import EtcdBackend
+import EtcdBackup
+import EtcdBackupPolicy
+import EtcdConfig
+import EtcdPeerServices
+import EtcdProcessSupport
+import EtcdReplica
+import EtcdRequests
+import EtcdTransport
+import Logging
+import NIOCore
+import NIOPosix
+import Raft
+import RuntimeCore
+import RuntimePosix
+
+/// Connects `BackupTask` to the member.
+struct MemberBackups: Sendable {
+    let settings: BackupSettings
+    let metrics: BackupMetrics
+    let replica: Replica
+    let transport: PeerTransport
+    let handler: RequestHandler
+    let loop: any EventLoop
+    let clock: SystemClock
+    let logger: Logger
+
+    private var queries: MemberQueries { MemberQueries(handler: handler, loop: loop) }
+
+    /// Returns when the calling task is cancelled, without waiting for a backup in progress.
+    ///
+    /// - Parameter isPublished: whether the member has joined its cluster.
+    func run(isPublished: @escaping @Sendable () -> Bool) async {
+        let store: any BackupStore
+        do throws(BackupError) {
+            store = try BackupStores.open(settings.location, settings.s3)
+        } catch {
+            return report(error)
+        }
+        _ = await unlessCancelled { () -> Void? in
+            // The first backup of this member may be due only when the others have failed.
+            do throws(BackupError) { try await store.probe() } catch { report(error) }
+            var task = BackupTask(
+                settings, store: store,
+                member: BackupTask.Member(
+                    slot: {
+                        guard isPublished() else { return nil }
+                        return replica.backupSlot { transport.activeSince($0) != nil }
+                    },
+                    suspects: { replica.backupSuspects },
+                    propose: { handler.maintenance.propose($0) },
+                    lineage: { try await backupLineage() }, open: { try await openBackup() }),
+                metrics: metrics, clock: clock, logger: logger)
+            while !Task.isCancelled {
+                await task.run()
+                let pause = task.wakeAt?.nanoseconds(since: clock.monotonic()) ?? 0
+                try? await Task.sleep(for: .nanoseconds(pause))
+            }
+            return nil
+        }
+    }
+
+    private func report(_ error: BackupError) {
+        metrics.noteFailure()
+        logger.error("cannot make backups", metadata: ["error": "\(error)"])
+    }
+
+    private func backupLineage() async throws -> BackupLineage {
+        guard await queries.barrier() else {
+            throw BackupError("this member has no connection to the cluster's leader")
+        }
+        return replica.backupLineage
+    }
+
+    private func openBackup() async throws -> BackupImage {
+        guard let database = await queries.database() else {
+            throw BackupError("the member does not open its database now")
+        }
+        return BackupImage(
+            size: database.imageBytes,
+            read: { offset, count in
+                try await NIOThreadPool.singleton.runIfActive {
+                    try [UInt8](unsafeUninitializedCapacity: count) { buffer, filled in
+                        while filled < count {
+                            let rest = UnsafeMutableRawBufferPointer(
+                                rebasing: UnsafeMutableRawBufferPointer(buffer)[filled..<count])
+                            let got = try database.readImage(at: offset + filled, into: rest)
+                            if got == 0 {
+                                throw BackupError("the database ends at byte \(offset + filled)")
+                            }
+                            filled += got
+                        }
+                    }
+                }
+            },
+            check: { try await NIOThreadPool.singleton.runIfActive { database.check() } })
+    }
+}

@@ -1,0 +1,308 @@
+//  The shared components of a running member.
+
+import EtcdAdmission
+import EtcdAdmissionIO
+import EtcdAudit
+import EtcdBackend
+import EtcdBackupPolicy
+import EtcdConfig
+import EtcdDataDirectory
+import EtcdGRPC
+import EtcdGRPCProxy
+import EtcdHTTP
+import EtcdHTTPClient
+import EtcdHTTPServer
+import EtcdLogging
+import EtcdMembership
+import EtcdNet
+import EtcdPeerServices
+import EtcdProcessSupport
+import EtcdProto
+import EtcdReplica
+import EtcdRequestDispatch
+import EtcdRequests
+import EtcdStateMachine
+import EtcdTLS
+import EtcdTransport
+import Logging
+import NIOCore
+import NIOPosix
+import Raft
+import RuntimeCore
+import RuntimePosix
+
+/// Connects a replica to the APIs for clients and peers. `MemberStart` creates it, and
+/// `MemberService` runs and ends it.
+struct MemberComponents: Sendable {
+    let replica: Replica
+    let transport: PeerTransport
+    let loops: EventLoops
+    let queries: ClusterQueries
+    let mailboxes: RoleMailboxes
+    let threads: MemberThreads
+    let handler: RequestHandler
+    let procedures: ProcedureRunner
+    let health = HealthService()
+    let statistics: TransportStatistics
+    let recorder: TimelineRecorder
+    let admission: AdmissionDriver
+    /// `nil` without scheduled backups.
+    let backups: MemberBackups?
+    /// `nil` without distributed tracing.
+    let traces: TraceExporter?
+    let timeline: Timeline
+    private let clock: SystemClock
+    private let tls: MemberTLS
+    private let audit: MemberAudit?
+    private let relay: PeerRelay
+    private let services: HTTPServices
+    private let routerSettings: HTTPRouter.Settings
+    private let memoryMonitor: ClientMemoryMonitor
+
+    init(
+        replica: Replica, transport: PeerTransport, loops: EventLoops,
+        client: HTTPClient,
+        clock: SystemClock, mailboxes: RoleMailboxes, threads: MemberThreads, audit: MemberAudit?,
+        tls: MemberTLS, config: ServerConfig, admission: AdmissionDriver, log: LogSink,
+        logger: Logger
+    ) throws {
+        self.replica = replica
+        self.transport = transport
+        self.loops = loops
+        queries = ClusterQueries(client: client, loop: loops.next())
+        self.clock = clock
+        self.mailboxes = mailboxes
+        self.threads = threads
+        self.tls = tls
+        self.audit = audit
+        self.admission = admission
+        handler = RequestHandler(
+            replica, consensus: mailboxes.consensusPort, apply: mailboxes.applyPort,
+            pools: BlockingWorkPools(
+                passwords: threads.passwords, scans: threads.scans, reads: threads.reads,
+                coldReads: threads.coldReads),
+            connectivity: TransportConnectivity(transport: transport))
+        statistics = TransportStatistics(
+            transport: transport, status: replica.status, clock: clock)
+        let httpMetrics = HTTPMetrics()
+        let memoryMonitor = ClientMemoryMonitor { client, kind in
+            logger.warning(
+                "client exceeds its share of memory; serving it more slowly",
+                metadata: [
+                    "remote-addr": "\(client)", "kind": "\(kind.rawValue)",
+                    "limit-bytes": "\(kind.bytesMax)",
+                ])
+        }
+        self.memoryMonitor = memoryMonitor
+        let dispatchers = ReplyDispatchers(loops.all)
+        relay = PeerRelay(queries: queries, transport: transport, handler: handler, loops: loops)
+        procedures = ProcedureRunner(
+            handler: handler, dispatchers: dispatchers, queries: queries, transport: transport,
+            loops: loops)
+        if config.featureGates.contains(.stopGRPCServiceOnDefrag) {
+            health.followDefragmentation(of: handler, logger: logger)
+        }
+        if let settings = config.backup {
+            backups = MemberBackups(
+                settings: settings,
+                metrics: BackupMetrics(intervalNanoseconds: settings.intervalNanoseconds),
+                replica: replica, transport: transport, handler: handler, loop: loops.next(),
+                clock: clock, logger: logger)
+        } else {
+            backups = nil
+        }
+        let tracer = config.tracing.map {
+            Tracer(samplesPerMillion: $0.samplesPerMillion, clock: clock)
+        }
+        if let tracer, let settings = config.tracing {
+            let service = TracedService(
+                name: settings.serviceName, instance: settings.instanceID,
+                version: ProgramVersion.own)
+            traces = try TraceExporter(
+                tracer, service: service, collector: settings.collector.text, loop: loops.next(),
+                logger: logger)
+        } else {
+            traces = nil
+        }
+        timeline = Timeline(path: DataDirectory(config).times, in: PosixFileSystem())
+        recorder = TimelineRecorder(
+            timeline, handler: handler, loop: loops.next(), background: threads.background,
+            logger: logger)
+        let limits = RequestLimits(config, now: clock.monotonic())
+        let methods = MethodRegistry(
+            V3Services.methods(
+                handler, relay: relay, background: threads.background, health: health)
+                + HistoryService.methods(handler, timeline),
+            memberStatus: handler,
+            dispatchers: dispatchers,
+            measuresDurations: config.metrics == .extensive,
+            supervision: AuditInterceptor(trail: audit?.log, limits: limits, handler: handler),
+            slowCalls: SlowCallLog(
+                limitNanoseconds: config.warningUnaryNanoseconds, handler: handler,
+                logger: logger, reportsAll: { log.isDebugging },
+                timeText: TimestampText.microseconds),
+            background: threads.responses, tracer: tracer)
+        var services = HTTPServices(
+            handler: handler, dispatchers: dispatchers, ownStatistics: statistics,
+            leaderStatistics: statistics,
+            metrics: MemberComponents.metricsPage(
+                replica, handler, transport, httpMetrics, methods, backups?.metrics, memoryMonitor,
+                audit: audit?.log, tls: tls, local: admission.local, config: config),
+            httpMetrics: httpMetrics,
+            grpcHandler: GRPCServer(
+                table: methods, dispatchers: dispatchers,
+                settings: GRPCServer.Settings(
+                    maxRequestBytes: Int(clamping: config.maxRequestBytes))),
+            gateway: config.enableGateway
+                ? GatewayHandler(
+                    table: methods, dispatchers: dispatchers,
+                    maxRequestBytes: Int(clamping: config.maxRequestBytes),
+                    maxCalls: config.maxConcurrentStreams) : nil)
+        services.logLevel = log
+        services.processDetails = {
+            var info = ProcessDetails.current()
+            info.commandLine = Setting.shown(commandLine: info.commandLine)
+            return info
+        }
+        services.limits = limits
+        services.peers = relay
+        if config.console != .off {
+            services.console = ConsoleSettings(
+                allowsChanges: config.console == .readWrite, peers: relay,
+                findings: ConsoleFindings(
+                    handler: handler, peers: relay, metrics: services.metrics, config: config,
+                    background: threads.background))
+        }
+        self.services = services
+        routerSettings = HTTPRouter.Settings(
+            hostWhitelist: config.hostWhitelist, crossOrigins: config.cors,
+            servesV2: config.enableV2, isV2Open: config.isV2Open)
+    }
+
+    /// Returns what the listeners serve.
+    func listenerHandlers() -> MemberListeners.Handlers {
+        let router = HTTPRouter(settings: routerSettings, surface: .clients, services: services)
+        var clients: any HTTPHandler = router
+        if let audit { clients = AuditedHandler(router, trail: audit.log, handler: handler) }
+        let peers = PeerHTTPHandler(
+            transport: transport, versionJSON: { [handler] in handler.versions.versionJSON() },
+            services: ReplicaPeerServices(
+                handler: handler, dispatcher: services.dispatchers.dispatcher(of: loops.next()),
+                relay: relay))
+        return MemberListeners.Handlers(
+            peers: AdmissionHandler(admission, next: peers, running: (transport, handler)),
+            clients: clients,
+            metrics: HTTPRouter(settings: routerSettings, surface: .metrics, services: services),
+            dispatchers: services.dispatchers, memoryMonitor: memoryMonitor)
+    }
+
+    private static func metricsPage(
+        _ replica: Replica, _ handler: RequestHandler, _ transport: PeerTransport,
+        _ http: HTTPMetrics,
+        _ methods: MethodRegistry, _ backups: BackupMetrics?, _ memory: ClientMemoryMonitor,
+        audit: AuditLog?, tls: MemberTLS, local: LocalMember, config: ServerConfig
+    ) -> MetricsPage {
+        MetricsPage([
+            { text in
+                replica.metrics.write(
+                    into: &text, status: replica.status, members: replica.members,
+                    pending: replica.registry.proposalCount,
+                    serverVersion: replica.configuration.serverVersion)
+                text.family(
+                    "etcd_swift_version", "Which etcd-swift is running.", type: "gauge",
+                    [("version=\"\(ProgramVersion.own)\"", 1)])
+                text.family(
+                    "etcd_server_go_version",
+                    "Which Go version server is running with. 1 for 'server_go_version' label "
+                        + "with current version.",
+                    type: "gauge",
+                    [("server_go_version=\"\(ProgramVersion.compiler)\"", 1)])
+                text.family(
+                    "etcd_server_feature_enabled",
+                    "Whether or not a feature is enabled. 1 is enabled, 0 is not.", type: "gauge",
+                    FeatureGate.allCases.map { gate in
+                        (
+                            "name=\"\(gate.rawValue)\",stage=\"\(gate.stage.rawValue)\"",
+                            config.featureGates.contains(gate) ? 1 : 0
+                        )
+                    })
+            },
+            { text in replica.metrics.write(into: &text, replica.v2State) },
+            { text in
+                replica.v3.writeMetrics(into: &text)
+            },
+            { text in
+                PeerMetrics.write(
+                    transport, local: replica.members.localID, replica.members.snapshot,
+                    into: &text)
+            },
+            { text in http.write(into: &text) },
+            { text in methods.write(into: &text) },
+            { text in memory.write(into: &text) },
+            { text in audit?.write(into: &text) },
+            { text in tls.write(into: &text) },
+            { text in local.write(into: &text) },
+            { text in writeLogin(of: handler, config, into: &text) },
+            { text in backups?.write(into: &text) },
+            { text in ProcessStatistics.write(into: &text) },
+            { text in ProxyCounters().write(into: &text, cachedResponses: 0) },
+        ])
+    }
+
+    /// Writes whether the others would refuse this member as a client, if they have its settings.
+    private static func writeLogin(
+        of handler: RequestHandler, _ config: ServerConfig, into text: inout MetricsText
+    ) {
+        let tls = config.clientTLS
+        let path = tls.clientCertFile.isEmpty ? tls.certFile : tls.clientCertFile
+        let certificate = path.isEmpty ? nil : (try? CertificateSummary.read(path))?.first
+        let caller = CallContext(commonName: tls.clientCertAuth ? certificate?.name : nil)
+        let isRefused =
+            !tls.trustedCAFile.isEmpty && certificate?.permitsClients == false
+            || config.joining.user.isEmpty && handler.access.adminPermissionError(caller) != nil
+        text.gauge(
+            "etcd_swift_repair_login_missing",
+            "1 if this member has no login with which it could return under a new id.",
+            isRefused && config.repairsItself && handler.members.list.count > 1 ? 1 : 0)
+    }
+
+    /// Reads the database into the page cache, since a start reads little of it. Returns early if
+    /// the task is cancelled.
+    func preloadDatabase() async {
+        let views = replica.v3.backend
+        var next: Int? = 0
+        while let offset = next, !Task.isCancelled {
+            next = try? await threads.background.runIfActive { views.preload(from: offset) }
+        }
+    }
+
+    /// Returns when another member leads, or after the request timeout.
+    func transferLeadership(logger: Logger) async {
+        let heartbeat = replica.configuration.heartbeatMilliseconds
+        await procedures.run(
+            LeadershipTransfer(handler: handler, heartbeatMilliseconds: heartbeat, logger: logger))
+    }
+
+    /// Whether all roles make progress.
+    func areRolesAlive() -> Bool {
+        Liveness.isAlive(
+            lastProgress: replica.status.lastProgressAt, waiting: mailboxes.consensus.count,
+            now: clock.monotonic())
+    }
+
+    /// Reloads the TLS files, and reopens the audit log.
+    func reloadFiles() {
+        tls.reload()
+        audit?.log.reopen()
+    }
+
+    /// Closes the connections to peers, and ends the threads and event loops as far as they are
+    /// idle. Call it after the roles have stopped and the listeners have closed.
+    func shutdown() async {
+        queries.client.shutdown()
+        if await threads.shutdown() { try? await loops.shutdown() }
+        await audit?.finish()
+    }
+}
+
+extension LogSink: LogLevelControl {}

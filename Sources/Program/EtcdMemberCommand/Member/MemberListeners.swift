@@ -1,0 +1,111 @@
+//  The listeners of one member, and when they open and close.
+
+import EtcdConfig
+import EtcdHTTPServer
+import EtcdNet
+import EtcdProcessSupport
+import EtcdRequestDispatch
+import Logging
+import RuntimeCore
+import RuntimePosix
+
+final class MemberListeners: Sendable {
+    /// What the listeners serve.
+    struct Handlers: Sendable {
+        let peers: any HTTPHandler
+        let clients: any HTTPHandler
+        let metrics: any HTTPHandler
+        /// Know the open streams of clients.
+        let dispatchers: ReplyDispatchers
+        let memoryMonitor: ClientMemoryMonitor
+    }
+
+    private let peers: Listeners
+    /// Opened when the member can serve requests.
+    private let openedClients = Locked<Listeners?>(nil)
+    private let waiting: WaitingPorts
+    private let openClients: @Sendable () async throws -> Listeners
+    private let metrics: Listeners
+    private let dispatchers: ReplyDispatchers
+
+    /// Serves the peer and metrics ports. Clients wait until `open` is called.
+    init(
+        _ ports: ReservedPorts, clients waiting: WaitingPorts, _ config: ServerConfig,
+        handlers: Handlers, loops: EventLoops,
+        tls: MemberTLS, logger: Logger
+    ) async throws {
+        dispatchers = handlers.dispatchers
+        let shares = ConnectionShares(descriptors: loops.descriptorsLeft)
+        var clientSettings = ListenerSettings(clientsOf: config, maxConnections: shares.clients)
+        clientSettings.memoryMonitor = handlers.memoryMonitor
+        var peerSettings = ListenerSettings(maxConnections: shares.peers)
+        // Web pages never need the peer port, so it rejects even the origins of `--cors`.
+        peerSettings.origins = CORSPolicy(hosts: config.ownHosts)
+        // The connections that this member opens to its peers use the first event loop, too.
+        peerSettings.usesFirstLoop = true
+        peers = try await Listeners.open(
+            ports.peers, loops: loops, settings: peerSettings,
+            heldBytesMax: Listeners.peerHeldBytesMax, tls: { tls.forPeers($0) },
+            handler: handlers.peers, what: "peer", logger: logger)
+        self.waiting = waiting
+        try waiting.queueConnections()
+        openClients = { [clientSettings] in
+            try await Listeners.open(
+                waiting.take(), loops: loops, settings: clientSettings,
+                heldBytesMax: Listeners.clientHeldBytesMax(requestBytes: config.maxRequestBytes),
+                tls: { tls.forClients($0) },
+                handler: handlers.clients, what: "client", logger: logger)
+        }
+        metrics = try await Listeners.open(
+            ports.metrics, loops: loops,
+            settings: ListenerSettings(config, maxConnections: shares.metrics),
+            heldBytesMax: Listeners.metricsHeldBytesMax,
+            tls: { tls.forMetrics($0) },
+            handler: handlers.metrics, what: "metrics", logger: logger)
+    }
+
+    private var clients: Listeners? { openedClients.withLock { $0 } }
+    var acceptsClients: Bool { clients != nil }
+
+    /// Accepts clients. Call it once.
+    func open() async throws {
+        let clients = try await openClients()
+        openedClients.withLock { $0 = clients }
+    }
+
+    /// Logs the client addresses and whether they are secure.
+    func logClients(_ logger: Logger) {
+        guard let clients else { return }
+        for (listener, tls) in zip(clients.all, clients.tls) {
+            let metadata: Logger.Metadata = [
+                "traffic": "grpc+http", "address": "\(listener.localAddress)",
+            ]
+            if tls?.acceptsPlainText ?? true {
+                logger.info(
+                    "serving client traffic insecurely; this is strongly discouraged!",
+                    metadata: metadata)
+            }
+            if tls != nil {
+                logger.info("serving client traffic securely", metadata: metadata)
+            }
+        }
+    }
+
+    func stopAcceptingClients() async {
+        waiting.close()
+        await clients?.stopAccepting()
+    }
+
+    /// Waits for requests to finish. Ends open streams only after their connections have announced
+    /// their own end, so that clients reconnect to another member.
+    func drainClients(graceMilliseconds: UInt64) async {
+        clients?.startDraining()
+        dispatchers.memberStops()
+        await clients?.drain(graceMilliseconds: graceMilliseconds)
+        await metrics.drain(graceMilliseconds: 0)
+    }
+
+    /// Closes the connections of peers. Call it after the transport has ended their streams. The
+    /// grace period is for a long response, such as the times of leases for the next leader.
+    func drainPeers() async { await peers.drain(graceMilliseconds: 1_000) }
+}

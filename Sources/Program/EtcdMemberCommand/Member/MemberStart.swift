@@ -1,0 +1,259 @@
+//  The phases of a member's start. The initializer of `MemberService` has their order (Startup.md).
+
+import EtcdAdmission
+import EtcdAdmissionIO
+import EtcdAuth
+import EtcdClient
+import EtcdCommandLine
+import EtcdConfig
+import EtcdDataDirectory
+import EtcdHTTPClient
+import EtcdHTTPServer
+import EtcdLogging
+import EtcdMembership
+import EtcdNet
+import EtcdPeerServices
+import EtcdProcessSupport
+import EtcdReplica
+import EtcdRequests
+import EtcdStateMachine
+import EtcdTransport
+import Logging
+import NIOCore
+import Raft
+import RuntimeCore
+import RuntimePosix
+
+/// Holds what the first phase has acquired, and does for `Admission` what needs all components.
+struct MemberStart: AdmissionHost {
+    let admission: AdmissionDriver
+    /// Set by `open`.
+    private(set) var opened:
+        (files: OpenedFiles, parts: MemberComponents, listeners: MemberListeners)?
+    /// Those that serve while no replica exists.
+    private var earlyListeners: [Listeners] = []
+    private let onRemoval: @Sendable (String) -> Void
+    private let log: LogSink
+    private let config: ServerConfig
+    private let systemd: ServiceManager
+    private let clock: SystemClock
+    private let logger: Logger
+    private let ports: ReservedPorts
+    private let loops: EventLoops
+    private let tls: MemberTLS
+    private let storage: MemberStorage
+    private let tokens: TokenKind
+    private let audit: MemberAudit?
+    /// For the transport and the requests of the running member.
+    private let client: HTTPClient
+
+    /// Binds the ports, checks the data directory, and opens every file that the settings name.
+    ///
+    /// Creates no log and contacts no other member, so that a start that fails here leaves nothing
+    /// that would take precedence over the corrected settings.
+    ///
+    /// - Parameter onRemoval: called when a peer says that this member was removed.
+    init(
+        _ config: ServerConfig, systemd: ServiceManager, clock: SystemClock, log: LogSink,
+        logger: Logger, onRemoval: @escaping @Sendable (String) -> Void
+    ) throws {
+        self.log = log
+        self.onRemoval = onRemoval
+        self.config = config
+        self.systemd = systemd
+        self.clock = clock
+        self.logger = logger
+        guard FileDescriptors.limit > Limits.reservedDescriptors else {
+            throw BootstrapError(
+                description: "file descriptor limit[\(FileDescriptors.limit)] of etcd process is "
+                    + "too low; please set higher than \(Limits.reservedDescriptors)")
+        }
+        let directory = DataDirectory(config)
+        let files = PosixFileSystem()
+        let hasLog = try Bootstrap.hasLog(directory, in: files)
+        StartLog.starting(config, isInitialized: hasLog, logger: logger)
+        if config.forceNewCluster, !hasLog {
+            logger.warning(
+                "ignoring --force-new-cluster, because there is no log; check the data directory",
+                metadata: ["wal-dir": "\(directory.log)"])
+        }
+        ports = try ReservedPorts(config, inherited: systemd.inheritedSockets, logger: logger)
+        let loops = EventLoops(count: EventLoops.suitableCount)
+        self.loops = loops
+        try DirectoryAccess.run(directory, in: files, logger: logger)
+        tls = try MemberTLS.open(config, logger: logger)
+        let progress = StartProgress(loop: loops.next(), systemd: systemd, logger: logger)
+        storage = MemberStorage(config, progress: progress, logger: logger)
+        tokens = try storage.tokens()
+        audit = try config.audit.map { settings throws(FileError) in
+            try MemberAudit(settings, loop: loops.next(), clock: clock, logger: logger)
+        }
+        let source =
+            config.memberLocalAddress.isEmpty
+            ? nil : try SocketAddress(ipAddress: config.memberLocalAddress, port: 0)
+        client = HTTPClient(loops: loops, tls: tls.peer, localAddress: source)
+        let queries = ClusterQueries(
+            client: HTTPClient(
+                loops: loops, tls: tls.peer, idleConnectionsMax: 0, localAddress: source),
+            loop: loops.next())
+        admission = AdmissionDriver(
+            config, queries: queries, clients: WaitingPorts(ports.clients), systemd: systemd,
+            logger: logger)
+    }
+
+    /// Returns when the roles may start. Throws `ProcessRestart` if the files have changed.
+    mutating func awaitAdmission() async throws {
+        let local = admission.local
+        let systemd = systemd
+        // The watchdog of systemd stays active when the process restarts itself.
+        let keepAlives = Task { await systemd.sendKeepAlives { local.state != .member } }
+        let extensions = Task { await systemd.extendStart { local.isRepairing } }
+        defer { for task in [keepAlives, extensions] { task.cancel() } }
+        await admission.reportWait(on: loops)
+        do {
+            guard case .stop(let reason) = try await admission.start(on: &self) else { return }
+            if case .failed(let error) = reason { throw error }
+            throw ProcessRestart(ignoresForce: local.ignoresForce)
+        } catch let full as DiscoveryClusterFull {
+            // A proxy may use the same ports.
+            ports.release()
+            throw full
+        }
+    }
+
+    mutating func listen(peers: any HTTPHandler, metrics: any HTTPHandler) async throws {
+        guard earlyListeners.isEmpty else { return }
+        let shares = ConnectionShares(descriptors: loops.descriptorsLeft)
+        earlyListeners = [
+            try await Listeners.open(
+                try ports.peers.map { try $0.duplicate() }, loops: loops,
+                settings: ListenerSettings(maxConnections: shares.peers),
+                heldBytesMax: Listeners.peerHeldBytesMax, tls: { [tls] in tls.forPeers($0) },
+                handler: peers, what: "link test", logger: logger),
+            try await Listeners.open(
+                try ports.metrics.map { try $0.duplicate() }, loops: loops,
+                settings: ListenerSettings(config, maxConnections: shares.metrics),
+                heldBytesMax: Listeners.metricsHeldBytesMax, tls: { [tls] in tls.forMetrics($0) },
+                handler: metrics, what: "probe", logger: logger),
+        ]
+    }
+
+    mutating func open(_ mode: BootstrapMode, joined: SemanticVersion?) async throws -> OpenedMember
+    {
+        for early in exchange(&earlyListeners, with: []) { await early.drain(graceMilliseconds: 0) }
+        // Only listening proves that the ports are free, so it must precede the first log.
+        // Peers that start meanwhile wait for a response, as they do while etcd opens its files.
+        if case .restart = mode { try ports.listenForPeers() } else { try ports.listen() }
+        CrashReport.markBusError(at: admission.local.files.busErrorMark)
+        let files = try storage.open(mode, joined: joined, tokens: tokens)
+        let parts = try assemble(files)
+        opened = (files, parts, try await listen(parts))
+        return OpenedMember(
+            parts.replica, summary: files.summary, handler: parts.handler,
+            peers: TransportConnectivity(transport: parts.transport), timeline: parts.timeline)
+    }
+
+    func saveSnapshot(to path: String, _ settings: ClientSettings, deadline: NIODeadline)
+        async throws
+    {
+        _ = try await SnapshotSave(path: path, settings: settings, deadline: deadline).run()
+    }
+
+    /// Creates the replica, the transport and the APIs. None of them runs yet.
+    private func assemble(_ member: OpenedFiles) throws -> MemberComponents {
+        let mailboxes = RoleMailboxes()
+        let threads = MemberThreads()
+        let v2State = member.v2State
+        var configuration = ReplicaConfiguration(config, release: member.release)
+        configuration.refusesSnapshots = admission.local.record.conflict != nil
+        let replica = Replica(
+            configuration: configuration,
+            localID: member.localID, clusterID: member.clusterID,
+            snapshot: member.snapshot.metadata, v2State: v2State, v3: member.v3,
+            cluster: member.snapshot.cluster, clock: clock, logger: logger)
+        let files = PosixFileSystem()
+        let transport = PeerTransport(
+            settings: PeerTransport.Settings(
+                localID: member.localID, clusterID: member.clusterID,
+                localPeerURLs: config.initialAdvertisePeerURLs.map(\.text),
+                serverVersion: member.release, programVersion: ProgramVersion.own,
+                v2Keys: {
+                    V2KeysCopy(lastChange: v2State.lastChange, isCurrent: v2State.isCurrent)
+                }, lineage: { [v3 = member.v3] in v3.lineageID }),
+            members: replica.members, client: client, loops: loops.all, clock: clock,
+            delegate: PeerInbox(mailboxes: mailboxes, removed: onRemoval),
+            snapshots: SnapshotTransfers(
+                files: SnapshotDirectory(
+                    path: DataDirectory(config).snapshots, fileSystem: files,
+                    check: { try SnapshotDatabaseCheck.check($0, index: LogIndex($1), in: files) }),
+                background: threads.background), logger: logger)
+        return try MemberComponents(
+            replica: replica, transport: transport, loops: loops,
+            client: client, clock: clock,
+            mailboxes: mailboxes, threads: threads, audit: audit, tls: tls, config: config,
+            admission: admission, log: log, logger: logger)
+    }
+
+    /// Serves the peer and metrics ports, and warns about weak protection of the users.
+    private func listen(_ parts: MemberComponents) async throws -> MemberListeners {
+        let listeners = try await MemberListeners(
+            ports, clients: admission.clients, config, handlers: parts.listenerHandlers(),
+            loops: loops, tls: tls,
+            logger: logger)
+        let auth = parts.replica.v3.auth
+        auth.warnAboutSimpleTokens(logger)
+        if auth.isEnabled, let url = config.openPeerURLs.first {
+            logger.warning(
+                "users are enabled, but the peer port needs no certificate",
+                metadata: ["peer-url": "\(url)", "risk": "\(ServerConfig.peerPortPower)"])
+        }
+        return listeners
+    }
+
+    /// Connects to the peers, and hands the files to the roles, whose threads do not run yet.
+    func connect(
+        _ member: OpenedFiles, _ parts: MemberComponents,
+        onEvent: @escaping @Sendable (ReplicaEvent) -> Void
+    ) -> RoleWiring {
+        let replica = parts.replica
+        let transport = parts.transport
+        let committed = member.summary.cluster
+        // The replay of the log must not connect to members that a later entry removes: after
+        // `--force-new-cluster` on a copy, they are the peers of the original.
+        let add: @Sendable (Member) -> Void = {
+            if !committed.isRemoved($0.id) { transport.add($0) }
+        }
+        for peer in member.snapshot.cluster.members { add(peer) }
+        if case .existingCluster(_, let known, _) = member.mode {
+            for peer in known { transport.add(peer) }
+        }
+        return RoleWiring(
+            replica: replica, mailboxes: parts.mailboxes, opened: member.log.take(),
+            database: member.database.take(), clock: clock, seed: SystemEntropy.seed(),
+            connectivity: TransportConnectivity(transport: transport), loops: loops.all,
+            listeners: RoleRouter.Listeners(
+                send: { transport.send($0, databases: replica.databases) },
+                background: parts.threads.scans, syncs: parts.threads.syncs,
+                peers: { change in
+                    switch change {
+                    case .add(let peer): add(peer)
+                    case .update(let peer): transport.update(peer)
+                    case .remove(let id): transport.remove(id)
+                    case .replaceAll(let members): transport.replaceAll(members)
+                    }
+                }, event: onEvent))
+    }
+
+    /// With the gate `InitialCorruptCheck`, throws if a peer has other keys at the same revision.
+    func checkCorruption(of member: OpenedFiles, _ parts: MemberComponents) async throws {
+        // A member that creates a new cluster has no peers to compare with.
+        guard config.featureGates.contains(.initialCorruptCheck),
+            member.mode == .restart(forcesNewCluster: false)
+        else { return }
+        let check = InitialCorruptionCheck(
+            among: member.summary.cluster.members, handler: parts.handler, logger: logger)
+        guard let outcome = await parts.procedures.run(check) else { throw CancellationError() }
+        guard case .failure(let failure) = outcome else { return }
+        throw BootstrapError(description: failure.description, situation: .otherData)
+    }
+}

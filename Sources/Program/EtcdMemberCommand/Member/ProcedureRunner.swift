@@ -1,0 +1,51 @@
+//  Runs the procedures of a member from its tasks.
+
+import EtcdNet
+import EtcdPeerServices
+import EtcdRequestDispatch
+import EtcdRequests
+import EtcdTransport
+import NIOCore
+import RuntimeCore
+
+struct ProcedureRunner: Sendable {
+    let handler: RequestHandler
+    let dispatchers: ReplyDispatchers
+    let queries: ClusterQueries
+    let transport: PeerTransport
+    let loops: EventLoops
+
+    /// Runs a procedure on an event loop. Returns its outcome, or `nil` as soon as the calling task
+    /// is cancelled.
+    ///
+    /// - Parameter terms: yields when a term starts.
+    @discardableResult
+    func run<Body: CoordinatedProcedure>(_ procedure: Body, terms: AsyncStream<Void>? = nil) async
+        -> Body.Outcome?
+    {
+        let loop = loops.next()
+        let dispatcher = dispatchers.dispatcher(of: loop)
+        // A relay of its own, so that queries do not wait behind forwarded renewals.
+        let relay = PeerRelay(
+            queries: queries, transport: transport, handler: handler, loops: loops)
+        let (outcomes, outcome) = AsyncStream.makeStream(of: Body.Outcome.self)
+        let driver = NIOLoopBoundBox.makeEmptyBox(
+            valueType: ProcedureDriver<Body>.self, eventLoop: loop)
+        loop.execute { [handler] in
+            driver.value = ProcedureDriver(
+                procedure, handler: handler, dispatcher: dispatcher, relay: relay
+            ) { outcome.yield($0) }
+            driver.value?.run(.start(nil))
+        }
+        defer { loop.execute { driver.value?.cancel() } }
+        return await withTaskGroup(of: Void.self) { group in
+            if let terms {
+                group.addTask {
+                    for await _ in terms { loop.execute { driver.value?.run(.termStarted) } }
+                }
+            }
+            defer { group.cancelAll() }
+            return await outcomes.first { _ in true }
+        }
+    }
+}

@@ -1,0 +1,17 @@
+//  Creates rate limits from the configuration.
+
+import EtcdConfig
+import EtcdRequestDispatch
+import RuntimeCore
+
+extension RequestLimits {
+    /// Returns `nil` if none are configured.
+    convenience init?(_ config: ServerConfig, now: Instant) {
+        if config.userRate == 0, config.prefixRates.isEmpty { return nil }
+        self.init(
+            perUser: config.userRate,
+            prefixes: config.prefixRates.map {
+                PrefixLimit(prefix: Bytes($0.prefix), perSecond: $0.perSecond)
+            }, now: now)
+    }
+}

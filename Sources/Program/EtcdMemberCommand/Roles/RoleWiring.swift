@@ -1,0 +1,87 @@
+//  The threads of the roles (Threads.md).
+
+import EtcdDataDirectory
+import EtcdReplica
+import EtcdStateMachine
+import EtcdWAL
+import NIOCore
+import Raft
+import RuntimeCore
+import RuntimePosix
+
+/// Runs the three roles of one replica, each on a thread of its own. An event loop or an idle role
+/// that has a message for consensus borrows that role (Threads.md).
+final class RoleWiring: Sendable {
+    private let mailboxes: RoleMailboxes
+    private let consensus: RoleThread
+    private let apply: RoleThread
+    private let log: RoleThread
+
+    /// - Parameter loops: the event loops that post to consensus.
+    init(
+        replica: Replica, mailboxes: RoleMailboxes, opened: sending OpenedWAL,
+        database: sending V3State, clock: any Clock, seed: UInt64,
+        connectivity: (any PeerConnectivity)? = nil, loops: [any EventLoop] = [],
+        listeners: RoleRouter.Listeners
+    ) {
+        self.mailboxes = mailboxes
+        let start = Replica.ConsensusStart(opened)
+        let v3State = TransferBox(database)
+        let files = TransferBox((wal: opened.wal, snapshotter: opened.snapshotter))
+        let router = RoleRouter(replica: replica, mailboxes: mailboxes, listeners: listeners)
+        let consensus = RoleThread(name: "consensus", clock: clock)
+        let apply = RoleThread(name: "apply", clock: clock)
+        let log = RoleThread(name: "log", clock: clock)
+        self.consensus = consensus
+        self.apply = apply
+        self.log = log
+
+        /// A role that has further work does not borrow consensus, because the slowest role bounds
+        /// the writes.
+        @Sendable func runConsensus(isIdle: Bool) {
+            if mailboxes.consensus.isEmpty { return }
+            if isIdle { consensus.runOnCallingThread() } else { consensus.wake() }
+        }
+
+        consensus.host(mailboxes.consensus, clock: clock) {
+            replica.makeConsensusRole(start, random: RandomSource(seed: seed), peers: connectivity)
+            {
+                apply.processorNanoseconds
+            }
+        } route: {
+            router.route($0)
+        }
+        apply.host(mailboxes.apply, clock: clock) {
+            replica.makeApplyRole(v3: v3State.take(), peers: connectivity)
+        } route: {
+            router.route($0)
+            runConsensus(isIdle: mailboxes.apply.isEmpty)
+        }
+        log.host(mailboxes.log, clock: clock) {
+            let (wal, snapshotter) = files.take()
+            return replica.makeLogRole(
+                wal: wal, snapshotter: snapshotter, onWritten: router.releaseReplies)
+        } route: {
+            router.route($0)
+            runConsensus(isIdle: mailboxes.log.isEmpty)
+        }
+        let borrowers = BorrowingLoops(loops, role: consensus)
+        mailboxes.consensus.onMessage { borrowers.notePost() }
+        mailboxes.apply.onMessage { apply.wake() }
+        mailboxes.log.onMessage { log.wake() }
+    }
+
+    func start() {
+        for thread in [log, apply, consensus] { thread.start() }
+    }
+
+    /// Replies to all waiting requests, closes the database and the log, and ends the threads. Each
+    /// role ends after those that give it work. Blocks, so do not call it on an event loop.
+    func stop() {
+        consensus.stop()
+        mailboxes.apply.postReserved(.stop)
+        apply.stop()
+        mailboxes.log.postReserved(.close)
+        log.stop()
+    }
+}

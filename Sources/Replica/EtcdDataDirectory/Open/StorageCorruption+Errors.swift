@@ -1,0 +1,30 @@
+//  Tells damage from the other reasons for which a start cannot use its files.
+
+import EtcdAuth
+import EtcdBackend
+import EtcdLease
+import EtcdMVCC
+import EtcdWAL
+import RuntimeCore
+
+extension StorageCorruption {
+    /// Returns `nil` unless the error proves damage.
+    init?(found error: any Error) {
+        guard let part = Self.part(of: error) else { return nil }
+        let evidence =
+            (error as? StorageCorruption)?.evidence ?? (error as? StorageMismatch)?.evidence
+        self.init(part, "\(error)", evidence: evidence ?? .unreadable)
+    }
+
+    private static func part(of error: any Error) -> Part? {
+        switch error {
+        case let corruption as StorageCorruption: corruption.part
+        case let mismatch as StorageMismatch: mismatch.part
+        case let error as WALError: error.isCorruption || error.isUnreadable ? .log : nil
+        case BackendError.file(let error): error.isUnreadable ? .database : nil
+        case BackendError.corrupt, MVCCError.corrupt, LeaseError.corrupt, is UnreadableAuthRecord:
+            .database
+        default: nil
+        }
+    }
+}

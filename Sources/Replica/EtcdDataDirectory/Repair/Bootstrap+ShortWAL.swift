@@ -1,0 +1,88 @@
+//  Continues a log that has lost entries which its database has applied.
+
+import EtcdBackend
+import EtcdMembership
+import EtcdProto
+import EtcdStateMachine
+import EtcdWAL
+package import Raft
+package import RuntimeCore
+
+extension Bootstrap {
+    /// Ends the log with a snapshot of the database, as if a leader had sent it. The member keeps
+    /// its ids, its peers and all v3 keys; it lacks the v2 writes of the lost entries.
+    ///
+    /// The member may have voted or acknowledged entries after that snapshot. So it must abstain,
+    /// unless the others have no majority without it. A crash leaves the log as short as it
+    /// was.
+    ///
+    /// - Returns: the last entry in the database.
+    /// - Throws: unless the log is intact, belongs to the database, and ends before it.
+    package static func continueLog(
+        of directory: DataDirectory, in fileSystem: any FileSystem & Sendable,
+        segmentBytes: Int = Limits.walSegmentBytes
+    ) throws -> LogIndex {
+        guard StartPlan.hasShortLog(directory, in: fileSystem) else {
+            throw BootstrapError(
+                description: "the log in \(directory.log) is not an intact one that ends before "
+                    + "its database. `etcd-swift check` names the step that loses least")
+        }
+        let snapshotter = Snapshotter(fileSystem: fileSystem, directory: directory.snapshots)
+        let newest = try snapshotter.loadNewest(recordedIn: directory.log).record
+        let log = try WAL.examine(
+            fileSystem: fileSystem, directory: directory.log,
+            at: newest ?? WALSnapshot(index: 0, term: 0))
+        defer { log.close() }
+        var state = log.contents.hardState
+        let snapshot = try snapshot(of: directory, lastTerm: state.term, in: fileSystem)
+        if snapshot.metadata.term > state.term {
+            state.term = snapshot.metadata.term
+            state.vote = .none
+        }
+        state.commit = snapshot.metadata.index
+        let wal = try WAL.open(log, segmentBytes: segmentBytes)
+        defer { wal.close() }
+        try snapshotter.save(snapshot)
+        try wal.saveSnapshot(WALSnapshot(snapshot.metadata))
+        try wal.append(entries: [], hardState: state, mustSync: true)
+        return state.commit
+    }
+
+    /// Completes the v2 keys in the database, and returns the snapshot at its applied index.
+    ///
+    /// - Parameter lastTerm: for databases from before 3.5, which do not record their term.
+    private static func snapshot(
+        of directory: DataDirectory, lastTerm: Term, in fileSystem: any FileSystem & Sendable
+    ) throws -> Snapshot {
+        // The v2 keys since the last snapshot are only in the log.
+        _ = try replay(directory, into: directory.database, in: fileSystem)
+        let backend = try Backend.open(
+            path: directory.database, in: fileSystem, buckets: V3State.buckets,
+            settings: Backend.Settings())
+        defer { backend.close() }
+        let database = StoredDatabase(backend)
+        let metadata = SnapshotMetadata(
+            confState: ConfState(database.cluster), index: database.applied,
+            term: database.recordsTerm ? database.appliedTerm : lastTerm)
+        var data = ClusterRecords.saved(database.cluster)
+        if let keys = try V2KeysRecords.load(from: backend) {
+            let v2State = V2State()
+            // The replay has skipped the membership, whose records are among the keys.
+            try v2State.replace(by: keys.store, at: metadata.index, membership: database.cluster)
+            if database.cluster.version.flatMap({ SemanticVersion($0) }).hasV2KeysEntries {
+                // Members may have lost different requests. They then agree on the newest copy.
+                v2State.updateStatus {
+                    $0.outdate()
+                    $0.lastChange = keys.status.lastChange
+                }
+            } else {
+                // Before 3.6, etcd reads them from the snapshot.
+                data = Bytes(v2State.save())
+            }
+            var records = V2KeysRecords()
+            records.save(v2State, at: metadata.index, metadata.term, in: backend)
+            try backend.commit()
+        }
+        return Snapshot(metadata: metadata, data: data)
+    }
+}

@@ -1,0 +1,444 @@
+//  Applies committed entries in order, replies to clients, and decides when the state is saved.
+//  Equal entries lead to equal states on every member: time never changes how an entry is applied,
+//  it only causes proposals.
+
+import EtcdBackend
+package import EtcdMembership
+import EtcdProto
+package import EtcdStateMachine
+package import Logging
+package import Raft
+package import RuntimeCore
+
+/// The apply role. Owns the write side of the key space and of the membership.
+package struct ApplyRole: Role {
+    package struct Settings: Sendable {
+        /// Entries applied between two snapshots of the state.
+        package var snapshotCount: UInt64
+        package var maxLearners: Int
+        /// The name and URLs that this member publishes.
+        package var name: String
+        package var clientURLs: [String]
+        package var electionMilliseconds: UInt64
+        /// Applying a request that takes longer is logged as a warning.
+        package var slowApplyMilliseconds: UInt64
+        /// The directory of received databases.
+        package var snapshotDirectory: String
+        package var compaction: AutoCompactor.Mode
+
+        package init(
+            snapshotCount: UInt64, maxLearners: Int, name: String, clientURLs: [String],
+            electionMilliseconds: UInt64, slowApplyMilliseconds: UInt64 = 100,
+            snapshotDirectory: String = "", compaction: AutoCompactor.Mode = .off
+        ) {
+            self.snapshotCount = snapshotCount
+            self.maxLearners = maxLearners
+            self.name = name
+            self.clientURLs = clientURLs
+            self.electionMilliseconds = electionMilliseconds
+            self.slowApplyMilliseconds = slowApplyMilliseconds
+            self.snapshotDirectory = snapshotDirectory
+            self.compaction = compaction
+        }
+
+        /// The time limit of the member's own proposals.
+        var requestMilliseconds: UInt64 {
+            Limits.requestTimeoutMilliseconds + 2 * electionMilliseconds
+        }
+    }
+
+    /// The state when the role starts.
+    package struct Start: Sendable {
+        package var index: LogIndex
+        package var term: Term
+        package var confState: ConfState
+
+        package init(index: LogIndex, term: Term, confState: ConfState) {
+            self.index = index
+            self.term = term
+            self.confState = confState
+        }
+    }
+
+    /// The applied index and the changes of the v2 keys are published after each group of so many
+    /// entries, so that other threads see the progress of a long run. Replies do not leave earlier:
+    /// like all outputs, they are routed when the whole run has ended.
+    private static let entriesPerGroup = 256
+    private static let checkMilliseconds: UInt64 = 100
+
+    let settings: Settings
+    let v2State: V2State
+    let v3: V3State
+    let members: MemberDirectory
+    let registry: ProposalRegistry
+    let status: ReplicaStatus
+    let metrics: ReplicaMetrics
+    let logger: Logger
+    /// Decides on the form of the snapshots for followers; `nil` in a replica without peers.
+    var peers: (any PeerConnectivity)?
+
+    var applier: Applier
+    var appliedIndex: LogIndex
+    var appliedTerm: Term
+    var snapshots: SnapshotSchedule
+    var v2Records = V2KeysRecords()
+    /// The last entry that the restored v2 store contains; `nil` after it has been applied.
+    var v2ReplayEnd: LogIndex?
+    /// The last entry of v2 keys in the database that the start has not used.
+    var ignoredV2Index = LogIndex(0)
+    private var v2Content: V2KeysContent
+    /// Confirmed reads whose index has not been applied yet, sorted by index.
+    private var waitingReads: [(index: LogIndex, ids: [UInt64])] = []
+    var snapshotRequests = SnapshotRequests()
+    var replies = ReplyBatches()
+    private var periodicProposals: PeriodicProposals
+    private var v3Proposals: V3Proposals
+    private var watchStreams: WatchStreams
+    var compaction: CompactionSchedule
+    var commits: DatabaseCommits
+    private var migration: SchemaMigration
+    private var defragmentation: DefragmentationTask
+    private var shrinking: FileShrinking
+    private var indexSaving: IndexSaving
+    private var scrubbing: Scrubbing
+    /// Since when the database has had room although the alarm for a full one is active.
+    private var roomSince: Instant?
+    let databases: SnapshotDatabases
+    private var nextCheck: Instant
+    /// Set after a failure or a stop. The database is closed, or its buffer contains half of an
+    /// entry: nothing may be written or committed any more.
+    var hasFailed = false
+
+    package init(
+        settings: Settings, start: Start, v2State: V2State, v3: V3State,
+        members: MemberDirectory, registry: ProposalRegistry, status: ReplicaStatus,
+        metrics: ReplicaMetrics, databases: SnapshotDatabases, ids: RequestIDs, clock: any Clock,
+        logger: Logger,
+        now: ClockReading
+    ) {
+        self.settings = settings
+        self.v2State = v2State
+        self.members = members
+        self.registry = registry
+        self.status = status
+        self.metrics = metrics
+        self.logger = logger
+        applier = Applier(
+            v3: v3, v2State: v2State, now: now, registry: registry, members: members,
+            logger: logger, maxLearners: settings.maxLearners,
+            timer: ApplyTimer(
+                metrics: metrics.applies, clock: clock,
+                slowMilliseconds: settings.slowApplyMilliseconds,
+                logger: logger))
+        // No leader has the term 1.
+        applier.startsAtRestore = start.term == 1
+        appliedIndex = start.index
+        appliedTerm = start.term
+        snapshots = SnapshotSchedule(
+            interval: settings.snapshotCount, last: start.index, members: members)
+        v2Content = V2KeysContent(ids: ids, settings: settings, logger: logger)
+        self.v3 = v3
+        self.databases = databases
+        periodicProposals = PeriodicProposals(
+            localID: members.localID, ids: ids, settings: settings)
+        v3Proposals = V3Proposals(
+            for: v3, status: status, ids: ids, settings: settings, clock: clock)
+        watchStreams = WatchStreams(of: v3)
+        compaction = CompactionSchedule(
+            of: v3, mode: settings.compaction, clock: clock, logger: logger)
+        commits = DatabaseCommits(of: v3, status: status, clock: clock, logger: logger)
+        migration = SchemaMigration(
+            of: v3, members: members, logger: logger, now: now.monotonic)
+        defragmentation = DefragmentationTask(of: v3, clock: clock, logger: logger)
+        shrinking = FileShrinking(of: v3, logger: logger)
+        indexSaving = IndexSaving(of: v3, logger: logger)
+        scrubbing = Scrubbing(
+            of: v3, status: status, clock: clock, logger: logger, now: now.monotonic)
+        nextCheck = now.monotonic
+        v3.set(start.confState)
+        restoreV2Keys()
+        status.publish(applied: start.index)
+    }
+
+    package var wakeAt: Instant? {
+        if hasFailed { return nil }
+        return min(
+            min(nextCheck, commits.wakeAt ?? nextCheck),
+            watchStreams.wakeAt ?? nextCheck, compaction.nextStep ?? nextCheck)
+    }
+
+    package mutating func run(
+        _ inputs: [ApplyInput], now: ClockReading, outputs: inout [ApplyOutput]
+    ) {
+        for input in inputs {
+            take(input, now: now, &outputs)
+        }
+        if now.monotonic >= nextCheck, !hasFailed { check(now, &outputs) }
+        if !hasFailed { maintain(now.monotonic, &outputs) }
+        replies.flush(into: &outputs)
+    }
+
+    /// Executes the periodic tasks, every `checkMilliseconds`.
+    private mutating func check(_ now: ClockReading, _ outputs: inout [ApplyOutput]) {
+        nextCheck = now.monotonic.advanced(byMilliseconds: ApplyRole.checkMilliseconds)
+        periodicProposals.check(
+            now: now, v2State: v2State, members: members, status: status, &outputs)
+        for peer in snapshotRequests.takeRejected(now: now.monotonic) {
+            outputs.append(.consensus(.snapshotSent(peer, succeeded: false)))
+        }
+        v3Proposals.check(
+            now.monotonic, clusterVersion: members.clusterRelease, &compaction, &outputs)
+        databases.dropUnclaimed(now: now.monotonic)
+        watchStreams.check(now: now.monotonic)
+        shrinking.check(now.monotonic, &outputs)
+        indexSaving.check(now.monotonic, &outputs)
+        scrubbing.check(now.monotonic, &outputs)
+        if scrubbing.heal(applied: appliedIndex, now.monotonic, &snapshots, &outputs) {
+            v3Proposals.propose(LineageChange().request, now.monotonic, &outputs)
+        }
+        disarmNoSpace(now.monotonic, &outputs)
+        do throws(BackendError) {
+            try migration.run(now.monotonic, &commits)
+        } catch {
+            failUnlessFull(error, &outputs)
+        }
+        if let failure = databaseCorruption { fail(failure, &outputs) }
+    }
+
+    /// Set if a reader has met a corrupt page, and therefore received incomplete data. The next
+    /// commit would fail as well, but an idle member makes none, so `check` reads this.
+    private var databaseCorruption: String? {
+        v3.backend.views.corruption.map { "the database is damaged: \($0)" }
+    }
+
+    /// Executes the due tasks for the v3 state besides applying entries.
+    private mutating func maintain(_ now: Instant, _ outputs: inout [ApplyOutput]) {
+        compaction.run(now, &outputs)
+        watchStreams.run(now: now, &replies)
+        status.publish(watchBacklog: watchStreams.backlog)
+        do throws(BackendError) {
+            if compaction.needsCommit, !commits.isPausing(now) {
+                try commits.commit(now)
+                compaction.respond(&replies)
+            }
+            try commits.beginIfDue(now, &outputs)
+        } catch {
+            failUnlessFull(error, &outputs)
+        }
+        if let failure = commits.checkSpace(), !hasFailed { fail(failure, &outputs) }
+    }
+
+    private mutating func take(
+        _ input: ApplyInput, now: ClockReading, _ outputs: inout [ApplyOutput]
+    ) {
+        switch input {
+        case .entries(let entries):
+            if !hasFailed { apply(entries, now: now, &outputs) }
+        case .restore(let snapshot):
+            if !hasFailed { restore(snapshot, &outputs) }
+        case .confState(let state):
+            v3.set(state)
+            for peer in snapshotRequests.takeHeld() {
+                respondToSnapshotRequest(peer, now: now.monotonic, &outputs)
+            }
+            saveIfDue(now.monotonic, &outputs)
+        case .snapshotWanted(let peer):
+            snapshotRequests.discard(peer)
+            if v3.holdsCommits {
+                snapshotRequests.hold(peer)
+            } else {
+                respondToSnapshotRequest(peer, now: now.monotonic, &outputs)
+            }
+        case .readConfirmed(let index, let ids):
+            if index <= appliedIndex {
+                for id in ids { reply(id, .barrier) }
+            } else {
+                let position =
+                    waitingReads.firstIndex { $0.index > index } ?? waitingReads.endIndex
+                waitingReads.insert((index, ids), at: position)
+            }
+        case .failed(let ids, let error):
+            // The id 0 stands for the member's own proposals, for which no client waits.
+            let proposals = ids.count { $0 == 0 || registry.containsProposal($0) }
+            metrics.proposalsFailed.add(UInt64(proposals))
+            v2Content.failed(ids)
+            for id in ids { reply(id, .failed(error)) }
+        case .watch(let command):
+            watchStreams.take(command, now: now.monotonic)
+        case .openDatabase(let address):
+            openDatabase(address, now: now.monotonic, &outputs)
+        case .defragment(let address):
+            if hasFailed {
+                replies.add(address, .failed(.stopped))
+            } else {
+                defragmentation.request(address, &replies, &outputs)
+            }
+        case .databaseCopied(let job):
+            defragmentation.finish(job, &replies)
+        case .pagesFound(let moves):
+            if !hasFailed { shrinking.take(moves) }
+        case .indexSaved(let outcome):
+            if !hasFailed { indexSaving.take(outcome, now.monotonic, &outputs) }
+        case .scrubbed(let pass, let nanoseconds):
+            if hasFailed { return }
+            scrubbing.take(pass, nanoseconds: nanoseconds, now.monotonic, &snapshots)
+        case .compactionHashed(let hash):
+            compaction.finishHash(hash)
+        case .databaseSynced(let sync):
+            if hasFailed { return }
+            do throws(BackendError) {
+                try commits.finish(sync, now.monotonic)
+            } catch {
+                failUnlessFull(error, &outputs)
+            }
+        case .proposeV2KeysContent:
+            v2Content.save(v2State, status, appliedTerm: appliedTerm, &outputs)
+        case .v2KeysCompressed(let content):
+            v2Content.propose(content, v2State, status, now: now.monotonic, &outputs)
+        case .stop:
+            closeDatabase()
+            for address in registry.takeAll() { replies.add(address, .failed(.stopped)) }
+        }
+    }
+
+    // MARK: entries
+
+    private mutating func apply(
+        _ entries: [Entry], now: ClockReading, _ outputs: inout [ApplyOutput]
+    ) {
+        applier.now = now
+        applier.announcementID = periodicProposals.announcementID
+        applier.raft = (status.term, status.committed)
+        applier.timer?.start()
+        var position = 0
+        while position < entries.count, !hasFailed {
+            var end = min(position + ApplyRole.entriesPerGroup, entries.count)
+            if let last = v2ReplayEnd, last < entries[end - 1].index {
+                end = position + (last - appliedIndex)
+            }
+            apply(entries[position..<end], now: now, &outputs)
+            position = end
+            if v2ReplayEnd == appliedIndex { finishV2Replay() }
+        }
+        outputs.append(.consensus(.applied(appliedIndex)))
+        releaseReads()
+        saveIfDue(now.monotonic, &outputs)
+    }
+
+    private mutating func apply(
+        _ entries: ArraySlice<Entry>, now: ClockReading, _ outputs: inout [ApplyOutput]
+    ) {
+        var collected = ReplyBatches()
+        let previousTerm = appliedTerm
+        var outgrewQuota = false
+        var failure: String?
+        for entry in entries {
+            precondition(entry.index == appliedIndex.next, "Entries must be applied in order.")
+            switch applier.apply(entry, &collected) {
+            case .none: break
+            case .published:
+                periodicProposals.isAnnounced = true
+                outputs.append(.event(.published))
+            case .clusterVersion(let isLower):
+                // This member's attributes may have waited for it.
+                nextCheck = now.monotonic
+                if isLower, !isReplayingV2Keys {
+                    logger.info("Cluster version downgrade detected, forcing snapshot")
+                    snapshots.force()
+                }
+            // Otherwise a start could take an older snapshot without v2 keys for one that etcd has
+            // written after the downgrade (`V2State.rejectMembershipOnly`).
+            case .downgrade: snapshots.force()
+            case .membership(let change, let effect):
+                outputs.append(.consensus(.confChangeApplied(change, index: entry.index)))
+                switch effect {
+                case .remove(members.localID)?: outputs.append(.event(.removed))
+                case .add(let member)? where member.id == members.localID: break
+                case .update(let member)? where member.id == members.localID: break
+                default: if let effect { outputs.append(.peers(effect)) }
+                }
+                v3.holdsCommits = true
+            case .compacting(let address, let response): compaction.wait(address, for: response)
+            case .outgrewQuota: outgrewQuota = true
+            // Not counted as applied: its partial changes must never be committed.
+            case .failed(let reason): failure = reason
+            }
+            if failure != nil { break }
+            appliedIndex = entry.index
+            appliedTerm = entry.term
+            v3.noteApplied(entry.index, entry.term)
+            snapshots.applied(bytes: entry.data.count)
+        }
+        v2State.publishChanges { collected.add($0.port, $1) }
+        if appliedTerm > previousTerm {
+            outputs.append(.event(.termStarted(appliedTerm)))
+            // A new leader can renew no lease before the next check.
+            nextCheck = now.monotonic
+        }
+        if outgrewQuota { raiseNoSpace(now.monotonic, &outputs) }
+        if let failure { fail(failure, &outputs) }
+        // Watch events are queued by now, and no client has received a reply yet (Ordering.md,
+        // *events before the index*, *index before replies*).
+        status.publish(applied: appliedIndex)
+        collected.flush(into: &outputs, after: appliedIndex)
+    }
+
+    /// Proposes an alarm, because this member's database has outgrown its quota.
+    private func raiseNoSpace(_ now: Instant, _ outputs: inout [ApplyOutput]) {
+        guard let request = v3.alarms.noSpaceRequest(of: members.localID) else { return }
+        logger.warning(
+            "database space exceeded; raising the alarm",
+            metadata: ["quota-size-bytes": "\(v3.views.quota.bytes ?? 0)"])
+        v3Proposals.propose(request, now, &outputs)
+    }
+
+    /// Proposes the end of that alarm when the database has had room for some seconds. Until then,
+    /// scripts that compact, defragment and disarm find the alarm active, as with etcd.
+    private mutating func disarmNoSpace(_ now: Instant, _ outputs: inout [ApplyOutput]) {
+        let inUse = v3.views.backend.inUseBytes
+        let requests = v3.alarms.spaceRequests(among: members)
+        guard !requests.isEmpty, v3.views.quota.hasRoom(inUse: inUse) else {
+            roomSince = nil
+            return
+        }
+        let since = roomSince ?? now
+        roomSince = since
+        if now < since.advanced(byMilliseconds: settings.requestMilliseconds) { return }
+        // A lost proposal is repeated after the same time.
+        roomSince = now
+        logger.info(
+            "database has room again; disarming the alarm",
+            metadata: ["current-db-size-in-use-bytes": "\(inUse)"])
+        for request in requests { v3Proposals.propose(request, now, &outputs) }
+    }
+
+    mutating func releaseReads() {
+        while let first = waitingReads.first, first.index <= appliedIndex {
+            waitingReads.removeFirst()
+            for id in first.ids { reply(id, .barrier) }
+        }
+    }
+
+    private mutating func reply(_ id: UInt64, _ reply: Reply) {
+        guard let address = registry.take(id) else { return }
+        replies.add(address, reply)
+    }
+
+    mutating func fail(_ reason: String, _ outputs: inout [ApplyOutput]) {
+        hasFailed = true
+        v3.backend.abandonDefragment()
+        if let corruption = v3.backend.views.corruption {
+            status.report(StorageCorruption(.database, "\(corruption)"))
+        }
+        logger.critical("cannot continue", metadata: ["reason": "\(reason)"])
+        outputs.append(.event(.failed(reason)))
+    }
+
+    /// Continues if the disk of the database is full, since that may end.
+    mutating func failUnlessFull(_ error: BackendError, _ outputs: inout [ApplyOutput]) {
+        if !error.isNoSpace { fail("the database cannot be written: \(error)", &outputs) }
+    }
+}
+
+@available(*, unavailable)
+extension ApplyRole: Sendable {}

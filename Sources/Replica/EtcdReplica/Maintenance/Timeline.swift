@@ -1,0 +1,201 @@
+//  When a member has seen which revision (MVCCAndWatch.md). Not part of the replicated state.
+
+package import EtcdProto
+package import RuntimeCore
+
+/// Observations of the newest revision, with their file. Thread-safe.
+///
+/// A time is rather unknown than wrong: nothing is assumed between observations that are far apart,
+/// and all of them are discarded if the clock is set or the revision goes back.
+package final class Timeline: Sendable {
+    package static let intervalMilliseconds: Int64 = 250
+    /// The longest time between two observations that is not a gap, and the largest step of the
+    /// clock that is tolerated.
+    private static let toleranceMilliseconds: Int64 = 5_000
+    /// For how many observations no save is requested after one has failed: a minute.
+    private static let retryObservations = 240
+    /// A revision, a time, and their checksum.
+    private static let recordBytes = 24
+
+    /// Why a time has no revision.
+    package struct Unknown: Error, Sendable {
+        package let reason: String
+    }
+
+    private struct State {
+        /// Neither times nor revisions decrease. A revision has its first and its last observation.
+        var marks: [RevisionTime] = []
+        /// The difference between the wall clock and the monotonic one at the last observation.
+        var clockOffset: Int64?
+        /// The number of marks at the start that the file has as they are now.
+        var savedCount = 0
+        /// The last revision at the start of the last save; `nil` if that has failed.
+        var savedRevision: Int64?
+        var observationsUntilRetry = 0
+        var isSaving = false
+    }
+
+    private let path: String
+    private let files: any FileSystem & Sendable
+    private let marksMax: Int
+    private let state: Locked<State>
+
+    /// Reads the file up to its first damage, if there is a file.
+    ///
+    /// - Parameter marksMax: beyond this number of observations, the oldest quarter is discarded.
+    package init(path: String, in files: any FileSystem & Sendable, marksMax: Int = 400_000) {
+        self.path = path
+        self.files = files
+        self.marksMax = marksMax
+        let content = (try? files.contents(of: path)) ?? []
+        let marks = content.withUnsafeBytes { Timeline.marks(in: $0) }
+        state = Locked(
+            State(marks: marks, savedCount: marks.count, savedRevision: marks.last?.revision))
+    }
+
+    private static func marks(in file: UnsafeRawBufferPointer) -> [RevisionTime] {
+        func number(at offset: Int) -> Int64 {
+            Int64(littleEndian: file.loadUnaligned(fromByteOffset: offset, as: Int64.self))
+        }
+        var marks: [RevisionTime] = []
+        for start in stride(from: 0, through: file.count - recordBytes, by: recordBytes) {
+            let mark = RevisionTime(revision: number(at: start), time: number(at: start + 8))
+            let content = UnsafeRawBufferPointer(rebasing: file[start..<start + 16])
+            let last = marks.last ?? RevisionTime()
+            guard number(at: start + 16) == Int64(CRC32C.extend(0, with: content)),
+                mark.revision >= last.revision, mark.time >= last.time
+            else { break }
+            marks.append(mark)
+        }
+        return marks
+    }
+
+    private static func record(_ mark: RevisionTime) -> [UInt8] {
+        func bytes(_ number: Int64) -> [UInt8] {
+            withUnsafeBytes(of: number.littleEndian) { Array($0) }
+        }
+        let content = bytes(mark.revision) + bytes(mark.time)
+        return content + bytes(Int64(CRC32C.checksum(Bytes(content))))
+    }
+
+    // MARK: Recording
+
+    /// Notes the newest revision of a member that has caught up with its cluster.
+    ///
+    /// - Returns: whether the caller should call `save`. Not while the revision stays the same:
+    ///   the end of an idle time is saved with the next revision.
+    @discardableResult
+    package func observe(_ revision: Int64, at now: ClockReading) -> Bool {
+        let time = max(1, now.wall.unixNanoseconds / 1_000_000)
+        let offset = time - Int64(now.monotonic.nanoseconds / 1_000_000)
+        return state.withLock { state in
+            if let last = state.marks.last {
+                let step = max(abs(offset - (state.clockOffset ?? offset)), last.time - time)
+                if revision < last.revision || step > Self.toleranceMilliseconds {
+                    state.marks = []
+                    state.savedCount = 0
+                    state.savedRevision = nil
+                }
+            }
+            state.clockOffset = offset
+            let mark = RevisionTime(
+                revision: revision, time: max(time, state.marks.last?.time ?? 0))
+            if state.marks.dropLast().last?.revision == revision {
+                state.marks.removeLast()
+                state.savedCount = min(state.savedCount, state.marks.count)
+            } else if state.marks.count >= marksMax {
+                state.marks.removeFirst(marksMax / 4)
+                state.savedCount = 0
+            }
+            state.marks.append(mark)
+            state.observationsUntilRetry = max(0, state.observationsUntilRetry - 1)
+            return !state.isSaving && state.observationsUntilRetry == 0
+                && state.savedRevision != revision
+        }
+    }
+
+    /// Writes what the file lacks, unless another thread does. It does not sync: a lost end of the
+    /// file is only a gap.
+    package func save() throws(FileError) {
+        let work = state.withLock { state -> (start: Int, marks: [RevisionTime])? in
+            if state.isSaving || state.savedCount == state.marks.count { return nil }
+            let start = state.savedCount
+            state.isSaving = true
+            state.savedCount = state.marks.count
+            state.savedRevision = state.marks.last?.revision
+            return (start, Array(state.marks[start...]))
+        }
+        guard let work else { return }
+        var isSaved = false
+        defer {
+            state.withLock { state in
+                state.isSaving = false
+                if isSaved { return }
+                state.savedCount = min(state.savedCount, work.start)
+                state.savedRevision = nil
+                state.observationsUntilRetry = Self.retryObservations
+            }
+        }
+        let file = try files.open(path, .readWriteCreate, permissions: 0o600)
+        defer { file.close() }
+        let offset = work.start * Self.recordBytes
+        let bytes = work.marks.flatMap { Self.record($0) }
+        // Discarded marks must not follow the new ones.
+        if try file.size() > offset + bytes.count { try file.truncate(to: offset) }
+        try file.write(bytes, at: offset)
+        isSaved = true
+    }
+
+    // MARK: Queries
+
+    /// The last observation.
+    package var latest: RevisionTime? { state.withLock { $0.marks.last } }
+
+    /// The first observation of the last revision.
+    package var lastChange: RevisionTime? {
+        latest.flatMap { last in neighbors { $0.revision >= last.revision }.after }
+    }
+
+    /// Returns the time at which a revision was first seen; `nil` if it was written during a gap.
+    package func time(of revision: Int64) -> Int64? {
+        let (before, after) = neighbors { $0.revision >= revision }
+        guard let before, let after, after.time - before.time <= Self.toleranceMilliseconds
+        else { return nil }
+        return after.time
+    }
+
+    /// Returns the newest revision that was seen until a time that has passed.
+    package func revision(at time: Int64) throws(Unknown) -> Int64 {
+        let (before, after) = neighbors { $0.time > time }
+        guard let before else {
+            throw Unknown(
+                reason: after.map { "the oldest time that this member knows is that of \($0.text)" }
+                    ?? "this member knows no times yet")
+        }
+        if after?.revision == before.revision || time == before.time
+            || (after?.time ?? time) - before.time <= Self.toleranceMilliseconds
+        {
+            return before.revision
+        }
+        let oldest = state.withLock { $0.marks.first } ?? before
+        throw Unknown(
+            reason: "this member was stopped, cut off or behind between \(before.text) and "
+                + "\(after?.text ?? "now"), so ask another one; the oldest time that it knows is "
+                + "that of \(oldest.text)")
+    }
+
+    /// Returns the last mark that does not meet the condition, and the first one that does.
+    private func neighbors(
+        _ isAfter: (RevisionTime) -> Bool
+    ) -> (before: RevisionTime?, after: RevisionTime?) {
+        state.withLock { state -> (before: RevisionTime?, after: RevisionTime?) in
+            var low = 0
+            var high = state.marks.count
+            while low < high {
+                let middle = (low + high) / 2
+                if isAfter(state.marks[middle]) { high = middle } else { low = middle + 1 }
+            }
+            return (state.marks[..<low].last, state.marks[low...].first)
+        }
+    }
+}

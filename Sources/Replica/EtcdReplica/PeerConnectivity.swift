@@ -1,0 +1,38 @@
+//  What the replica knows of its connections to other members.
+
+package import EtcdMembership
+package import Raft
+package import RuntimeCore
+
+/// What a peer has reported about its v2 keys.
+package enum PeerV2Keys: Sendable, Hashable {
+    /// The peer has not reported its version yet.
+    case unknown
+    /// An etcd before 3.6. It stores v2 keys, but ignores `V2KeysEntry`.
+    case bareRequests
+    /// An etcd from 3.6 on, which stores no v2 keys.
+    case unsupported
+    /// An etcd-swift, with its `V2State.lastChange` and `V2State.isCurrent`.
+    case stored(lastChange: LogIndex, isCurrent: Bool)
+}
+
+/// The state of the connections to other members, provided by the peer transport.
+package protocol PeerConnectivity: Sendable {
+    /// Since when the peer has been reachable without interruption; `nil` while it is not.
+    func activeSince(_ id: MemberID) -> Instant?
+    /// Which of the two members has open connections to the other; `nil` if that is not known.
+    func link(to id: MemberID) -> PeerLink?
+    /// What the peer has last reported about its v2 keys, even if it is disconnected.
+    func v2Keys(of id: MemberID) -> PeerV2Keys
+    /// The release that the peer has last reported, if any.
+    func release(of id: MemberID) -> SemanticVersion?
+    /// The history that the peer has last reported; `nil` if it has reported none, as with etcd.
+    func lineage(of id: MemberID) -> LineageID?
+}
+
+extension PeerConnectivity {
+    package func link(to id: MemberID) -> PeerLink? { nil }
+    package func v2Keys(of id: MemberID) -> PeerV2Keys { .unknown }
+    package func release(of id: MemberID) -> SemanticVersion? { nil }
+    package func lineage(of id: MemberID) -> LineageID? { nil }
+}

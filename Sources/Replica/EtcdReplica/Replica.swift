@@ -1,0 +1,194 @@
+//  One replica: the objects that its roles share, and the creation of the roles. Starts no threads
+//  and opens no sockets; the daemon and the simulator each do that in their own way.
+
+package import EtcdMembership
+import EtcdProto
+package import EtcdStateMachine
+package import EtcdWAL
+package import Logging
+package import Raft
+package import RuntimeCore
+
+/// The settings of one replica.
+package struct ReplicaConfiguration: Sendable {
+    package var name: String
+    package var clientURLs: [String]
+    package var heartbeatMilliseconds: UInt64
+    package var electionMilliseconds: UInt64
+    package var preVote: Bool
+    package var initialElectionTickAdvance: Bool
+    package var snapshotCount: UInt64
+    package var snapshotCatchUpEntries: UInt64
+    package var maxSnapshots: Int
+    package var maxWALs: Int
+    package var maxLearners: Int
+    package var maxRequestBytes: Int
+    package var strictReconfigCheck: Bool
+    package var slowApplyMilliseconds: UInt64
+    package var maxTxnOperations: Int
+    package var compaction: AutoCompactor.Mode
+    /// The directory of snapshots and received databases.
+    package var snapshotDirectory: String
+    /// The release of etcd that the member reports, and whose behaviour it has.
+    package var serverVersion: SemanticVersion
+    /// Whether the member serves the v2 API.
+    package var servesV2 = true
+    /// Whether a snapshot is refused until the log of a leader has matched that of this member.
+    package var refusesSnapshots = false
+    /// A member with a higher value is preferred as leader.
+    package var leaderPriority: Int8 = 0
+    /// Whether the leader changes also where etcd's would stay.
+    package var changesLeaderProactively = true
+
+    package init(
+        name: String, clientURLs: [String], heartbeatMilliseconds: UInt64 = 100,
+        electionMilliseconds: UInt64 = 1_000, preVote: Bool = true,
+        initialElectionTickAdvance: Bool = true, snapshotCount: UInt64 = 100_000,
+        snapshotCatchUpEntries: UInt64 = Limits.snapshotCatchUpEntries,
+        maxSnapshots: Int = 5, maxWALs: Int = 5, maxLearners: Int = 1,
+        maxRequestBytes: Int = Limits.requestBytesMax, strictReconfigCheck: Bool = true,
+        slowApplyMilliseconds: UInt64 = 100, maxTxnOperations: Int = 128,
+        compaction: AutoCompactor.Mode = .off, snapshotDirectory: String = "",
+        serverVersion: SemanticVersion = .etcd37
+    ) {
+        self.name = name
+        self.clientURLs = clientURLs
+        self.heartbeatMilliseconds = heartbeatMilliseconds
+        self.electionMilliseconds = electionMilliseconds
+        self.preVote = preVote
+        self.initialElectionTickAdvance = initialElectionTickAdvance
+        self.snapshotCount = snapshotCount
+        self.snapshotCatchUpEntries = snapshotCatchUpEntries
+        self.maxSnapshots = maxSnapshots
+        self.maxWALs = maxWALs
+        self.maxLearners = maxLearners
+        self.maxRequestBytes = maxRequestBytes
+        self.strictReconfigCheck = strictReconfigCheck
+        self.slowApplyMilliseconds = slowApplyMilliseconds
+        self.maxTxnOperations = maxTxnOperations
+        self.compaction = compaction
+        self.snapshotDirectory = snapshotDirectory
+        self.serverVersion = serverVersion
+    }
+
+    /// How long a request may take: 5 s and two election timeouts (7 s with defaults).
+    package var requestTimeoutMilliseconds: UInt64 {
+        Limits.requestTimeoutMilliseconds + 2 * electionMilliseconds
+    }
+}
+
+/// The objects that the roles and event loops of one member share.
+package final class Replica: Sendable {
+    /// The initial state of the consensus role. Passed on only once, because there may be many
+    /// entries.
+    package struct ConsensusStart: Sendable {
+        package let hardState: HardState
+        package let snapshot: SnapshotMetadata
+        package let entries: [Entry]
+
+        package init(hardState: HardState, snapshot: SnapshotMetadata, entries: [Entry]) {
+            self.hardState = hardState
+            self.snapshot = snapshot
+            self.entries = entries
+        }
+    }
+
+    package let configuration: ReplicaConfiguration
+    package let status = ReplicaStatus()
+    package let v2State: V2State
+    package let v3: V3ReadState
+    package let databases = SnapshotDatabases()
+    package let members: MemberDirectory
+    package let registry = ProposalRegistry()
+    package let ids: RequestIDs
+    package let metrics = ReplicaMetrics()
+    package let clock: any Clock
+    package let logger: Logger
+    private let snapshot: SnapshotMetadata
+
+    /// - Parameters:
+    ///   - v3: the readable part of the state that is passed to `makeApplyRole`.
+    ///   - v2State: restored from the newest snapshot (`Bootstrap.restoreState`).
+    ///   - cluster: the membership in that snapshot; for a joining member, the members known so
+    ///     far.
+    package init(
+        configuration: ReplicaConfiguration, localID: MemberID, clusterID: UInt64,
+        snapshot: SnapshotMetadata, v2State: V2State, v3: V3ReadState, cluster: Cluster,
+        clock: any Clock, logger: Logger
+    ) {
+        self.configuration = configuration
+        self.v2State = v2State
+        self.v3 = v3
+        self.snapshot = snapshot
+        self.clock = clock
+        self.logger = logger
+        ids = RequestIDs(member: localID, now: clock.now().wall)
+        members = MemberDirectory(localID: localID, clusterID: clusterID, cluster: cluster)
+    }
+
+    /// - Parameter applyNanoseconds: returns the processor time that the apply role has used.
+    package func makeConsensusRole(
+        _ start: ConsensusStart, random: RandomSource, peers: (any PeerConnectivity)? = nil,
+        applyNanoseconds: @escaping @Sendable () -> UInt64 = { 0 }
+    ) -> ConsensusRole {
+        var sensors = ConsensusRole.Sensors()
+        sensors.link = { peers?.link(to: $0) }
+        sensors.applyNanoseconds = applyNanoseconds
+        let electionTicks = Int(
+            configuration.electionMilliseconds / configuration.heartbeatMilliseconds)
+        var raft = RaftConfiguration(
+            id: members.localID, electionTicks: electionTicks, heartbeatTicks: 1)
+        raft.preVote = configuration.preVote
+        var node = RawNode(
+            configuration: raft, random: random, hardState: start.hardState,
+            snapshot: start.snapshot, entries: start.entries, applied: start.snapshot.index)
+        if configuration.refusesSnapshots { node.refuseSnapshots() }
+        node.recall(status.recalledTerm)
+        let now = clock.now()
+        return ConsensusRole(
+            settings: ConsensusRole.Settings(
+                localID: members.localID,
+                tickMilliseconds: configuration.heartbeatMilliseconds,
+                electionTicks: electionTicks,
+                advancesFirstElection: configuration.initialElectionTickAdvance,
+                preVote: configuration.preVote,
+                firstReadContext: RequestIDs.first(
+                    member: members.localID, now: now.wall),
+                catchUpEntries: configuration.snapshotCatchUpEntries,
+                leaderPriority: configuration.leaderPriority,
+                changesLeaderProactively: configuration.changesLeaderProactively),
+            sensors: sensors,
+            node: node, confState: start.snapshot.confState, status: status,
+            metrics: metrics, logger: logger, now: now.monotonic)
+    }
+
+    /// - Parameter onWritten: see `WALRole`.
+    package func makeLogRole(
+        wal: WAL, snapshotter: Snapshotter, onWritten: @escaping (LogIndex) -> Void = { _ in }
+    ) -> WALRole {
+        WALRole(
+            settings: WALRole.Settings(
+                maxSnapshots: configuration.maxSnapshots, maxWALs: configuration.maxWALs),
+            wal: wal, snapshotter: snapshotter, status: status, metrics: metrics, clock: clock,
+            logger: logger, now: clock.monotonic(), onWritten: onWritten)
+    }
+
+    package func makeApplyRole(v3: V3State, peers: (any PeerConnectivity)? = nil) -> ApplyRole {
+        var role = ApplyRole(
+            settings: ApplyRole.Settings(
+                snapshotCount: configuration.snapshotCount,
+                maxLearners: configuration.maxLearners, name: configuration.name,
+                clientURLs: configuration.clientURLs,
+                electionMilliseconds: configuration.electionMilliseconds,
+                slowApplyMilliseconds: configuration.slowApplyMilliseconds,
+                snapshotDirectory: configuration.snapshotDirectory,
+                compaction: configuration.compaction),
+            start: ApplyRole.Start(
+                index: snapshot.index, term: snapshot.term, confState: snapshot.confState),
+            v2State: v2State, v3: v3, members: members, registry: registry, status: status,
+            metrics: metrics, databases: databases, ids: ids, clock: clock, logger: logger,
+            now: clock.now())
+        role.peers = peers
+        return role
+    }
+}

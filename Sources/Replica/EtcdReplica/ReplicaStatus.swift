@@ -1,0 +1,309 @@
+//  The status of the replica, which any thread may read without a message to a role.
+
+import EtcdWAL
+package import Raft
+package import RuntimeCore
+import Synchronization
+
+/// A leader that has transferred its leadership to this member.
+package struct Predecessor: Sendable, Hashable {
+    package let member: MemberID
+    /// The term that it has led. This member has campaigned for the next one.
+    package let term: Term
+}
+
+/// Written by the roles, unless a property says otherwise. Each value is current on its own, but
+/// they are not a consistent set.
+package final class ReplicaStatus: Sendable {
+    private let leaderValue = Atomic<UInt64>(0)
+    private let termValue = Atomic<UInt64>(0)
+    private let committedValue = Atomic<UInt64>(0)
+    private let appliedValue = Atomic<UInt64>(0)
+    private let roleValue = Atomic<UInt8>(0)
+    private let leaderChangesValue = Atomic<UInt64>(0)
+    private let stoppingValue = Atomic<Bool>(false)
+    private let leaderLostValue = Atomic<UInt64>(0)
+    private let earlyElectionValue = Atomic<UInt64>(0)
+    private let conflictingTermValue = Atomic<UInt64>(0)
+    private let storageFullValue = Atomic<Bool>(false)
+    private let databaseFullValue = Atomic<Bool>(false)
+    private let undisputedValue = Atomic<Bool>(false)
+    private let leadsUntilValue = Atomic<UInt64>(0)
+    private let lastProgressValue = Atomic<UInt64>(0)
+    private let restoresValue = Atomic(false)
+    private let waitedValue = Atomic<UInt64>(0)
+    private let applyStalledValue = Atomic<Bool>(false)
+    private let slowDiskValue = Atomic<UInt64>(0)
+    private let healthValue = Atomic<UInt8>(0)
+    private let durableLogValue = Locked<DurableWAL?>(nil)
+    private let watchBacklogValue = Atomic<Int>(0)
+    private let abstainsValue = Atomic(false)
+    private let leadsAloneValue = Atomic(true)
+    private let lostEntriesValue = Atomic(false)
+    private let recalledTermValue = Atomic<UInt64>(0)
+    private let differingValue = Locked<[MemberID]>([])
+    private let damageValue = Locked<StorageCorruption?>(nil)
+    private let healedLogValue = Locked<WALHealing.Finding?>(nil)
+    private let acknowledgements = Locked<[MemberID: Acknowledgement]>([:])
+    private let predecessorValue = Locked<Predecessor?>(nil)
+    let revocations = PendingRevocations()
+
+    package init() {}
+
+    /// `.none` if no leader is known.
+    package var leader: MemberID { MemberID(leaderValue.load(ordering: .acquiring)) }
+    package var term: Term { Term(termValue.load(ordering: .acquiring)) }
+    package var committed: LogIndex { LogIndex(committedValue.load(ordering: .acquiring)) }
+    package var applied: LogIndex { LogIndex(appliedValue.load(ordering: .acquiring)) }
+    package var leaderChanges: UInt64 { leaderChangesValue.load(ordering: .relaxed) }
+    package var isStopping: Bool { stoppingValue.load(ordering: .acquiring) }
+
+    /// The disk of the log or that of the database is full: writes are rejected until it has room
+    /// again.
+    package var isStorageFull: Bool {
+        storageFullValue.load(ordering: .acquiring) || isDatabaseFull
+    }
+    /// The disk of the database is full; pending writes accumulate in memory.
+    var isDatabaseFull: Bool { databaseFullValue.load(ordering: .acquiring) }
+    /// This member leads and is the only member. No other member can have accepted a write that it
+    /// does not know, so its applied state is linearizable without a ReadIndex round. Becomes false
+    /// before a vote or a membership change that would end this can have an effect.
+    package var leadsUndisputed: Bool { undisputedValue.load(ordering: .acquiring) }
+    /// Whether this member considers itself the leader, has recently heard from a quorum, and has
+    /// ticked so recently that it was not suspended (`LeaderTickMonitor`).
+    ///
+    /// That suffices for leases, but not for reads. If this is false although `raftState` is
+    /// `.leader`, a barrier shows whether this member still leads.
+    package func leads(at now: Instant) -> Bool {
+        raftState == .leader && now.nanoseconds < leadsUntilValue.load(ordering: .acquiring)
+    }
+    /// The last time at which all three roles were known to make progress. It is the last tick of
+    /// the consensus role, or the earlier time since which the log role or the apply role has kept
+    /// work waiting; `nil` before the first tick.
+    package var lastProgressAt: Instant? {
+        let value = lastProgressValue.load(ordering: .relaxed)
+        return value == 0 ? nil : Instant(nanoseconds: value)
+    }
+
+    /// For how long the log role or the apply role had kept work waiting at the last tick, without
+    /// a pause of the whole process.
+    package var waitedMilliseconds: UInt64 { waitedValue.load(ordering: .relaxed) }
+    /// Whether a snapshot of the leader was waiting or being restored at the last tick.
+    package var restoresSnapshot: Bool { restoresValue.load(ordering: .relaxed) }
+
+    /// Returns the faults of this member.
+    ///
+    /// - Parameter stallMilliseconds: for how long a role may keep work waiting.
+    package func health(at now: Instant, stallMilliseconds: UInt64) -> MemberHealth {
+        var health = MemberHealth(rawValue: healthValue.load(ordering: .relaxed))
+        if isStorageFull { health.insert(.full) }
+        if corruption != nil { health.insert(.corrupted) }
+        if abstains { health.insert(.behind) }
+        if isStopping { health.insert(.stopping) }
+        if let lastProgressAt, now > lastProgressAt.advanced(byMilliseconds: stallMilliseconds) {
+            health.insert(.stalled)
+        }
+        return health
+    }
+
+    /// This member has applied nothing for the time limit of a request, while another one leads and
+    /// does better. Its clients should move.
+    package var hasApplyStalled: Bool { applyStalledValue.load(ordering: .relaxed) }
+    /// How long writes of the log take while they stay slow or one hangs; otherwise 0.
+    package var slowDiskMilliseconds: UInt64 { slowDiskValue.load(ordering: .relaxed) }
+    /// When this member last lost its leader; `nil` if it never did.
+    package var leaderLostAt: Instant? {
+        let value = leaderLostValue.load(ordering: .relaxed)
+        return value == 0 ? nil : Instant(nanoseconds: value)
+    }
+    /// The last term in which this member has campaigned before the election timeout; 0 if none.
+    var earlyElection: Term { Term(earlyElectionValue.load(ordering: .acquiring)) }
+
+    /// The leader that this member has yet to ask for the times of leases. The consensus role sets
+    /// it.
+    package var predecessor: Predecessor? {
+        get { predecessorValue.withLock { $0 } }
+        set { predecessorValue.withLock { $0 = newValue } }
+    }
+
+    /// Whether followers may have applied a revocation of the lease that this leader has not.
+    package func lacksRevocation(of lease: Int64) -> Bool {
+        revocations.contain(lease, after: applied, upTo: committed)
+    }
+
+    /// Clears `predecessor`, unless there has been another transfer since.
+    package func forget(_ predecessor: Predecessor) {
+        predecessorValue.withLock { if $0 == predecessor { $0 = nil } }
+    }
+
+    /// Whether the present leader lacks entries that this member has committed.
+    package var conflictsWithLeader: Bool {
+        term > 0 && conflictingTermValue.load(ordering: .relaxed) == term.rawValue
+    }
+
+    func publish(conflictingTerm term: Term) {
+        conflictingTermValue.store(term.rawValue, ordering: .relaxed)
+    }
+
+    /// Returns, once, a damaged segment that the log no longer needs and that should be moved
+    /// aside.
+    package func takeHealedLog() -> WALHealing.Finding? { healedLogValue.withLock { $0.take() } }
+
+    func publish(healedLog: WALHealing.Finding) { healedLogValue.withLock { $0 = healedLog } }
+
+    /// The commands of watch streams that the apply role has received and not executed.
+    package var watchBacklog: Int { watchBacklogValue.load(ordering: .relaxed) }
+
+    /// The part of the log that the scrub may read; `nil` before the log role exists.
+    var durableLog: DurableWAL? { durableLogValue.withLock { $0 } }
+
+    func publish(durableLog: DurableWAL) { durableLogValue.withLock { $0 = durableLog } }
+
+    /// Whether this member neither votes nor campaigns, because it may have forgotten what it has
+    /// promised. The consensus role sets it with `hasLostEntries`; the admission sets and clears
+    /// it.
+    package var abstains: Bool {
+        get { abstainsValue.load(ordering: .acquiring) }
+        set { abstainsValue.store(newValue, ordering: .releasing) }
+    }
+
+    /// False until a member that has lost entries has caught up: its log may end at a time when it
+    /// was the only voter. The admission sets it.
+    package var mayLeadAlone: Bool {
+        get { leadsAloneValue.load(ordering: .acquiring) }
+        set { leadsAloneValue.store(newValue, ordering: .releasing) }
+    }
+
+    /// Whether the present leader counts on entries that this member no longer has.
+    package var hasLostEntries: Bool { lostEntriesValue.load(ordering: .acquiring) }
+
+    /// A term that peers know this member to have had. The admission sets it before the roles
+    /// start.
+    package var recalledTerm: Term {
+        get { Term(recalledTermValue.load(ordering: .acquiring)) }
+        set { recalledTermValue.store(newValue.rawValue, ordering: .releasing) }
+    }
+
+    /// The members whose keys have differed from those of the majority in the last comparison, or
+    /// all that were compared if there was no majority. `KeyComparison` sets it.
+    package var differingMembers: [MemberID] {
+        get { differingValue.withLock { $0 } }
+        set { differingValue.withLock { $0 = newValue } }
+    }
+
+    /// The damage that this member has found in its own files; `nil` if there is none.
+    package var corruption: StorageCorruption? { damageValue.withLock { $0 } }
+
+    /// Records damage, from any thread. Keeps the first finding, unless a later one is the first
+    /// that concerns the log.
+    package func report(_ corruption: StorageCorruption) {
+        damageValue.withLock { known in
+            if known == nil || (known?.part == .database && corruption.part == .log) {
+                known = corruption
+            }
+        }
+    }
+
+    /// The most that a peer has shown to be durable since this member started.
+    package func acknowledgement(of id: MemberID) -> Acknowledgement? {
+        acknowledgements.withLock { $0[id] }
+    }
+
+    /// Ignores members that `trackAcknowledgements` has not named.
+    func publish(_ new: Acknowledgement, of id: MemberID) {
+        acknowledgements.withLock {
+            if let old = $0[id], (old.term, old.index) < (new.term, new.index) { $0[id] = new }
+        }
+    }
+
+    func trackAcknowledgements(of members: some Sequence<MemberID>) {
+        acknowledgements.withLock { known in
+            let pairs = members.map { ($0, known[$0] ?? Acknowledgement(term: 0, index: 0)) }
+            known = Dictionary(pairs) { first, _ in first }
+        }
+    }
+
+    package var raftState: RaftState {
+        switch roleValue.load(ordering: .acquiring) {
+        case 1: .preCandidate
+        case 2: .candidate
+        case 3: .leader
+        default: .follower
+        }
+    }
+
+    /// Only the consensus role calls this; so do tests that replace it.
+    package func publish(leader: MemberID, raftState: RaftState) {
+        let previous = leaderValue.exchange(leader.rawValue, ordering: .acquiringAndReleasing)
+        if leader != .none, previous != leader.rawValue {
+            leaderChangesValue.wrappingAdd(1, ordering: .relaxed)
+        }
+        let code: UInt8 =
+            switch raftState {
+            case .follower: 0
+            case .preCandidate: 1
+            case .candidate: 2
+            case .leader: 3
+            }
+        roleValue.store(code, ordering: .releasing)
+    }
+
+    package func publish(term: Term, committed: LogIndex) {
+        termValue.store(term.rawValue, ordering: .releasing)
+        committedValue.store(committed.rawValue, ordering: .releasing)
+    }
+
+    func publish(leadsUndisputed: Bool) {
+        undisputedValue.store(leadsUndisputed, ordering: .releasing)
+    }
+
+    func publish(leadsUntil instant: Instant) {
+        leadsUntilValue.store(instant.nanoseconds, ordering: .releasing)
+    }
+
+    func publish(applied: LogIndex) { appliedValue.store(applied.rawValue, ordering: .releasing) }
+
+    func publishProgress(at instant: Instant) {
+        lastProgressValue.store(instant.nanoseconds, ordering: .relaxed)
+    }
+
+    func publish(restoresSnapshot: Bool) {
+        restoresValue.store(restoresSnapshot, ordering: .relaxed)
+    }
+
+    func publish(waitedMilliseconds: UInt64) {
+        waitedValue.store(waitedMilliseconds, ordering: .relaxed)
+    }
+
+    /// For the faults that only the consensus role knows.
+    func publish(health: MemberHealth) { healthValue.store(health.rawValue, ordering: .relaxed) }
+
+    func publish(hasApplyStalled: Bool) {
+        applyStalledValue.store(hasApplyStalled, ordering: .relaxed)
+    }
+
+    func publish(slowDiskMilliseconds: UInt64) {
+        slowDiskValue.store(slowDiskMilliseconds, ordering: .relaxed)
+    }
+
+    func publish(hasLostEntries: Bool) {
+        lostEntriesValue.store(hasLostEntries, ordering: .releasing)
+    }
+
+    func publishLeaderLost(at instant: Instant) {
+        leaderLostValue.store(instant.nanoseconds, ordering: .relaxed)
+    }
+
+    func publish(earlyElection term: Term) {
+        earlyElectionValue.store(term.rawValue, ordering: .releasing)
+    }
+
+    /// For the disk of the log.
+    func publish(storageFull: Bool) { storageFullValue.store(storageFull, ordering: .releasing) }
+
+    func publish(databaseFull: Bool) { databaseFullValue.store(databaseFull, ordering: .releasing) }
+
+    func publish(watchBacklog: Int) { watchBacklogValue.store(watchBacklog, ordering: .relaxed) }
+
+    package func publishStopping() { stoppingValue.store(true, ordering: .releasing) }
+}

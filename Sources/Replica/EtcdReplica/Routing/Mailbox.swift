@@ -1,0 +1,95 @@
+//  The message queues of the roles.
+
+package import RuntimeCore
+import Synchronization
+
+/// A queue with many writers and one reader. Thread-safe.
+package final class Mailbox<Message: Sendable>: Port {
+    private struct Content {
+        var messages: [Message] = []
+        var wakeReader: (@Sendable () -> Void)?
+    }
+
+    private let capacity: Int
+    private let content = Locked(Content())
+    /// Whether `content` has messages; written under its lock, read without.
+    private let hasMail = Atomic(false)
+
+    /// - Parameter capacity: the limit for `post`; `postReserved` may exceed it.
+    package init(capacity: Int) { self.capacity = capacity }
+
+    /// Returns false, and drops the message, if the queue has reached its capacity.
+    package func post(_ message: Message) -> Bool { add(message, limit: capacity, wakes: true) }
+
+    /// Posts a message of another role of the same member. Such messages are limited by that role's
+    /// work in flight, so there is always room for them, regardless of client requests.
+    ///
+    /// - Parameter wakesReader: false if the caller sees to it that the role runs.
+    package func postReserved(_ message: Message, wakesReader: Bool = true) {
+        let isTaken = add(message, limit: capacity + Limits.roleQueueMax, wakes: wakesReader)
+        precondition(isTaken, "a role's queue is full")
+    }
+
+    private func add(_ message: Message, limit: Int, wakes: Bool) -> Bool {
+        let (isTaken, wake): (Bool, (@Sendable () -> Void)?) = content.withLock { content in
+            guard content.messages.count < limit else { return (false, nil) }
+            content.messages.append(message)
+            if content.messages.count == 1 {
+                hasMail.store(true, ordering: .sequentiallyConsistent)
+            }
+            return (true, wakes ? content.wakeReader : nil)
+        }
+        wake?()
+        return isTaken
+    }
+
+    package var count: Int { content.withLock { $0.messages.count } }
+
+    package var isEmpty: Bool { !hasMail.load(ordering: .sequentiallyConsistent) }
+
+    /// Has `wake` called, on the thread of the writer, after each post.
+    package func onMessage(_ wake: @escaping @Sendable () -> Void) {
+        content.withLock { $0.wakeReader = wake }
+    }
+
+    /// Moves the oldest messages, up to `limit`, into an empty array. If these are all, the queue
+    /// reuses the capacity of that array.
+    package func drain(into empty: inout [Message], limit: Int = .max) {
+        content.withLock { content in
+            swap(&content.messages, &empty)
+            if empty.count > limit {
+                content.messages += empty[limit...]
+                empty.removeSubrange(limit...)
+            }
+            hasMail.store(!content.messages.isEmpty, ordering: .sequentiallyConsistent)
+        }
+    }
+}
+
+/// The mailboxes of the three roles. They are created first, because all senders need them.
+package struct RoleMailboxes: Sendable {
+    /// A port with a concrete message type: generic code would cost time at each `post`.
+    private struct ConsensusPort: Port {
+        let mailbox: Mailbox<ConsensusInput>
+        func post(_ message: ConsensusInput) -> Bool { mailbox.post(message) }
+    }
+
+    private struct ApplyPort: Port {
+        let mailbox: Mailbox<ApplyInput>
+        func post(_ message: ApplyInput) -> Bool { mailbox.post(message) }
+    }
+
+    package let consensus: Mailbox<ConsensusInput>
+    package let log = Mailbox<WALInput>(capacity: Limits.roleQueueMax)
+    package let apply: Mailbox<ApplyInput>
+
+    /// - Parameter capacity: the number of waiting messages from which on those of clients and
+    ///   peers are rejected; `nil` for the limits of the daemon.
+    package init(capacity: Int? = nil) {
+        consensus = Mailbox(capacity: capacity ?? Limits.proposalQueueMax)
+        apply = Mailbox(capacity: capacity ?? Limits.roleQueueMax)
+    }
+
+    package var consensusPort: any Port<ConsensusInput> { ConsensusPort(mailbox: consensus) }
+    package var applyPort: any Port<ApplyInput> { ApplyPort(mailbox: apply) }
+}

@@ -1,0 +1,146 @@
+//  Where the outputs of the roles go. The daemon and the simulator both use this code.
+
+import DequeModule
+import EtcdBackend
+package import EtcdMembership
+import EtcdStateMachine
+package import Raft
+package import RuntimeCore
+
+/// Passes the outputs of each role to the mailboxes of the others, to clients and to listeners.
+///
+/// Call `route` after each run of a role, before its next one. The log role must receive
+/// `releaseReplies` as its `onWritten`. The outputs of the log role and of the apply role do not
+/// wake consensus: the caller must run it afterwards if it has messages.
+package final class RoleRouter: Sendable {
+    /// Receivers outside of the replica. They are called by `route`, and must not block.
+    package struct Listeners: Sendable {
+        let send: @Sendable ([Message]) -> Void
+        let background: any BackgroundPool
+        let syncs: any BackgroundPool
+        let peers: @Sendable (PeerChange) -> Void
+        let event: @Sendable (ReplicaEvent) -> Void
+
+        /// - Parameter syncs: runs the syncs of database commits, and no work that takes long.
+        package init(
+            send: @escaping @Sendable ([Message]) -> Void, background: any BackgroundPool,
+            syncs: any BackgroundPool, peers: @escaping @Sendable (PeerChange) -> Void,
+            event: @escaping @Sendable (ReplicaEvent) -> Void
+        ) {
+            self.send = send
+            self.background = background
+            self.syncs = syncs
+            self.peers = peers
+            self.event = event
+        }
+    }
+
+    private typealias HeldReplies = (
+        port: any ReplyPort, replies: [AddressedReply], after: LogIndex
+    )
+
+    private let consensus: Mailbox<ConsensusInput>
+    private let log: Mailbox<WALInput>
+    private let apply: Mailbox<ApplyInput>
+    private let listeners: Listeners
+    private let status: ReplicaStatus
+    private let registry: ProposalRegistry
+    /// The index up to which replies may be sent, and the later ones in order (Ordering.md,
+    /// *commit index before replies*). They are delivered under the lock, which keeps that order.
+    private let held = Locked<(released: LogIndex, batches: Deque<HeldReplies>)>((0, []))
+
+    package init(replica: Replica, mailboxes: RoleMailboxes, listeners: Listeners) {
+        status = replica.status
+        registry = replica.registry
+        consensus = mailboxes.consensus
+        log = mailboxes.log
+        apply = mailboxes.apply
+        self.listeners = listeners
+    }
+
+    package func route(_ outputs: [ConsensusOutput]) {
+        for output in outputs {
+            switch output {
+            case .append(let request): log.postReserved(.append(request))
+            case .send(let messages): listeners.send(messages)
+            case .apply(let entries): apply.postReserved(.entries(entries))
+            case .restore(let snapshot): apply.postReserved(.restore(snapshot))
+            case .confState(let state): apply.postReserved(.confState(state))
+            case .snapshotWanted(let peer): apply.postReserved(.snapshotWanted(peer))
+            case .readConfirmed(let index, let ids) where index <= status.applied:
+                releaseReads(ids)
+            case .readConfirmed(let index, let ids):
+                reply(.readConfirmed(index: index, ids: ids))
+            case .failed(let ids, let error): reply(.failed(ids, error))
+            }
+        }
+    }
+
+    /// Replies to reads whose index is applied already, so that they need not wait for the apply
+    /// role (Ordering.md, *index before replies*).
+    private func releaseReads(_ ids: [UInt64]) {
+        var replies = ReplyBatches()
+        for id in ids {
+            if let address = registry.take(id) { replies.add(address, .barrier) }
+        }
+        replies.flush { $0.deliver($1) }
+    }
+
+    /// Posts the results of requests, which no work in flight bounds. Behind an apply role that
+    /// hangs they are dropped, and their requests time out.
+    private func reply(_ input: ApplyInput) {
+        if apply.count < Limits.roleQueueMax { apply.postReserved(input) }
+    }
+
+    package func route(_ outputs: [ApplyOutput]) {
+        for output in outputs {
+            switch output {
+            case .reply: break
+            case .consensus(let input): inform(input)
+            case .log(let input): log.postReserved(input)
+            case .peers(let change): listeners.peers(change)
+            case .event(let event): listeners.event(event)
+            case .background(let work):
+                listeners.background.submit { [apply] in apply.postReserved(work()) }
+            case .syncDatabase(let sync):
+                listeners.syncs.submit { [apply] in
+                    sync.run()
+                    apply.postReserved(.databaseSynced(sync))
+                }
+            }
+        }
+        // Last, so that a client's next request finds consensus informed of the applied index.
+        for case .reply(let port, let replies, let index) in outputs {
+            held.withLock { held in
+                if index <= held.released { return port.deliver(replies) }
+                held.batches.append((port, replies, index))
+            }
+        }
+    }
+
+    package func route(_ outputs: [WALOutput]) {
+        for output in outputs {
+            switch output {
+            case .persisted(let number): inform(.persisted(number))
+            case .snapshotSaved(let metadata): inform(.snapshotSaved(metadata))
+            case .storageFull(let reason): inform(.storageFull(reason != nil))
+            case .failed(let reason): listeners.event(.failed(reason))
+            }
+        }
+    }
+
+    private func inform(_ input: ConsensusInput) {
+        consensus.postReserved(input, wakesReader: false)
+    }
+
+    /// Delivers the results of the entries up to `index`, now and from now on.
+    package func releaseReplies(upTo index: LogIndex) {
+        held.withLock { held in
+            held.released = index
+            while let first = held.batches.first, first.after <= index {
+                held.batches.removeFirst()
+                first.port.deliver(first.replies)
+            }
+        }
+    }
+}

@@ -1,0 +1,364 @@
+//  Makes the log durable: group commit, snapshot files, and the handling of disk errors.
+
+import DequeModule
+import EtcdProto
+package import EtcdWAL
+package import Logging
+package import Raft
+package import RuntimeCore
+
+/// The log role. Owns the segments and the snapshot files.
+package struct WALRole: Role {
+    package struct Settings: Sendable {
+        package var maxSnapshots: Int
+        package var maxWALs: Int
+        /// A sync that takes longer is logged as a warning (etcd's value).
+        package var slowSyncMilliseconds: UInt64 = 1_000
+        /// Interval of write attempts while the disk is full.
+        package var retryMilliseconds: UInt64 = 500
+
+        package init(maxSnapshots: Int, maxWALs: Int) {
+            self.maxSnapshots = maxSnapshots
+            self.maxWALs = maxWALs
+        }
+    }
+
+    private let settings: Settings
+    private let wal: WAL
+    private let snapshotter: Snapshotter
+    private let status: ReplicaStatus
+    private let metrics: ReplicaMetrics
+    private let clock: any Clock
+    private let logger: Logger
+    private let onWritten: (LogIndex) -> Void
+    /// The commit index that was last written.
+    private var writtenCommit = LogIndex(0)
+    /// Inputs that are not written yet, in order. Between two runs, only those that a full disk
+    /// rejected.
+    private var waiting: Deque<WALInput> = []
+    private var nextRetry: Instant?
+    private var nextPurge: Instant
+    private var isStopped = false
+    /// The next segment is prepared in steps while the role is idle.
+    private var mustPrepare = true
+    /// When the preparation continues after a failure.
+    private var nextPreparation = Instant(nanoseconds: 0)
+    /// When the preparation writes zeros again after a large write. Until then it only allocates.
+    private var nextZeros = Instant(nanoseconds: 0)
+
+    /// After a write of this size the zeros pause, in proportion to the size. They make the syncs
+    /// of small writes faster; between large ones they would take half of the disk's time.
+    private static let largeWriteBytes = 64 << 10
+    private static let largeWritePauseMilliseconds = 25
+    private static let pauseMillisecondsMax = 200
+
+    /// - Parameter onWritten: receives the index up to which replies may be sent: a commit index
+    ///   when it is written, before its sync (Ordering.md, *commit index before replies*), and the
+    ///   greatest index while the disk rejects writes.
+    package init(
+        settings: Settings, wal: WAL, snapshotter: Snapshotter, status: ReplicaStatus,
+        metrics: ReplicaMetrics, clock: any Clock, logger: Logger, now: Instant,
+        onWritten: @escaping (LogIndex) -> Void
+    ) {
+        self.settings = settings
+        self.wal = wal
+        self.snapshotter = snapshotter
+        self.status = status
+        self.metrics = metrics
+        self.clock = clock
+        self.logger = logger
+        self.onWritten = onWritten
+        status.publish(durableLog: DurableWAL(wal, snapshotter))
+        nextPurge = now.advanced(byMilliseconds: Limits.purgeMilliseconds)
+    }
+
+    package var wakeAt: Instant? {
+        if isStopped { return nil }
+        if let nextRetry { return nextRetry }
+        guard mustPrepare else { return nextPurge }
+        let step = wal.canAllocateNextSegment ? nextPreparation : max(nextPreparation, nextZeros)
+        return min(step, nextPurge)
+    }
+
+    package mutating func run(_ inputs: [WALInput], now: ClockReading, outputs: inout [WALOutput]) {
+        guard !isStopped else { return }
+        defer { status.publish(durableLog: DurableWAL(wal, snapshotter)) }
+        // Remove old files before writing, because they may occupy the space that the writes need.
+        if now.monotonic >= nextPurge { purge(now.monotonic, limit: nextRetry == nil ? 1 : .max) }
+        waiting.append(contentsOf: inputs)
+        if waiting.isEmpty {
+            prepare(now.monotonic)
+            return
+        }
+        // Closes even if the disk is full, and without waiting for the next attempt.
+        let mustClose = inputs.contains { if case .close = $0 { true } else { false } }
+        if let nextRetry, now.monotonic < nextRetry, !mustClose { return }
+        do throws(WALError) {
+            try writeOrMakeRoom(now.monotonic, &outputs)
+            if nextRetry != nil {
+                nextRetry = nil
+                onWritten(writtenCommit)
+                nextPreparation = now.monotonic
+                status.publish(storageFull: false)
+                logger.warning("disk space is available again; resuming log writes")
+                outputs.append(.storageFull(nil))
+            }
+        } catch {
+            rejected(error, mustClose: mustClose, now.monotonic, &outputs)
+        }
+    }
+
+    // MARK: writing
+
+    /// Writes all waiting inputs. If the disk is full and the log can free space, tries again at
+    /// once.
+    private mutating func writeOrMakeRoom(_ now: Instant, _ outputs: inout [WALOutput])
+        throws(WALError)
+    {
+        do throws(WALError) {
+            try write(&outputs)
+            return
+        } catch {
+            guard error.isNoSpace, try makeRoom(now) else { throw error }
+        }
+        try write(&outputs)
+    }
+
+    /// Writes the waiting inputs in order, and removes those that are durable.
+    private mutating func write(_ outputs: inout [WALOutput]) throws(WALError) {
+        while let first = waiting.first {
+            switch first {
+            case .append(let request) where request.snapshot == nil:
+                try writeGroup(&outputs)
+            case .append(let request):
+                try save(request.snapshot!)
+                try append(
+                    entries: request.entries, hardState: request.hardState, mustSync: true)
+                wal.releaseSegments(upTo: request.snapshot!.metadata.index)
+                report(request.number, &outputs)
+                waiting.removeFirst()
+            case .saveSnapshot(let snapshot):
+                // Consensus may not have sent the commit index yet. Without it, the record would be
+                // ignored after a crash, and the files that it replaces may have been removed by
+                // then.
+                try wal.raiseCommit(to: snapshot.metadata.index)
+                try save(snapshot)
+                wal.releaseSegments(upTo: snapshot.metadata.index)
+                logger.info(
+                    "saved snapshot to disk",
+                    metadata: ["snapshot-index": "\(snapshot.metadata.index)"])
+                outputs.append(.snapshotSaved(snapshot.metadata))
+                waiting.removeFirst()
+            case .leaveSegment(let sequence):
+                try wal.cut(after: sequence)
+                mustPrepare = wal.canPrepareNextSegment
+                waiting.removeFirst()
+            case .close:
+                close()
+            }
+        }
+    }
+
+    private mutating func close() {
+        wal.close()
+        waiting.removeAll()
+        isStopped = true
+    }
+
+    /// Joins consecutive appends into one write and one sync: all of them, or as many as the limit
+    /// for one write permits.
+    private mutating func writeGroup(_ outputs: inout [WALOutput]) throws(WALError) {
+        var entries: [Entry] = []
+        var hardState: HardState?
+        var mustSync = false
+        var joined = 0
+        var bytes = 0
+        var last: UInt64 = 0
+        for input in waiting {
+            guard case .append(let request) = input, request.snapshot == nil else { break }
+            bytes += request.entries.reduce(0) { $0 + $1.data.count }
+            if joined > 0, bytes > Limits.walGroupBytesMax { break }
+            joined += 1
+            last = max(last, request.number)
+            if entries.isEmpty {
+                entries = request.entries
+            } else {
+                entries += request.entries
+            }
+            hardState = request.hardState ?? hardState
+            mustSync = mustSync || request.mustSync
+        }
+        try append(entries: entries, hardState: hardState, mustSync: mustSync)
+        waiting.removeFirst(joined)
+        // A commit index alone has the number 0, and needs no report.
+        if last > 0 { report(last, &outputs) }
+    }
+
+    /// Reports only the greatest number, which includes all before it. A backlog may have more
+    /// numbers than the queue has room for.
+    private func report(_ number: UInt64, _ outputs: inout [WALOutput]) {
+        precondition(wal.isDurable, "A request must be synced before it is reported as durable.")
+        if case .persisted? = outputs.last { outputs.removeLast() }
+        outputs.append(.persisted(number))
+    }
+
+    private mutating func append(
+        entries: [Entry], hardState: HardState?, mustSync: Bool
+    ) throws(WALError) {
+        let start = clock.monotonic()
+        try wal.write(entries: entries, hardState: hardState)
+        let written = clock.monotonic()
+        metrics.walWrite.observe(nanoseconds: written.nanoseconds(since: start))
+        if let commit = hardState?.commit, commit > writtenCommit {
+            writtenCommit = commit
+            onWritten(commit)
+        }
+        if mustSync {
+            try wal.sync()
+            note(entries, written: written, synced: clock.monotonic())
+        }
+        try wal.cutIfFull()
+        mustPrepare = wal.canPrepareNextSegment
+    }
+
+    private mutating func note(_ entries: [Entry], written: Instant, synced: Instant) {
+        let took = synced.nanoseconds(since: written)
+        metrics.walSync.observe(nanoseconds: took)
+        let bytes = entries.reduce(0) { $0 + $1.data.count + 32 }
+        metrics.walWriteBytes.add(UInt64(bytes))
+        if bytes >= WALRole.largeWriteBytes {
+            let pause = bytes * WALRole.largeWritePauseMilliseconds / WALRole.largeWriteBytes
+            let end = synced.advanced(
+                byMilliseconds: UInt64(min(pause, WALRole.pauseMillisecondsMax)))
+            nextZeros = max(nextZeros, end)
+        }
+        if took > settings.slowSyncMilliseconds * 1_000_000 {
+            logger.warning(
+                "slow fdatasync",
+                metadata: ["took": "\(took / 1_000_000)ms", "expected-duration": "1s"])
+        }
+    }
+
+    /// Writes the file before the record, because the record promises that the file exists
+    /// (Ordering.md, *snapshot order*).
+    private func save(_ snapshot: Snapshot) throws(WALError) {
+        let start = clock.monotonic()
+        let file = Snapshotter.encode(snapshot)
+        let encoded = clock.monotonic()
+        metrics.snapshotEncoding.observe(nanoseconds: encoded.nanoseconds(since: start))
+        try snapshotter.save(file, of: snapshot.metadata)
+        metrics.snapshotSync.observe(
+            nanoseconds: clock.monotonic().nanoseconds(since: encoded))
+        try wal.saveSnapshot(
+            WALSnapshot(
+                index: snapshot.metadata.index, term: snapshot.metadata.term,
+                confState: snapshot.metadata.confState))
+        metrics.snapshotSave.observe(
+            nanoseconds: clock.monotonic().nanoseconds(since: start))
+    }
+
+    // MARK: errors
+
+    /// - Parameter mustClose: whether a request to close is waiting.
+    private mutating func rejected(
+        _ error: WALError, mustClose: Bool, _ now: Instant, _ outputs: inout [WALOutput]
+    ) {
+        onWritten(LogIndex(.max))
+        guard error.isNoSpace else {
+            isStopped = true
+            waiting.removeAll()
+            logger.critical("the log cannot be written; stopping", metadata: ["error": "\(error)"])
+            outputs.append(.failed("\(error)"))
+            if mustClose { close() }
+            return
+        }
+        if mustClose {
+            // None of these entries has been acknowledged.
+            logger.warning(
+                "disk is full: closing the log without unacknowledged writes",
+                metadata: ["error": "\(error)"])
+            close()
+            return
+        }
+        if nextRetry == nil {
+            logger.error(
+                "disk is full: no write is acknowledged until there is room again",
+                metadata: ["error": "\(error)"])
+            status.publish(storageFull: true)
+            outputs.append(.storageFull("\(error)"))
+        }
+        nextRetry = now.advanced(byMilliseconds: settings.retryMilliseconds)
+    }
+
+    // MARK: free space
+
+    /// Tries to free space for a write that the disk has rejected. Returns true if there may be
+    /// room now.
+    private mutating func makeRoom(_ now: Instant) throws(WALError) -> Bool {
+        // Only the first attempt removes old files, because it leaves none for later attempts.
+        let hasPurged = nextRetry == nil ? purge(now, limit: .max) : false
+        // Old segments are recycled into the next one, which may therefore have the space.
+        return try wal.cutToPrepared() || hasPurged
+    }
+
+    /// Removes up to `limit` old segments, and old snapshot files. Returns true if there were any.
+    @discardableResult
+    private mutating func purge(_ now: Instant, limit: Int) -> Bool {
+        nextPurge = now.advanced(byMilliseconds: Limits.purgeMilliseconds)
+        // Otherwise the scrub could take a removed file for a lost one.
+        status.publish(durableLog: DurableWAL(wal, snapshotter))
+        var hasPurged = false
+        do throws(WALError) {
+            for name in try wal.purge(keeping: settings.maxWALs, limit: limit) {
+                hasPurged = true
+                // Continue in the next run, after the writes that have arrived in the meantime.
+                nextPurge = now
+                logger.info("purged file", metadata: ["path": "\(name)"])
+            }
+            // While the record of a snapshot waits for free space, its file does not count: a start
+            // would use an older one.
+            guard !snapshotWaits else { return hasPurged }
+            let applied = status.applied
+            for name in try snapshotter.purge(keeping: settings.maxSnapshots, applied: applied) {
+                hasPurged = true
+                logger.info("purged file", metadata: ["path": "\(name)"])
+            }
+        } catch {
+            logger.warning("cannot purge old files", metadata: ["error": "\(error)"])
+        }
+        return hasPurged
+    }
+
+    private var snapshotWaits: Bool {
+        waiting.contains { input in
+            switch input {
+            case .saveSnapshot: true
+            case .append(let request): request.snapshot != nil
+            case .leaveSegment, .close: false
+            }
+        }
+    }
+
+    // MARK: idle work
+
+    private mutating func prepare(_ now: Instant) {
+        guard mustPrepare, now >= nextPreparation else { return }
+        do throws(WALError) {
+            if now < nextZeros {
+                try wal.allocateNextSegment()
+            } else {
+                mustPrepare = try wal.prepareNextSegment()
+            }
+        } catch {
+            // Not critical: a cut then creates its segment itself, or finds the disk full, which
+            // can be reported to clients. Attempts are rare, because the database may need the
+            // remaining space more.
+            nextPreparation = now.advanced(byMilliseconds: Limits.segmentRetryMilliseconds)
+            logger.warning(
+                "cannot prepare the next log segment", metadata: ["error": "\(error)"])
+        }
+    }
+}
+
+@available(*, unavailable)
+extension WALRole: Sendable {}

@@ -1,0 +1,255 @@
+//  The history to which a member's state belongs, in the log and in the database (Lineage.md).
+
+import EtcdAuth
+package import EtcdBackend
+package import EtcdBackupPolicy
+import EtcdLease
+package import EtcdMVCC
+package import EtcdMembership
+package import EtcdProto
+package import Raft
+package import RuntimeCore
+
+/// The identity of a history, and the branch of it that names its backups.
+package struct Lineage: Sendable, Hashable {
+    static let key = Bytes("history")
+    /// The `LineageID.origin` of a cluster that began without data: the digest of an empty state.
+    package static let emptyOrigin: UInt64 = 1
+    private static let keysPerRead: Int64 = 100
+
+    package var id = LineageID.unknown
+    /// The entry that has set the value of `id`.
+    var idIndex = LogIndex(0)
+    /// The term of the last entry; 0 if it is not known.
+    var term = Term(0)
+    /// Whether all entries of that term are known, and none has had a request.
+    var awaitsMark = false
+    /// Its index is that of the entry that has set it.
+    package var branch = LineageBranch(0, index: 0)
+
+    /// Returns the value of an id: not 0, and small enough for a field of a request.
+    package static func value(from seed: Bytes) -> UInt64 {
+        seed.withUnsafeBytes { FNV1a.hash($0) } >> 1 | 1
+    }
+
+    // MARK: Entries
+
+    /// Whether the next entry with a request gives the history its id.
+    private var awaitsFirstRequest: Bool { id.origin != 0 && id.value == 0 }
+
+    /// Returns whether `note` would change anything.
+    func isChanged(by entry: Entry) -> Bool {
+        entry.term > term
+            || (awaitsFirstRequest || awaitsMark && entry.term == term) && entry.hasRequest
+    }
+
+    /// Takes each committed entry in order. One that it has had before changes nothing.
+    mutating func note(_ entry: Entry) {
+        // Without the entry before it, this one may not be the first of its term.
+        if entry.term > term {
+            awaitsMark = term > 0
+            term = entry.term
+        }
+        guard entry.hasRequest else { return }
+        if awaitsFirstRequest { begin(with: entry) }
+        guard awaitsMark, entry.term == term else { return }
+        id.mark(term, with: Self.value(of: entry))
+        awaitsMark = false
+    }
+
+    /// Derives the id from the first entry with a request.
+    private mutating func begin(with first: Entry) {
+        id.value = Self.value(of: first)
+        idIndex = first.index
+        if branch.index > 0 { return }
+        branch = LineageBranch(UInt32(truncatingIfNeeded: id.value), index: first.index.rawValue)
+    }
+
+    /// Hashes the id of the request, which contains the time. A value that changes on its way to a
+    /// member is damage, and must not look like another history.
+    private static func value(of entry: Entry) -> UInt64 {
+        switch try? EntryPayload.decode(entry.data) {
+        case .internalRequest(let request)? where request.id != 0:
+            value(from: Bytes("\(request.id)"))
+        case .v2(let request)? where request.id != 0: value(from: Bytes("\(request.id)"))
+        default: value(from: entry.data)
+        }
+    }
+
+    /// Sets what the request names, unless another one has done so after the entry that its sender
+    /// knew. So the first of concurrent requests wins, and a replayed one has no effect.
+    ///
+    /// - Parameter applied: the applied index of the database, which a replay is behind.
+    mutating func apply(_ change: LineageChange, at entry: LogIndex, applied: LogIndex) {
+        if change.id != 0, idIndex <= change.known {
+            id.value = change.id
+            idIndex = entry
+        }
+        guard let new = change.branch else { return }
+        // A branch with a higher index is that of another log.
+        if branch.index > new.index, branch.index <= max(entry, applied).rawValue { return }
+        branch = LineageBranch(new.value, index: entry.rawValue)
+    }
+
+    /// Completes the record of a database from its log, so that peers learn the id before a replay.
+    ///
+    /// - Parameter committed: the committed entries after `snapshot`.
+    package mutating func complete(
+        from committed: ArraySlice<Entry>, after snapshot: SnapshotMetadata, _ state: V3State
+    ) throws(MVCCError) {
+        // No leader has the term 1, so that such a snapshot precedes all requests.
+        let hasBeginning = snapshot.term <= 1 && (snapshot.index > 0 || !committed.isEmpty)
+        let first = committed.first(where: \.hasRequest)
+        let initialEnd = first?.index ?? (committed.last?.index ?? snapshot.index).next
+        if hasBeginning, state.appliedIndex < initialEnd {
+            // After a restore by any tool, the record is that of the backup.
+            self = Lineage(id: LineageID(origin: try Self.digest(of: state), value: 0))
+        }
+        let lacksValue = id.value == 0
+        if lacksValue, hasBeginning, let first { begin(with: first) }
+        for entry in committed {
+            if isChanged(by: entry) { note(entry) }
+            guard lacksValue, let change = LineageChange(entry), change.id != 0 else { continue }
+            apply(change, at: entry.index, applied: state.appliedIndex)
+        }
+    }
+
+    /// Returns a digest of the revision, the current keys, the leases, the users and the roles. It
+    /// omits what differs between backups of one state: old revisions, the pages and the v2 keys.
+    private static func digest(of state: V3State) throws(MVCCError) -> UInt64 {
+        var sum: UInt32 = 0
+        var request = RangeRequest(key: [0], rangeEnd: [0])
+        request.limit = keysPerRead
+        while case let pairs = try state.store.reader.range(request, countsAll: false).kvs,
+            let last = pairs.last
+        {
+            var bytes: [UInt8] = []
+            for pair in pairs { pair.encode(into: &bytes) }
+            sum = CRC32C.extend(sum, with: Bytes(bytes))
+            ProcessedBytes.add(bytes.count)
+            request.key = Bytes(Array(last.key.array) + [0])
+        }
+        for bucket in [Lessor.bucket, AuthStore.users, AuthStore.roles] {
+            state.backend.scan(bucket, from: .empty, to: nil) { key, _ in
+                sum = CRC32C.extend(sum, with: key)
+                return true
+            }
+        }
+        let revision = UInt32(truncatingIfNeeded: state.store.reader.currentRevision)
+        return UInt64(sum) << 32 | UInt64(revision)
+    }
+}
+
+/// The record in the database. It is written with every commit, and names the applied index.
+package struct LineageRecord: Sendable {
+    package var lineage = Lineage()
+    /// Whether the database has come from a peer, and no comparison has confirmed it since.
+    var isCopy = false
+    /// Whether the record that was read has named the applied index of its database.
+    package private(set) var isCurrent = false
+
+    /// Reads the record. Its id is unknown if the applied index has changed without it: etcd has
+    /// then used the database, and may have restored it or missed a change.
+    package init(in backend: Backend) {
+        let text = backend.get(DatabaseRecords.meta, key: Lineage.key)?.text ?? ""
+        let words = text.split(separator: " ")
+        let numbers = words.dropFirst().compactMap { UInt64($0) }
+        guard numbers.count == 7 else { return }
+        isCurrent = numbers[0] == DatabaseRecords.appliedIndex(in: backend).rawValue
+        if isCurrent {
+            lineage = Lineage(
+                id: LineageID(text: words[0]), idIndex: LogIndex(numbers[1]),
+                term: Term(numbers[2]),
+                awaitsMark: numbers[3] != 0)
+        }
+        lineage.branch = LineageBranch(UInt32(clamping: numbers[4]), index: numbers[5])
+        isCopy = numbers[6] != 0
+    }
+
+    init(_ lineage: Lineage = Lineage(), isCopy: Bool = false) {
+        self.lineage = lineage
+        self.isCopy = isCopy
+    }
+
+    /// Adds the record to the next commit, whose applied index is `applied`.
+    func write(at applied: LogIndex, in backend: Backend) {
+        let numbers: [UInt64] = [
+            applied.rawValue, lineage.idIndex.rawValue, lineage.term.rawValue,
+            lineage.awaitsMark ? 1 : 0, UInt64(lineage.branch.value), lineage.branch.index,
+            isCopy ? 1 : 0,
+        ]
+        let text = ([lineage.id.text] + numbers.map { "\($0)" }).joined(separator: " ")
+        backend.put(DatabaseRecords.meta, key: Lineage.key, value: Bytes(text))
+    }
+
+    /// Marks a database that has come from a peer, with its next commit.
+    package static func markCopy(_ backend: Backend) {
+        LineageRecord(LineageRecord(in: backend).lineage, isCopy: true)
+            .write(at: DatabaseRecords.appliedIndex(in: backend), in: backend)
+    }
+}
+
+/// A request of a member about the history. Without an id and a branch, it only adds an entry.
+///
+/// In the log, it is a read without a key, which no client can send and members of etcd ignore.
+package struct LineageChange: Hashable {
+    /// The value of the id, which some members lack; 0 for no change.
+    var id: UInt64 = 0
+    /// The last entry that the sender of `id` had applied.
+    var known = LogIndex(0)
+    var branch: LineageBranch?
+    /// Whether the members compare their state as of this entry.
+    var compares = false
+
+    package static var comparison: LineageChange {
+        var change = LineageChange()
+        change.compares = true
+        return change
+    }
+
+    package init(id: UInt64 = 0, known: LogIndex = 0, branch: LineageBranch? = nil) {
+        self.id = id
+        self.known = known
+        self.branch = branch
+    }
+
+    package var request: InternalRaftRequest.Kind {
+        var range = RangeRequest(key: .empty, rangeEnd: Lineage.key)
+        range.keysOnly = compares
+        range.minModRevision = Int64(clamping: id)
+        range.maxModRevision = Int64(clamping: known.rawValue)
+        if let branch {
+            range.limit = Int64(branch.value)
+            range.revision = Int64(clamping: branch.index)
+            range.countOnly = true
+        }
+        return .range(range)
+    }
+}
+
+extension LineageChange {
+    /// `nil` for other reads.
+    init?(_ range: RangeRequest) {
+        guard range.key.isEmpty, range.rangeEnd == Lineage.key else { return nil }
+        self.init()
+        compares = range.keysOnly
+        id = UInt64(clamping: range.minModRevision)
+        known = LogIndex(UInt64(clamping: range.maxModRevision))
+        guard range.countOnly else { return }
+        branch = LineageBranch(
+            UInt32(clamping: range.limit), index: UInt64(clamping: range.revision))
+    }
+
+    fileprivate init?(_ entry: Entry) {
+        guard entry.hasRequest,
+            case .internalRequest(let request)? = try? EntryPayload.decode(entry.data),
+            case .range(let range) = request.kind
+        else { return nil }
+        self.init(range)
+    }
+}
+
+extension Entry {
+    /// False for changes of the membership, and for the empty entry of a new leader.
+    package var hasRequest: Bool { kind == .normal && !data.isEmpty }
+}

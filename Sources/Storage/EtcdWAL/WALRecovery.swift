@@ -1,0 +1,95 @@
+//  Restores the state of a log from its records.
+
+import EtcdProto
+import Raft
+import RuntimeCore
+
+/// Collects the contents of a log from a snapshot on.
+struct WALRecovery: WALRecordReceiver {
+    private let start: WALSnapshot
+    var metadata: Bytes?
+    private var hasFoundStart = false
+    var hardState = HardState.initial
+    /// Contiguous, starting directly after the snapshot.
+    private(set) var entries: [Entry] = []
+    /// The index of the last entry, or of a later snapshot.
+    private(set) var lastIndex = LogIndex(0)
+
+    init(start: WALSnapshot) { self.start = start }
+
+    mutating func take(_ entry: Entry) -> String? {
+        guard entry.index > start.index else {
+            // The entry replaces all later ones, so no entry after the snapshot remains.
+            entries.removeAll()
+            lastIndex = entry.index
+            return nil
+        }
+        let known = UInt64(entries.count)
+        let place = entry.index.rawValue - start.index.rawValue - 1
+        guard place <= known else {
+            return "entry \(entry.index) follows entry \(start.index.rawValue + known)"
+        }
+        entries.removeLast(Int(known - place))
+        entries.append(entry)
+        lastIndex = entry.index
+        return nil
+    }
+
+    mutating func take(_ snapshot: WALSnapshot) -> String? {
+        lastIndex = max(lastIndex, snapshot.index)
+        guard snapshot.index == start.index else { return nil }
+        guard snapshot.term == start.term else {
+            return "the snapshot at index \(start.index) has term \(snapshot.term), "
+                + "not \(start.term)"
+        }
+        hasFoundStart = true
+        return nil
+    }
+
+    /// Takes all records of `reader`, and returns the content of the log in `directory`.
+    mutating func read(_ reader: inout WALReader, in directory: String) throws(WALError)
+        -> WALContents
+    {
+        while let record = try reader.next() {
+            if let problem = take(record) { throw reader.corrupt(problem) }
+        }
+        try reader.checkEnd(hardState: hardState, lastIndex: lastIndex)
+        let metadata = try finish(in: directory)
+        return WALContents(
+            metadata: metadata, hardState: hardState, entries: entries,
+            invalidEnd: reader.invalidEnd)
+    }
+
+    /// Completes the recovery after the last record.
+    ///
+    /// - Returns: the metadata.
+    private mutating func finish(in directory: String) throws(WALError) -> Bytes {
+        dropReplaced()
+        guard hasFoundStart else {
+            throw WALError(
+                .snapshotNotFound,
+                "\(directory): no record of a snapshot at index \(start.index), term \(start.term)")
+        }
+        guard let metadata else {
+            throw WALError(.corrupt, "\(directory): the log has no metadata")
+        }
+        let last = max(start.index, entries.last?.index ?? 0)
+        lastIndex = max(lastIndex, last)
+        guard hardState.commit <= last else {
+            throw WALError(
+                .corrupt,
+                "\(directory): index \(hardState.commit) is committed, but the log ends at \(last)")
+        }
+        return metadata
+    }
+
+    /// A snapshot from a leader replaces the whole log. Older entries with higher indexes stay in
+    /// the file until new ones overwrite them. Terms never decrease in a log, so a lower term
+    /// identifies them. If they were kept, the member would claim, and vote with, a log that it has
+    /// discarded.
+    private mutating func dropReplaced() {
+        guard let first = entries.first, first.term < start.term else { return }
+        entries.removeAll()
+        lastIndex = start.index
+    }
+}

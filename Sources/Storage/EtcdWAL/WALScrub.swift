@@ -1,0 +1,221 @@
+//  Verifies the log and the snapshot file as the device has them, in steps, while they are in use.
+
+import EtcdProto
+package import Raft
+package import RuntimeCore
+
+/// A place between two records.
+struct LogPosition: Sendable, Equatable {
+    /// The sequence number of the segment.
+    var segment: UInt64
+    var offset = 0
+    /// The checksum chain up to here; `nil` if it is not known.
+    var checksum: UInt32?
+}
+
+/// The synced data that a start would read. It does not change as long as it is needed.
+package struct DurableWAL: Sendable {
+    let directory: String
+    /// The sequence number of the first segment that a start reads.
+    package let firstSegment: UInt64
+    /// The segment that is being written, and the index in its name.
+    package let tail: (sequence: UInt64, firstIndex: LogIndex)
+    let end: LogPosition
+    let snapshotDirectory: String
+    let snapshot: String?
+
+    package init(_ wal: WAL, _ snapshotter: Snapshotter) {
+        directory = wal.directory.path
+        firstSegment = (wal.finished.first ?? wal.tail.segment).name.sequence
+        tail = (wal.tail.segment.name.sequence, wal.tail.segment.name.firstIndex)
+        end = wal.syncedEnd
+        snapshotDirectory = snapshotter.directory
+        snapshot = snapshotter.newestInLog
+    }
+}
+
+/// One pass over what was durable at its beginning. Its steps can run on any thread.
+///
+/// It includes the segments before the last snapshot, because a start of etcd reads those, too.
+package struct WALScrub: Sendable {
+    /// The bytes that all steps have verified.
+    package private(set) var bytes = 0
+    package private(set) var isComplete = false
+    private let log: DurableWAL
+    private var position: LogPosition
+    private var content = WALSequence()
+    private var hasBegun = false
+
+    /// The sequence number of the segment that was read last.
+    package var segment: UInt64 { position.segment }
+
+    package init(_ log: DurableWAL) {
+        self.log = log
+        position = LogPosition(segment: log.firstSegment)
+    }
+
+    /// Verifies about `count` bytes of the log or, as the last step, the snapshot file.
+    ///
+    /// - Parameter current: returns what is needed now. The owner of the log must update that
+    ///   before it removes or reuses a file.
+    /// - Throws: if a file cannot be read for a reason that proves no damage.
+    package mutating func advance(
+        by count: Int, in fileSystem: any FileSystem, current: () -> DurableWAL?
+    ) throws(FileError) -> StorageCorruption? {
+        if !exchange(&hasBegun, with: true), let oldest = try segments(in: fileSystem).first {
+            position.segment = min(position.segment, oldest)
+        }
+        let isInLog = position.segment <= log.end.segment
+        let problem: String?
+        do throws(FileError) {
+            problem = try isInLog ? readLog(count, in: fileSystem) : readSnapshot(in: fileSystem)
+        } catch {
+            guard error.kind == .inputOutput else { throw error }
+            problem = error.description
+        }
+        isComplete = !isInLog
+        guard let problem else { return nil }
+        let needed = current() ?? log
+        guard isInLog else {
+            return needed.snapshot == log.snapshot ? StorageCorruption(.database, problem) : nil
+        }
+        // A file that is purged during the pass is reused, and then reads like a damaged one.
+        let present = try segments(in: fileSystem)
+        if position.segment < needed.firstSegment, !present.contains(position.segment) {
+            let next = present.first { $0 > position.segment } ?? .max
+            position = LogPosition(segment: min(next, needed.firstSegment))
+        } else if position.offset == 0, position.checksum != nil,
+            !present.contains(position.segment - 1)
+        {
+            position.checksum = nil
+        } else {
+            return StorageCorruption(.log, problem)
+        }
+        content = WALSequence()
+        return nil
+    }
+
+    /// Returns the sequence numbers in the directory, in ascending order.
+    private func segments(in fileSystem: any FileSystem) throws(FileError) -> [UInt64] {
+        try WALDirectory(fileSystem: fileSystem, path: log.directory).segments().map(\.sequence)
+    }
+
+    /// Returns `nil` if the file is missing. Throws if its directory is, which may only have been
+    /// moved.
+    private func open(_ path: String, in fileSystem: any FileSystem) throws(FileError) -> (
+        any File
+    )? {
+        do throws(FileError) {
+            return try fileSystem.open(path, .read, permissions: WALDirectory.filePermissions)
+        } catch {
+            guard error.kind == .notFound, try fileSystem.info(parentPath(of: path)) != nil else {
+                throw error
+            }
+            return nil
+        }
+    }
+
+    /// - Returns: what is wrong, if anything.
+    private mutating func readSnapshot(in fileSystem: any FileSystem) throws(FileError) -> String? {
+        guard let name = log.snapshot else { return nil }
+        let path = "\(log.snapshotDirectory)/\(name)"
+        guard let file = try open(path, in: fileSystem) else { return "\(path) is missing" }
+        defer { file.close() }
+        let content = Bytes(try file.readFromDevice(at: 0, count: try file.size()))
+        bytes += content.count
+        return Snapshotter.decode(content) == nil ? "\(path) does not match its checksum" : nil
+    }
+
+    /// - Returns: what is wrong, if anything.
+    private mutating func readLog(_ count: Int, in fileSystem: any FileSystem) throws(FileError)
+        -> String?
+    {
+        let directory = WALDirectory(fileSystem: fileSystem, path: log.directory)
+        guard let name = try directory.segments().first(where: { $0.sequence == position.segment }),
+            let file = try open(directory.path(of: name), in: fileSystem)
+        else { return "segment \(position.segment) is missing in \(log.directory)" }
+        defer { file.close() }
+        var reader = try SegmentReader(
+            path: file.path, file: file, at: position.offset, fromDevice: true)
+        let end = bytes + count
+        while bytes < end, position.segment == name.sequence {
+            if let reason = try readRecord(&reader) {
+                return WALError.corrupt(file.path, at: position.offset, reason).description
+            }
+        }
+        return nil
+    }
+
+    private mutating func readRecord(_ reader: inout SegmentReader) throws(FileError) -> String? {
+        let isLast = position.segment == log.end.segment
+        if isLast, position.offset >= log.end.offset {
+            guard position == log.end else { return "these are not the records that were written" }
+            position = LogPosition(segment: position.segment + 1)
+            return nil
+        }
+        switch try reader.step() {
+        case .cutShort(let reason), .invalid(let reason): return reason
+        case .end:
+            if isLast || position.offset == 0 { return "synced records are missing" }
+            // If the segment has lost records, the head of the next one has another checksum.
+            position = LogPosition(segment: position.segment + 1, checksum: position.checksum)
+        case .frame(let frame, let size):
+            guard let record = try? WALRecord(decoding: frame[0..<size]) else {
+                return "an invalid record"
+            }
+            if record.kind == .crc {
+                guard record.crc == position.checksum ?? record.crc else {
+                    return "it does not continue the segment before it"
+                }
+            } else if record.crc != CRC32C.extend(position.checksum ?? 0, with: record.data) {
+                return "a record does not match its checksum"
+            }
+            if let problem = content.check(record, at: position.offset) { return problem }
+            reader.accept(frame)
+            bytes += reader.offset - position.offset
+            position.offset = reader.offset
+            position.checksum = record.crc
+        }
+        return nil
+    }
+}
+
+/// Decodes consecutive records as a start does, without keeping them. That finds a changed type,
+/// which the checksum of a record does not cover.
+private struct WALSequence: WALRecordReceiver, Sendable {
+    /// The types of the first records of each segment.
+    private static let head: [WALRecord.Kind] = [.crc, .metadata]
+
+    var metadata: Bytes?
+    var hardState = HardState.initial
+    /// The last entry or a later snapshot; `nil` before the first entry.
+    private var lastIndex: LogIndex?
+    private var recordsInSegment = 0
+
+    /// Returns what is wrong with the record at `offset` of its segment, if anything.
+    mutating func check(_ record: WALRecord, at offset: Int) -> String? {
+        if offset == 0 { recordsInSegment = 0 }
+        defer { recordsInSegment += 1 }
+        if let expected = Self.head.dropFirst(recordsInSegment).first, record.kind != expected {
+            return "the head of the segment has a record of another type"
+        }
+        return take(record)
+    }
+
+    mutating func take(_ entry: Entry) -> String? {
+        if entry.term == 0 || entry.index <= hardState.commit
+            || entry.kind == .confChange && entry.data.isEmpty
+        {
+            return "a record has the type of an entry, but other content"
+        }
+        guard let last = exchange(&lastIndex, with: entry.index), entry.index > last.next else {
+            return nil
+        }
+        return "entry \(entry.index) follows entry \(last)"
+    }
+
+    mutating func take(_ snapshot: WALSnapshot) -> String? {
+        lastIndex = lastIndex.map { max($0, snapshot.index) }
+        return nil
+    }
+}

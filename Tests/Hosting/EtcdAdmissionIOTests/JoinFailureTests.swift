@@ -1,0 +1,26 @@
+//  What a newcomer concludes from the errors of a cluster.
+
+import EtcdDataDirectory
+import EtcdNet
+import TestSupport
+import Testing
+
+@testable import EtcdAdmission
+@testable import EtcdAdmissionIO
+
+@Suite("Errors of a join", .oneAtATime)
+struct JoinFailureTests {
+    @Test("errors of the cluster are recognised by their texts, and come with advice")
+    func advice() {
+        let down = JoinFailure(GRPCStatus(.unavailable, "etcdserver: unhealthy cluster"))
+        #expect(down.isUnhealthyCluster && down.isTemporary)
+        #expect(down.description.contains("--replace"))
+        let joining = JoinFailure(
+            GRPCStatus(.failedPrecondition, "etcdserver: too many learner members in cluster"))
+        #expect(joining.isTemporary && joining.description.contains("etcdctl member remove"))
+        let denied = JoinFailure(GRPCStatus(.permissionDenied, "etcdserver: permission denied"))
+        #expect(!denied.isTemporary && denied.description.contains("--join-user"))
+        #expect(
+            [down, joining, denied].map(\.situation) == [.noMajority, .wrongSettings, .noLogin])
+    }
+}

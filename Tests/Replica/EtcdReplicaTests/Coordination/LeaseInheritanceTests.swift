@@ -1,0 +1,107 @@
+//  A new leader that asks its predecessor for the times of leases, and a former one that is asked.
+
+import EtcdLease
+import EtcdMembership
+import EtcdProto
+import Raft
+import RuntimeCore
+import Simulator
+import TestSupport
+import Testing
+
+@testable import EtcdReplica
+@testable import EtcdRequests
+@testable import EtcdStateMachine
+
+/// Member 1 of three leads term 5, and has lease 7 of a minute.
+@Suite("Lease inheritance", .oneAtATime)
+struct LeaseInheritanceTests {
+    private static let times = PeerResponse.leaseTimes(
+        LeaseTimes(appliedIndex: 1, leases: [.init(lease: 7, milliseconds: 20_000)]))
+
+    private let peers = SimulatedConnectivity(since: [2: Instant(nanoseconds: 1)])
+    private let fixture: ReplicaFixture
+    private let now = ManualClock.start.monotonic
+    private let log = RecordedLog()
+    private var status: ReplicaStatus { fixture.replica.status }
+    private var ttl: Int64? { fixture.v3.lessor.timeToLive(7, withKeys: false, now: now)?.ttl }
+
+    init() throws {
+        fixture = ReplicaFixture(members: Member.voters(3), connectivity: peers)
+        fixture.follow(1)
+        status.publish(term: 5, committed: 0)
+        _ = try fixture.v3.lessor.grant(id: 7, ttl: 60, index: 1, to: fixture.v3.backend, now: now)
+        fixture.v3.lessor.promote(term: 5, extendMilliseconds: 0, now: now)
+    }
+
+    private func begin(after term: Term?) -> ProcedureBench<LeaseInheritance> {
+        status.predecessor = term.map { Predecessor(member: 2, term: $0) }
+        let procedure = LeaseInheritance(handler: fixture.handler, logger: log.logger)
+        let bench = ProcedureBench(procedure, on: fixture)
+        bench.run(.termStarted)
+        return bench
+    }
+
+    @Test("the times are fetched again after a failure, and shorten the lease")
+    func inherits() {
+        let bench = begin(after: 4)
+        bench.respond(.failed(.timeout))
+        bench.advance(milliseconds: 100)
+        #expect(bench.sent.count == 2 && status.predecessor != nil)
+        bench.respond(Self.times)
+        #expect(ttl == 20 && status.predecessor == nil)
+    }
+
+    @Test(
+        "nobody is asked unless the term has begun by a transfer", arguments: [nil, 3] as [Term?])
+    func noTransfer(term: Term?) { #expect(begin(after: term).sent.isEmpty) }
+
+    @Test("a lease that is about to end gets three election timeouts")
+    func grace() {
+        let times = LeaseTimes(appliedIndex: 1, leases: [.init(lease: 7, milliseconds: 1)])
+        begin(after: 4).respond(.leaseTimes(times))
+        #expect(ttl == 3)
+    }
+
+    @Test("after three failures the lease keeps its full TTL, even if the times still come")
+    func givesUp() {
+        let bench = begin(after: 4)
+        for _ in 0..<3 {
+            bench.respond(.failed(.timeout))
+            bench.advance(milliseconds: 100)
+        }
+        #expect(bench.sent.count == 3 && status.predecessor == nil)
+        bench.respond(Self.times)
+        #expect(ttl == 60)
+    }
+
+    @Test("a member hands nothing over while it is in the term")
+    func stillLeads() {
+        #expect(fixture.handler.leases.handOver(LeaseTimesRequest(term: 5)) == nil)
+        #expect(fixture.v3.lessor.isPrimary)
+    }
+
+    enum Successor: CaseIterable { case asks, isSilent, runsEtcd }
+
+    @Test(
+        "a stop waits for a successor that may ask, also after move-leader",
+        arguments: Successor.allCases, [true, false])
+    func stop(successor: Successor, leadsAtStop: Bool) throws {
+        if successor != .runsEtcd { peers.set(LineageID.unknown, of: 2) }
+        if !leadsAtStop { fixture.follow(2) }
+        let transfer = LeadershipTransfer(
+            handler: fixture.handler, heartbeatMilliseconds: 100, logger: log.logger)
+        let bench = ProcedureBench(transfer, on: fixture)
+        fixture.follow(2)
+        status.publish(term: 6, committed: 0)
+        bench.advance(milliseconds: 500)
+        #expect((bench.outcome != nil) == (successor == .runsEtcd))
+        if successor == .asks {
+            #expect(fixture.handler.leases.handOver(LeaseTimesRequest(term: 5))?.leases.count == 1)
+        } else {
+            try #require(fixture.replica.clock as? ManualClock).advance(milliseconds: 3_000)
+        }
+        bench.advance(milliseconds: 10)
+        #expect(bench.outcome == leadsAtStop)
+    }
+}

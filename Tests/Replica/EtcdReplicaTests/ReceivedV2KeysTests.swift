@@ -1,0 +1,117 @@
+//  The v2 keys of a member whose state is replaced by that of a member without them (V2Keys.md).
+
+import EtcdBackend
+import EtcdMembership
+import EtcdV2Store
+import Raft
+import RuntimeCore
+import Simulator
+import TestSupport
+import Testing
+
+@testable import EtcdReplica
+@testable import EtcdStateMachine
+
+@Suite("v2 keys in received databases", .oneAtATime)
+struct ReceivedV2KeysTests {
+    private static let received = "/data/member/snap/received"
+    private static let epoch = WallTime(unixNanoseconds: 0)
+
+    /// Writes the key `a` as of the entry at `lastChange` to a database that has applied `applied`.
+    private func save(
+        _ value: String, lastChange: LogIndex, index: LogIndex, applied: LogIndex,
+        in backend: Backend
+    ) throws {
+        let state = V2State()
+        _ = try state.change(at: lastChange) { store throws(V2Error) in
+            try store.set(
+                Bytes("/1/a"), isDirectory: false, value: Bytes(value), expiration: nil,
+                refresh: false, now: Self.epoch)
+        }
+        var records = V2KeysRecords()
+        records.save(state, at: index, 1, in: backend)
+        DatabaseRecords.setApplied(applied, 1, ConfState(), in: backend)
+        try backend.commit()
+    }
+
+    private func value(in backend: Backend) throws -> String? {
+        guard let record = try V2KeysRecords.load(from: backend) else { return nil }
+        let store = V2Store()
+        try store.recover(record.store)
+        return store.peek(Bytes("/1/a"))?.value.text
+    }
+
+    @Test(
+        "the newer copy is in the database that replaces the present one",
+        arguments: [
+            (nil, "present"), ((30, 50), "received"), ((10, 15), "present"),
+            ((25, 30), "received"),
+        ] as [((lastChange: UInt64, index: UInt64)?, String)])
+    func keep(record: (lastChange: UInt64, index: UInt64)?, expected: String) throws {
+        let disk = SimulatedDisk()
+        let present = emptyV3State(on: disk).backend
+        try save("present", lastChange: 20, index: 40, applied: 40, in: present)
+        let open = {
+            try Backend.open(
+                path: Self.received, in: disk, buckets: V3State.buckets,
+                settings: Backend.Settings())
+        }
+        var received = try open()
+        if let record {
+            try save(
+                "received", lastChange: LogIndex(record.lastChange), index: LogIndex(record.index),
+                applied: 50, in: received)
+        }
+        received.close()
+        try V2KeysRecords.keep(of: present, in: Self.received)
+        received = try open()
+        #expect(try value(in: received) == expected)
+    }
+
+    @Test("an undo gets only keys that are current at the applied index")
+    func keysOfBackup() throws {
+        let backend = emptyV3State(on: SimulatedDisk()).backend
+        for index: UInt64 in [39, 41] {
+            try save("v", lastChange: 20, index: LogIndex(index), applied: 40, in: backend)
+            #expect(throws: V2KeysCorruption.self) { _ = try V2KeysRecords.keys(in: backend) }
+        }
+        try save("v", lastChange: 20, index: 40, applied: 40, in: backend)
+        #expect(try V2KeysRecords.keys(in: backend)?.count == 1)
+        var record = try #require(try V2KeysRecords.load(from: backend))
+        record.status.outdate()
+        V2KeysRecords.put(record, in: backend)
+        #expect(throws: V2KeysCorruption.self) { _ = try V2KeysRecords.keys(in: backend) }
+    }
+
+    @Test("an empty copy in a lowered cluster is not current", arguments: [true, false])
+    func loweredCluster(hasKeys: Bool) throws {
+        let store = V2Store()
+        let member = Member(id: 1, peerURLs: ["http://a:1"])
+        try store.recover(ClusterRecords.saved(Cluster(members: [member], version: "3.5.0")))
+        if hasKeys {
+            _ = try store.set(
+                Bytes("/1/a"), isDirectory: false, value: Bytes("v"), expiration: nil,
+                refresh: false, now: Self.epoch)
+        }
+        let state = V2State()
+        let metadata = SnapshotMetadata(index: 5, term: 1)
+        _ = try state.restore(Snapshot(metadata: metadata, data: Bytes(store.save()))).get()
+        #expect(state.isCurrent)
+        state.rejectMembershipOnly(at: 5)
+        #expect(state.isCurrent == hasKeys)
+    }
+
+    @Test("records keep their indexes when a member restarts before names are published")
+    func unpublishedNames() throws {
+        var member = Member(id: 1, peerURLs: ["http://a:1"])
+        let store = V2Store()
+        try store.recover(ClusterRecords.saved(Cluster(members: [member])))
+        let index = store.currentIndex
+        // From the entry that founded the cluster.
+        member.name = "a"
+        ClusterRecords.match(Cluster(members: [member]), in: store)
+        #expect(store.currentIndex == index)
+        ClusterRecords.match(Cluster(members: [member], version: "3.7.0"), in: store)
+        #expect(try ClusterRecords.cluster(in: store).version == "3.7.0")
+    }
+}

@@ -1,0 +1,256 @@
+//  Starts from files that do not fit together, and from those of etcd 3.8, which has no snapshot
+//  files.
+
+import EtcdBackend
+import EtcdMembership
+import EtcdProto
+import EtcdWAL
+import Raft
+import RuntimeCore
+import Simulator
+import TestSupport
+import Testing
+
+@testable import EtcdDataDirectory
+@testable import EtcdReplica
+@testable import EtcdStateMachine
+
+@Suite("What a start checks", .oneAtATime)
+struct StartPlanTests {
+    private let disk = SimulatedDisk()
+    private let directory = DataDirectory(root: "/data", walDirectory: "")
+    private let rebuild = "run: mv /data/member/snap /data/member/snap.damaged"
+    private let first = Member(id: 1, peerURLs: ["http://a:1"])
+    private let second = Member(id: 2, peerURLs: ["http://b:1"])
+
+    /// Writes a log of 30 entries in several segments; entry 25 adds the second member. It records
+    /// a snapshot at 20, and has leftovers that a start removes.
+    private func makeLog(hasSnapshotFile: Bool = true) throws {
+        let opened = try Bootstrap.create(
+            directory, in: disk, localID: 1, clusterID: 7, initialMembers: [first],
+            segmentBytes: 4_096)
+        let change = ConfChange(id: 1, kind: .addNode, node: 2, context: Bytes(second.json()))
+        for index in (2...30).map({ LogIndex(UInt64($0)) }) {
+            let entry =
+                index == 25
+                ? Entry(term: 2, index: index, kind: .confChange, data: Bytes(change.encoded))
+                : Entry(term: 2, index: index, data: Bytes([UInt8](repeating: 1, count: 500)))
+            try opened.wal.append(
+                entries: [entry], hardState: HardState(term: 2, vote: 1, commit: index),
+                mustSync: true)
+            guard index == 20 else { continue }
+            let metadata = SnapshotMetadata(confState: ConfState(voters: [1]), index: 20, term: 2)
+            if hasSnapshotFile {
+                try opened.snapshotter.save(
+                    Snapshot(
+                        metadata: metadata, data: ClusterRecords.saved(Cluster(members: [first]))))
+            }
+            try opened.wal.saveSnapshot(WALSnapshot(metadata))
+        }
+        opened.wal.close()
+        try disk.write([1], to: "\(directory.log)/0.tmp")
+        try disk.write([1], to: "\(directory.snapshots)/db.tmp.1")
+    }
+
+    private func makeDatabase(
+        applied: LogIndex, term: Term = 2, members: [Member]? = nil, version: String = "3.7.0"
+    ) throws {
+        let backend = try Backend.open(
+            path: directory.database, in: disk, buckets: V3State.buckets,
+            settings: Backend.Settings())
+        DatabaseRecords.setApplied(applied, term, ConfState(), in: backend)
+        let present = members ?? (applied < 25 ? [first] : [first, second])
+        DatabaseRecords.replaceMembership(
+            with: Cluster(members: present, version: version), in: backend)
+        try backend.commit()
+        backend.close()
+    }
+
+    private func segments() throws -> [String] {
+        try disk.list(directory.log).filter { $0.hasSuffix(".wal") }.map {
+            "\(directory.log)/\($0)"
+        }
+    }
+
+    private func open() throws -> OpenedWAL {
+        try Bootstrap.open(directory, in: disk, segmentBytes: 4_096)
+    }
+
+    /// Expects an error with the reason and the next step, and unchanged files.
+    private func expectRejection(_ reason: String, advice: String = "--replace") throws {
+        func files() throws -> [String: [UInt8]] {
+            var found: [String: [UInt8]] = [:]
+            for folder in [directory.log, directory.snapshots] {
+                for name in try disk.list(folder) { found[name] = disk["\(folder)/\(name)"] }
+            }
+            return found
+        }
+        let before = try files()
+        let text = #expect(throws: BootstrapError.self) { try open() }?.description ?? ""
+        #expect(text.contains(reason) && text.contains(advice), "\(text)")
+        #expect(try files() == before)
+    }
+
+    @Test("a database between the snapshot and the end of the log fits", arguments: [20, 24, 30])
+    func fits(applied: UInt64) throws {
+        try makeLog()
+        try makeDatabase(applied: LogIndex(applied))
+        #expect(try open().entries.count == 10)
+        #expect(disk["\(directory.log)/0.tmp"] == nil)
+    }
+
+    @Test("entries that the database has applied count as committed")
+    func lostCommitIndex() throws {
+        try makeLog()
+        try makeDatabase(applied: 30)
+        let opened = try open()
+        try opened.wal.append(entries: [Entry(term: 2, index: 31)], hardState: nil, mustSync: true)
+        opened.wal.close()
+        try makeDatabase(applied: 31)
+        #expect(try open().hardState.commit == 31)
+    }
+
+    @Test("a log without its last segment ends before the database")
+    func lastSegment() throws {
+        try makeLog()
+        try makeDatabase(applied: 30)
+        disk[try #require(try segments().last)] = nil
+        try expectRejection(
+            "holds entries up to 30, but the log ends at", advice: "catches up by itself")
+    }
+
+    @Test("a torn end is not removed if the database has applied it")
+    func appliedTear() throws {
+        try makeLog()
+        try makeDatabase(applied: 30)
+        let path = try #require(try segments().last)
+        let content = try #require(disk[path])
+        disk[path] = Array(content.prefix(try #require(content.lastIndex { $0 != 0 }) - 200))
+        try expectRejection(
+            "holds entries up to 30, but the log ends at 29", advice: "catches up by itself")
+    }
+
+    @Test("a database from before the snapshot is rejected")
+    func older() throws {
+        try makeLog()
+        try makeDatabase(applied: 19)
+        try expectRejection(
+            "holds entries up to 19, but the newest snapshot is at 20", advice: rebuild)
+    }
+
+    @Test(
+        "a missing or empty database is rebuilt only from a whole log without snapshot files",
+        arguments: [false, true], [false, true])
+    func missing(isEmpty: Bool, hasSnapshotFile: Bool) throws {
+        try makeLog(hasSnapshotFile: hasSnapshotFile)
+        if isEmpty { try disk.write([], to: directory.database) }
+        if hasSnapshotFile {
+            try expectRejection("of the backend is missing", advice: rebuild)
+        } else {
+            let opened = try open()
+            opened.wal.close()
+            #expect(opened.snapshot == nil && opened.entries.count == 30)
+        }
+        disk[try segments()[0]] = nil
+        try expectRejection("of the backend is missing", advice: "cp BACKUP")
+    }
+
+    @Test("a restore applies the entries of a damaged log up to the first lost one that it needs")
+    func readable() throws {
+        try makeLog()
+        let path = try #require(try segments().dropLast().last)
+        var content = try #require(disk[path])
+        let end = try #require(content.lastIndex(of: 1))
+        content[end - 300] ^= 1
+        disk[path] = content
+        func read(applied: LogIndex) throws -> ReadableWAL {
+            try makeDatabase(applied: applied)
+            let database = try StoredDatabase(
+                for: WALSnapshot(index: 0, term: 0), of: directory, in: disk)
+            return ReadableWAL(directory, for: database, in: disk)
+        }
+        let indexes = try read(applied: 30).entries.map(\.index.rawValue)
+        let lost = try #require(Set<UInt64>(21...30).subtracting(indexes).min())
+        #expect(indexes.count == 9)
+        let behind = try read(applied: 20)
+        #expect(behind.corruption != nil && behind.last.rawValue == lost - 1)
+        #expect(behind.entries.map(\.index.rawValue) == Array(21..<lost))
+    }
+
+    @Test("the database of another cluster is rejected")
+    func otherMembers() throws {
+        try makeLog()
+        try makeDatabase(applied: 22, members: [Member(id: 9, peerURLs: ["http://z:1"])])
+        try expectRejection("none of its members appears in the log", advice: rebuild)
+    }
+
+    @Test("a database with another history is rejected, unless etcd 3.4 has left its term behind")
+    func otherTerm() throws {
+        try makeLog()
+        try makeDatabase(applied: 22, term: 3)
+        try expectRejection("that entry has term 3 there, and 2 in the log", advice: rebuild)
+        try makeDatabase(applied: 22, term: 3, version: "3.4.0")
+        #expect(try open().entries.count == 10)
+    }
+
+    // MARK: etcd 3.8
+
+    @Test("without a snapshot file, a complete log is replayed")
+    func wholeLog() throws {
+        try makeLog(hasSnapshotFile: false)
+        try makeDatabase(applied: 22)
+        let opened = try open()
+        #expect(opened.snapshot == nil && opened.entries.count == 30)
+    }
+
+    @Test(
+        "otherwise the membership comes from the database, as of its last change",
+        arguments: [(22, 20, 1), (25, 25, 2), (29, 25, 2)] as [(UInt64, UInt64, Int)])
+    func rebuilt(applied: UInt64, start: UInt64, count: Int) throws {
+        try makeLog(hasSnapshotFile: false)
+        try makeDatabase(applied: LogIndex(applied))
+        disk[try segments()[0]] = nil
+        // The second start reads the file that the first one has saved.
+        for isFirst in [true, false] {
+            #expect(try StartPlan(directory, in: disk).isSnapshotRebuilt == isFirst)
+            let opened = try open()
+            defer { opened.wal.close() }
+            let members = Array([first, second].prefix(count))
+            #expect(opened.snapshotMetadata.index == LogIndex(start))
+            #expect(opened.snapshotMetadata.confState.voters == members.map(\.id))
+            #expect(opened.entries.first?.index == LogIndex(start + 1))
+            #expect(try Bootstrap.restoreState(of: opened, into: V2State()).members == members)
+        }
+    }
+
+    @Test("below cluster version 3.6, the file is needed for its v2 keys")
+    func olderCluster() throws {
+        try makeLog(hasSnapshotFile: false)
+        try makeDatabase(applied: 22, version: "3.5.0")
+        disk[try segments()[0]] = nil
+        try expectRejection("the log starts at index")
+    }
+
+    @Test("a received snapshot without data gets the members of its configuration")
+    func emptyData() throws {
+        var member = V2Member(on: disk)
+        member.apply(.version37, .put("a", "1"))
+        let received = try Backend.open(
+            path: DatabaseRecords.receivedPath(9, in: ""), in: disk, buckets: V3State.buckets,
+            settings: Backend.Settings())
+        DatabaseRecords.setApplied(10, 1, ConfState(), in: received)
+        // Entry 10 has added the third member.
+        let members = [first, second, Member(id: 3, peerURLs: ["http://c:1"])]
+        DatabaseRecords.replaceMembership(
+            with: Cluster(members: members, version: "3.7.0"), in: received)
+        try received.commit()
+        received.close()
+        let metadata = SnapshotMetadata(confState: ConfState(voters: [1, 2]), index: 9, term: 1)
+        member.send(.restore(Snapshot(metadata: metadata)))
+        #expect(member.fixture.replica.status.applied == 9)
+        #expect(member.fixture.replica.members.list == [first, second])
+        #expect(member.state.peek(Bytes("/1/a")) == Bytes("1") && !member.state.isCurrent)
+        let stored = DatabaseRecords.membership(in: member.fixture.v3.backend, otherwise: Cluster())
+        #expect(stored.members == members)
+    }
+}

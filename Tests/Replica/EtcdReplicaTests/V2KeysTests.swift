@@ -1,0 +1,290 @@
+//  The v2 keys of members in clusters with and without other programs (V2Keys.md).
+
+import EtcdBackend
+import EtcdMembership
+import EtcdProto
+import EtcdV2Store
+import EtcdWAL
+import Raft
+import RuntimeCore
+import Simulator
+import TestSupport
+import Testing
+
+@testable import EtcdReplica
+@testable import EtcdRequests
+@testable import EtcdStateMachine
+
+@Suite("v2 keys", .oneAtATime)
+struct V2KeysTests {
+    private let put = V2Request(method: .put, path: Bytes("/1/a"), value: Bytes("v"))
+
+    // MARK: forms
+
+    @Test(
+        "the cluster version decides on the form of requests",
+        arguments: [
+            (nil, "v2 and read"), ("3.0.0", "v2 and read"), ("3.5.0", "bare"), ("3.6.0", "entry"),
+            ("3.7.0", "entry"),
+        ])
+    func forms(version: String?, form: String) throws {
+        let fixture = ReplicaFixture()
+        fixture.replica.members.update { $0.version = version }
+        _ = try fixture.handler.v2.propose(put, address: nil).get()
+        let proposal = try #require(fixture.consensus.proposals.first)
+        guard case .normal(let data) = proposal.payload else { return #expect(Bool(false)) }
+        #expect(try payload(data) == form)
+    }
+
+    @Test(
+        "a member publishes its name in a form that all members read",
+        arguments: [
+            (nil, false, []), ("3.0.0", false, ["v2 and attributes"]),
+            ("3.0.0", true, ["v2 and attributes"]), ("3.4.0", true, ["v2 and attributes"]),
+            ("3.5.0", true, ["attributes"]),
+            ("3.7.0", false, ["attributes"]),
+        ])
+    func announcements(version: String?, afterBareRequest: Bool, forms: [String]) throws {
+        var member = V2Member()
+        if afterBareRequest { member.apply([.v2(put, at: 1)]) }
+        member.fixture.replica.status.publish(leader: 2, raftState: .follower)
+        member.fixture.replica.members.update { $0.version = version }
+        #expect(try proposals(run(&member.role, at: 1_000)) == forms)
+    }
+
+    @Test("expired keys are removed by an entry that etcd ignores")
+    func expiration() throws {
+        var member = V2Member()
+        member.apply(.version37)
+        let expired = V2Request(
+            method: .put, path: Bytes("/1/a"),
+            expiration: ManualClock.start.wall.unixNanoseconds - 1)
+        member.apply(.v2Keys(.request(expired)))
+        member.lead(in: 1)
+        #expect(try proposals(run(&member.role, at: 1_000)).contains("entry"))
+        #expect(member.value("a") != nil)
+        member.apply(
+            .v2Keys(
+                .request(
+                    V2Request(
+                        method: .expireKeys, time: ManualClock.start.wall.unixNanoseconds))))
+        #expect(member.value("a") == nil)
+    }
+
+    @Test("the leader proposes an expiration at the deadline, and the next one 500 ms later")
+    func timeOfExpiration() throws {
+        var member = V2Member()
+        member.apply(.version37)
+        let deadline = ManualClock.start.advanced(byMilliseconds: 2_000).wall.unixNanoseconds
+        let expiring = V2Request(method: .put, path: Bytes("/1/a"), expiration: deadline)
+        member.apply(.v2Keys(.request(expiring)))
+        member.lead(in: 1)
+        let times = try [1_900, 2_000, 2_400, 2_500].filter { (time: UInt64) in
+            try proposals(run(&member.role, at: time)).contains("entry")
+        }
+        #expect(times == [2_000, 2_500])
+    }
+
+    // MARK: restarts
+
+    @Test("a restarted member does not repeat requests that its database contains")
+    func replay() {
+        var member = V2Member()
+        member.apply(.version37, .post, .post)
+        let content = member.content
+        member.restart()
+        #expect(member.content == content && member.state.isWritable)
+        member.apply(.post)
+        let queue = member.fixture.handler.v2.get(
+            Bytes("/1/queue"), recursive: true, sorted: true)
+        #expect((try? queue.get())?.node.nodes.count == 3)
+        member.restart()
+        #expect(member.state.lastChange == 4)
+    }
+
+    @Test("a suspension survives a restart")
+    func suspendedRestart() {
+        var member = V2Member()
+        member.apply(.version37, .put("a", "1"), .suspend)
+        member.restart()
+        #expect(member.state.status.suspension == "test" && member.value("a") == "1")
+        member.apply(.put("a", "2"))
+        #expect(member.value("a") == "1")
+    }
+
+    @Test("keys of another log are kept, but not current")
+    func otherLog() {
+        var member = V2Member()
+        member.apply(.version37, .put("a", "1"), .put("b", "1"))
+        var other = V2Member()
+        other.apply(.version37, .put("b", "2"), .put("b", "3"), term: 2)
+        member.restart(log: other.log)
+        #expect(!member.state.isCurrent && member.state.lastChange > 0)
+        #expect(member.state.peek(Bytes("/1/a")) == Bytes("1"))
+        #expect(member.value("a") == nil)
+    }
+
+    @Test("a damaged record is not used, and the log replaces it")
+    func damage() throws {
+        var member = V2Member()
+        member.apply(.version37, .put("a", String(repeating: "x", count: 200_000)), .put("b", "2"))
+        let content = member.content
+        member.send(.stop)
+        let backend = emptyV3State(on: member.fixture.disk).backend
+        #expect(V2KeysRecords.corruption(in: backend) == nil)
+        backend.put(V2KeysRecords.bucket, key: Bytes([0, 0, 0, 2]), value: Bytes("damaged"))
+        #expect(V2KeysRecords.corruption(in: backend) != nil)
+        try backend.commit()
+        backend.close()
+        var restarted = V2Member(on: member.fixture.disk)
+        #expect(restarted.value("b") == nil)
+        restarted.apply(member.log)
+        #expect(restarted.state.isCurrent && restarted.content == content)
+    }
+
+    @Test("a store that has become smaller leaves no chunks")
+    func chunks() throws {
+        let backend = emptyV3State().backend
+        var records = V2KeysRecords()
+        var counts: [Int] = []
+        for size in [300_000, 10, 70_000] {
+            let state = V2State()
+            state.change(at: LogIndex(UInt64(size))) { store in
+                _ = try? store.create(
+                    Bytes("/1/a"), isDirectory: false,
+                    value: Bytes([UInt8](repeating: 65, count: size)), unique: false,
+                    expiration: nil, now: ManualClock.start.wall)
+            }
+            records.save(state, at: 7, 1, in: backend)
+            let loaded = try #require(try V2KeysRecords.load(from: backend))
+            #expect(loaded.store == Bytes(state.save()))
+            #expect(loaded.status.index == 7 && loaded.status.lastChange.rawValue == UInt64(size))
+            var count = 0
+            backend.scan(V2KeysRecords.bucket, from: .empty, to: nil) { _, _ in
+                count += 1
+                return true
+            }
+            counts.append(count)
+        }
+        #expect(counts[1] < counts[2] && counts[2] < counts[0])
+    }
+
+    // MARK: suspension
+
+    @Test("writes fail on all members alike while the keys are suspended")
+    func suspension() throws {
+        var members = [V2Member(), V2Member()]
+        let id = try members[0].fixture.handler.v2.propose(
+            put, address: members[0].fixture.address(5)
+        ).get()
+        var late = put
+        late.id = id.rawValue
+        for position in members.indices {
+            members[position].apply(
+                .version37, .put("a", "1"), .suspend, .v2Keys(.request(late)))
+            #expect(members[position].value("a") == "1")
+        }
+        #expect(members[0].content == members[1].content)
+        let replies = members[0].fixture.replyPort.replies
+        #expect(replies.map(\.token) == [5])
+        guard case .failed(let error)? = replies.first?.reply else {
+            Issue.record("no error")
+            return
+        }
+        #expect(error.text.contains("test"))
+        #expect(throws: error) {
+            try members[0].fixture.handler.v2.propose(put, address: nil).get()
+        }
+    }
+
+    @Test("older clusters have no suspension")
+    func lowered() {
+        var member = V2Member()
+        member.apply(.clusterVersionSet("3.5.0"), .suspend, .put("a", "1"))
+        #expect(member.state.isWritable && member.value("a") == nil)
+        member.apply(.version37, .put("a", "1"), .suspend)
+        #expect(!member.state.isWritable && member.state.isCurrent)
+        member.apply(.clusterVersionSet("3.5.0"))
+        #expect(member.state.isWritable && member.value("a") == "1")
+    }
+
+    // MARK: equal copies
+
+    @Test("the leader's keys replace those of all members")
+    func content() throws {
+        var leader = V2Member()
+        leader.apply(.version37, .put("a", "1"), .suspend)
+        var other = V2Member()
+        other.apply(.version37, .put("b", "2"), .suspend)
+        leader.lead(in: 2)
+        #expect(leader.send(.proposeV2KeysContent).isEmpty)
+        leader.apply(.range(RangeRequest()), term: 2)
+        other.apply([leader.log[3]])
+        let content = try #require(contentProposal(of: &leader))
+        #expect(leader.send(.proposeV2KeysContent).isEmpty, "only one attempt at a time")
+        for term: Term in [3, 2] {
+            // In another term, clients may have written in the meantime.
+            let entry = Entry(
+                term: term, index: LogIndex(UInt64(leader.log.count) + 1), data: content)
+            leader.apply([entry])
+            other.apply([entry])
+            #expect(other.value("a") == (term == 2 ? "1" : nil))
+        }
+        #expect(
+            leader.content == other.content && other.state.isWritable && leader.state.isWritable)
+        #expect(other.value("b") == nil)
+        leader.apply(.post)
+        other.apply([leader.log.last!])
+        #expect(leader.content == other.content)
+    }
+
+    /// Runs the leader's attempt up to the entry.
+    private func contentProposal(of leader: inout V2Member) -> Bytes? {
+        let work = leader.send(.proposeV2KeysContent).compactMap { output in
+            if case .background(let work) = output { work } else { nil }
+        }
+        guard work.count == 1 else { return nil }
+        return leader.send(work[0]()).compactMap { output -> Bytes? in
+            guard case .consensus(.propose(let proposal)) = output,
+                case .normal(let data) = proposal.payload, proposal.forwarding != .allowed
+            else { return nil }
+            return data
+        }.first
+    }
+
+    @Test("a snapshot of etcd 3.7 leaves a member without a current copy, until it receives one")
+    func snapshotWithoutKeys() throws {
+        var member = V2Member()
+        member.apply(.version37, .put("a", "1"))
+        let index: LogIndex = 9
+        let cluster = Cluster(
+            members: [Member(id: 1, peerURLs: ["http://a:1"], name: "a")], version: "3.7.0")
+        let state = ConfState(voters: [1])
+        let database = try Backend.open(
+            path: DatabaseRecords.receivedPath(index, in: ""), in: member.fixture.disk,
+            buckets: V3State.buckets, settings: Backend.Settings())
+        DatabaseRecords.setApplied(index, 2, state, in: database)
+        try database.commit()
+        database.close()
+        member.send(
+            .restore(
+                Snapshot(
+                    metadata: SnapshotMetadata(confState: state, index: index, term: 2),
+                    data: ClusterRecords.saved(cluster))))
+        #expect(!member.state.isCurrent && member.state.lastChange == 2)
+        #expect(member.value("a") == nil && member.state.peek(Bytes("/1/a")) == Bytes("1"))
+        let read = member.fixture.handler.v2.get(Bytes("/1/a"), recursive: false, sorted: false)
+        guard case .failure(let error) = read else { return #expect(Bool(false)) }
+        #expect(error.code == .raftInternal && error.httpStatus == 500)
+        // It ignores requests, which would meet an old store.
+        let entry = Entry.v3(.put("a", "2"), at: index.next)
+        member.send(.entries([entry]))
+        #expect(member.state.peek(Bytes("/1/a")) == Bytes("1"))
+        let source = V2Member()
+        let content = Entry.v3(
+            .v2Keys(.content(store: Bytes(Gzip.compressed(Bytes(source.state.save()))), term: 1)),
+            at: index.next.next)
+        member.send(.entries([content]))
+        #expect(member.state.isWritable && member.state.lastChange == 11)
+    }
+}
