@@ -22,6 +22,7 @@ ANYWHERE = [
     (r"\bfatalError\(", "use precondition for our bugs, errors for the world's"),
     (r"^\s*public\b", "nothing is public: we ship a program"),
     (r"\bMutex\b", "slow with many threads: use Locked"),
+    (r"(^|\{|case .*:| in)\s*\([^()]*,[^()]*\) = \(", "assign each variable on a line of its own"),
     (r"\btry!", "a failure that nobody sees"),
     (r"@Suite\b(?!.*\.oneAtATime)", "a suite needs the trait .oneAtATime"),
 ]
@@ -70,9 +71,10 @@ def check(path, module):
 
 
 def headings(path):
-    """The section numbers and the rules of a document."""
+    """The section numbers, the rules and the anchors of a document."""
     lines = [line.lstrip("# ").lower() for line in path.read_text().splitlines() if line.startswith("#")]
-    return {line.split()[0].rstrip(".") for line in lines} | set(lines)
+    anchors = {re.sub(r"[^\w -]", "", line).replace(" ", "-") for line in lines}
+    return {line.split()[0].rstrip(".") for line in lines if line} | set(lines) | anchors
 
 
 def check_citations():
@@ -89,9 +91,13 @@ def check_citations():
         text = re.sub(r"\n[ \t]*(//[/ ]*)?", " ", path.read_text())
         missing = []
         for name, sections in cited.findall(text):
-            if name != "README.md":
+            if not name.startswith("README."):
                 missing += [f"{name} {each}" for each in re.findall(number, sections) or [""]
                             if name not in documents or each and each not in documents[name]]
+        # Messages name sections of the manual, as in "see troubleshooting.md#no-login".
+        for name, anchor in re.findall(r"(?<![\w/.-])([\w.-]+\.md)#([\w-]+)", text):
+            if name in documents and anchor not in documents[name]:
+                missing.append(f"{name}#{anchor}")
         for rules in re.findall(r"Ordering\.md,((?: \*[^*]+\*,?)+)", text):
             missing += [f"Ordering.md, {rule}" for rule in re.findall(r"\*([^*]+)\*", rules)
                         if rule.lower() not in documents["Ordering.md"]]

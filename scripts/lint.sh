@@ -13,6 +13,7 @@ if [ "${1:-}" = "--no-format" ]; then
     scripts/javascript.sh lint
 else
     scripts/javascript.sh check
+    scripts/markdown.sh check
     swift format lint --strict --parallel --recursive --configuration .swift-format \
         Package.swift Sources Tests
 fi

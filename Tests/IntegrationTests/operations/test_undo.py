@@ -17,6 +17,7 @@ import types
 
 import pytest
 
+import documents
 import harness
 from v3_client import Client, done, prefix_end
 
@@ -601,13 +602,11 @@ def test_permissions(start):
 def test_manual(start, tmp_path):
     member = start()
     (tmp_path / "etcd-swift").symlink_to(harness.OURS)
-    page = (harness.ROOT / "packaging/manual/undo.md").read_text()
-    blocks = re.findall(r"```sh\n(.*?)```\n(?:```text\n(.*?)```)?", page, re.S)
-    assert len(blocks) == page.count("<!-- example ")
+    blocks = documents.blocks(documents.MANUAL / "undo.md")
 
     def without_times(text):
         return re.sub(r"\d{4}-[\d-]+T[\d:.]+Z", "TIME", text)
-    for commands, output in blocks:
+    for _, _, commands, output in blocks:
         commands = commands.replace("http://127.0.0.1:2379", member.client)
         result = harness.run(["bash", "-ec", f"cd {tmp_path}\n{commands}"], environment={
             "PATH": f"{tmp_path}:{os.environ['PATH']}", "ETCDCTL_ENDPOINTS": member.client})

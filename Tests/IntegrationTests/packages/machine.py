@@ -7,15 +7,12 @@ import shutil
 import pytest
 
 import debian_root
+import documents
 import harness
 
 ADDRESSES = {"infra0": "10.0.0.1", "infra1": "10.0.0.2", "infra2": "10.0.0.3", "infra3": "10.0.0.4",
              "alone": "10.0.0.5"}
-MANUAL = "".join(page.read_text() for page in sorted(harness.ROOT.glob("packaging/manual/*.md")))
-BLOCKS = {m[1]: m[2] for m in re.finditer(
-    r"<!-- runbook ([\w-]+)(?:: [\w ]+)? -->\n```sh\n(.*?)```", MANUAL, re.S)}
-# Blocks that need only one member; test_readme.py and test_image.py run them.
-EXAMPLES = dict(re.findall(r"<!-- example ([\w-]+) -->\n```sh\n(.*?)```", MANUAL, re.S))
+BLOCKS = {name: block.commands for name, block in documents.NAMED.items() if block.kind == "runbook"}
 ENVIRONMENT = BLOCKS["environment"]
 # A change of the membership is refused until members have been connected for some seconds: whoever
 # types the commands repeats them.
@@ -41,12 +38,16 @@ class Machine:
     def file(self, path):
         return self.root.file(path)
 
-    def do(self, block, about=None, patience=False):
+    def do(self, block, about=None, patience=False, as_shown=True):
         """A block of the manual, typed where the variables for etcdctl are set; with this machine's
-        name and address where it wants them, or the name of the one that it is about."""
+        name and address where it wants them, or the name of the one that it is about. The output must be the
+        one that the manual shows, unless `as_shown` is false because the situation is another one."""
         text = re.sub(r"(?m)^name=infra\d", f"name={about or self.name}", BLOCKS[block])
         text = re.sub(r"(?m)^(name=\w+ address=).*$", rf"\g<1>{self.address}", text)
-        return self.ask((PATIENCE if patience else "") + text)
+        printed = self.ask("exec 2>&1\n" + (PATIENCE if patience else "") + text)
+        if as_shown:
+            documents.assert_shows(block, printed)
+        return printed
 
     def ask(self, text):
         """Commands, etcdctl's variables being set."""

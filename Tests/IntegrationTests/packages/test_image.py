@@ -15,9 +15,9 @@ import pytest
 import compose
 import compose_files
 import debian_mirror
+import documents
 import harness
 import image_engine
-from machine import EXAMPLES
 from test_packages import build, checksum
 import tutorial
 import v3_reference
@@ -147,7 +147,7 @@ def test_three_members(docker, network, tmp_path):
 def test_example_of_the_manual(docker, tmp_path):
     volume = tmp_path / "volume"
     volume.mkdir()
-    docker(EXAMPLES["docker"].strip().replace("etcd-data", str(volume))).wait_healthy()
+    docker(documents.NAMED["docker"].commands.strip().replace("etcd-data", str(volume))).wait_healthy()
 
 
 def test_chinese_tutorial(image, docker, network, tmp_path):

@@ -7,17 +7,17 @@ import shutil
 
 import pytest
 
+import documents
 import harness
 import image_engine
-import machine
 from terminal import Terminal, plain
 
 pytestmark = pytest.mark.skipif(harness.TESTING_REFERENCE, reason="the README is about our program only")
 
 README = (harness.ROOT / "README.md").read_text()
-BLOCK = re.compile(r"<!-- (?:example|runbook) ([\w-]+) -->\n```sh\n(.*?)```\n(?:```text\n(.*?)```\n)?", re.S)
-COMMANDS = {name: commands for name, commands, _ in BLOCK.findall(README)}
-OUTPUT = {name: output for name, _, output in BLOCK.findall(README)}
+BLOCKS = documents.blocks(harness.ROOT / "README.md")
+COMMANDS = {block.name: block.commands for block in BLOCKS}
+OUTPUT = {block.name: block.output for block in BLOCKS}
 SESSION = ["v3", "v2", "undo", "three", "failure"]
 RUNBOOKS = ["take-over", "give-back"]
 # Takes the place of the compiler: its build is the program under test.
@@ -49,16 +49,12 @@ def wait_for_member(terminal):
 
 def test_every_block_is_known():
     assert list(COMMANDS) == ["run", *SESSION, *RUNBOOKS, "test"]
-    assert not re.search(r"(?m)^(```|    \S)", BLOCK.sub("", README)), "a block without a name"
-    assert set(machine.EXAMPLES) == {"application", "diagnose", "docker", "monitor", "revoke", "users",
-                                     # test_undo.py runs these.
-                                     "mistake", "history-prefix", "history", "undo", "undo-backup", "export"}
 
 
 def test_blocks_that_run_elsewhere():
     """test_runbooks.py runs the runbooks of the manual, and CI runs the command that runs this test."""
     for name in RUNBOOKS:
-        assert COMMANDS[name] == re.sub(r"\A#.*\n", "", machine.BLOCKS[name])
+        assert COMMANDS[name] == re.sub(r"\A#.*\n", "", documents.NAMED[name].commands)
     assert (harness.ROOT / ".ci/run").read_text().endswith(f" exec {COMMANDS['test']}")
 
 
@@ -75,22 +71,35 @@ def test_first_five_minutes(terminal, tmp_path):
     assert "infra3 does not respond" in second.run("etcd-swift diagnose")
 
 
-def test_examples_of_the_manual(terminal, tmp_path):
+@pytest.fixture
+def example(terminal, tmp_path):
+    """Starts one member. example(name) runs a block of the manual, checks its output, and returns it. The shell in
+    which it runs is example.shell."""
     for name in ("etcd-swift", "etcdctl"):
         (tmp_path / "bin" / name).symlink_to(harness.OURS)
     shell = terminal("shell")
-
-    def succeed(commands):
-        shown = shell.run(f"(set -e\n{commands})\necho status $?")
-        assert shown.endswith("status 0\n"), shown
-        return shown
     shell.run("etcd-swift >log 2>&1 &")
     wait_for_member(shell)
-    assert "etcd_server_has_leader 1" in succeed(machine.EXAMPLES["monitor"])
-    succeed(machine.EXAMPLES["diagnose"])
-    succeed(machine.BLOCKS["authority"] + machine.EXAMPLES["application"]
-            + "openssl verify -purpose sslclient -CAfile ca.crt app.crt\n")
-    succeed(machine.EXAMPLES["users"])
-    assert "permission denied" in shell.run("etcdctl --user app:second-secret put /other/message hello")
-    succeed(machine.EXAMPLES["revoke"])
-    assert "authentication failed" in shell.run("etcdctl --user app:second-secret get /app/message")
+
+    def run(name):
+        shown = shell.run(f"(set -e\n{documents.NAMED[name].commands})\necho status $?")
+        assert shown.endswith("status 0\n"), shown
+        documents.assert_shows(name, shown.removesuffix("status 0\n"))
+        return shown
+    run.shell = shell
+    return run
+
+
+def test_examples_about_monitoring(example):
+    assert "etcd_server_has_leader 1" in example("monitor")
+    example("diagnose")
+
+
+def test_examples_about_security(example):
+    example("authority")
+    example("application")
+    assert "app.crt: OK" in example.shell.run("cd ~/tls; openssl verify -purpose sslclient -CAfile ca.crt app.crt")
+    example("users")
+    assert "permission denied" in example.shell.run("etcdctl --user app:second-secret put /other/message hello")
+    example("revoke")
+    assert "authentication failed" in example.shell.run("etcdctl --user app:second-secret get /app/message")

@@ -131,13 +131,6 @@ class Writer:
         return self.machine.file("/root/writer.kept").read_text().split()
 
 
-def test_every_block_is_known():
-    assert set(BLOCKS) == {
-        "install", "one-machine", "unpack", "service", "take-over", "give-back", "authority", "certificates", "configure", "start", "environment",
-        "check", "join", "replace", "remove", "upgrade", "rotate", "full-disk", "quota", "corrupt-find",
-        "corrupt-end", "backup", "restore-stop", "restore", "recover-look", "recover"}
-
-
 @pytest.fixture
 def alone(wire, deb, closing):
     """A new machine with the package."""

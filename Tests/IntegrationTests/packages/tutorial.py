@@ -17,7 +17,7 @@ class Block(typing.NamedTuple):
 
 
 BLOCKS = [Block(*match) for match in
-          re.findall(r"(?:<!-- (?:runbook )?([^>]*?) -->\n)?```(\w+)\n(.*?)```", TEXT, re.S)]
+          re.findall(r"(?:<!-- (?:runbook )?([^>]*?) -->\n+)?```(\w+)\n(.*?)```", TEXT, re.S)]
 NAMED = {block.mark: block.text for block in BLOCKS if block.kind != "text"}
 # The first column of the table of errors.
 ERRORS = re.findall(r"(?m)^\| `([^`]+)` \|", TEXT)
