@@ -7,8 +7,8 @@ import EtcdTLS
 import NIOCore
 
 extension ClusterSurvey {
-    /// Returns the certificates that clients and members are shown, and those in the files of this
-    /// client.
+    /// Returns the certificates that the members present on their client and peer ports, and those
+    /// in this command's own certificate and CA files.
     func certificates(
         _ members: [Measurements.Member]
     ) async -> [Measurements.Certificate] {
@@ -28,8 +28,9 @@ extension ClusterSurvey {
             ])
     }
 
-    /// Tries the peer ports as a client would: with the certificate of this command, and without
-    /// any. Loopback addresses may be open, because the machine is trusted.
+    /// Returns a description of each peer port that a client could use. Tries each port with this
+    /// command's client certificate, and without a certificate. A loopback port that needs no
+    /// certificate is not reported, because local processes are trusted.
     func peerPortAccess(_ found: Measurements) async -> [String] {
         let hasCertificate = !settings.tls.clientCertificateFile.isEmpty
         let hasUsers =
@@ -54,8 +55,8 @@ extension ClusterSurvey {
         }.compactMap(\.self)
     }
 
-    /// Whether the server responds to `/version`. Its own certificate is not verified, because the
-    /// authority of members is unknown to clients.
+    /// Returns whether the server responds to `/version`. The server's certificate is not verified,
+    /// because clients usually do not have the CA of the peer ports.
     private func serves(_ origin: String, showingCertificate: Bool) async -> Bool {
         var options = showingCertificate ? settings.tls : TLSOptions()
         options.dials = true

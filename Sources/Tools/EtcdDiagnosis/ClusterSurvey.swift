@@ -14,15 +14,18 @@ import NIOPosix
 import RuntimeCore
 import RuntimePosix
 
-/// Sends each member a few requests, whose cost does not depend on the size of the data. Exceptions
-/// have limits: the hashes, and the prefixes if space runs low.
+/// Collects the measurements of a running cluster for `diagnose`.
+///
+/// It sends each member a few requests whose cost does not depend on the amount of data. The two
+/// exceptions have limits: the hashes of the keys, and the sizes of prefixes when space is low.
 struct ClusterSurvey: Sendable {
-    /// From this number of leases on, some of them are examined.
+    /// The number of leases from which a sample of them is checked for attached keys.
     static let manyLeases = 1_000
     private static let examinedLeases = 32
     /// The time between the two readings of the metrics.
     private static let window = Duration.seconds(2)
-    /// The size up to which databases are compared. To compute its hash, a member reads all of it.
+    /// The largest database whose keys are compared without `--compare`. A member reads its whole
+    /// database to compute the hash.
     private static let comparedBytesMax: Int64 = 256 << 20
     private static let tokenAttempts = 10
     private static let tokenPause = Duration.milliseconds(100)
@@ -35,8 +38,8 @@ struct ClusterSurvey: Sendable {
         var refusal: GRPCStatus?
     }
 
-    /// The settings without the user. The survey logs in only once and reuses the token, because
-    /// checking a password is slow.
+    /// The client settings, without user name and password. The survey authenticates only once and
+    /// reuses the token, because checking a password is slow.
     private(set) var settings: ClientSettings
     private let user: ClientSettings.User?
     let timeout: TimeAmount
@@ -66,15 +69,15 @@ struct ClusterSurvey: Sendable {
         return found
     }
 
-    /// Logs in and stores the token. Returns the error, or `nil` after a success.
+    /// Authenticates, if a user is given, and stores the token. Returns the error, or `nil`.
     private mutating func logIn() async -> GRPCStatus? {
         guard let user else { return nil }
         let survey = self
-        // A member without a leader cannot log anybody in, so it must not be the one that is asked.
+        // A member without a leader cannot authenticate clients, so ask only members that have one.
         let readings = await concurrently(settings.endpoints) { await survey.metrics(at: $0) }
         let leaders = readings.map { $0?.status?.leader }
         if leaders.contains(0), leaders.allSatisfy({ $0 ?? 0 == 0 }) {
-            return GRPCStatus(.unavailable, "no login is possible without a leader")
+            return GRPCStatus(.unavailable, "authentication is not possible without a leader")
         }
         let led = zip(settings.endpoints, leaders).filter { $1 == 1 }.map(\.0)
         let client = connect(led.isEmpty ? settings.endpoints : led)
@@ -83,7 +86,7 @@ struct ClusterSurvey: Sendable {
             let request = AuthenticateRequest(name: user.name, password: user.password)
             settings.token = try await client.call(request, timeout: timeout).token
         } catch {
-            return GRPCStatus(error.code, "login: \(error.message)")
+            return GRPCStatus(error.code, "authentication: \(error.message)")
         }
         return nil
     }
@@ -132,7 +135,7 @@ struct ClusterSurvey: Sendable {
         return found
     }
 
-    /// Returns what could not be read of a member that has responded.
+    /// Returns what could not be measured on a member, although it has responded.
     private func gaps(
         of member: Measurements.Member, _ certificates: [Measurements.Certificate]
     ) -> [Measurements.Gap] {
@@ -141,13 +144,13 @@ struct ClusterSurvey: Sendable {
             ("metrics", "/metrics", member.metrics != nil),
             ("clock", "/version", member.clockLead != nil),
         ]
-        // With --listen-client-http-urls, etcd has its pages at URLs that it does not advertise.
+        // With --listen-client-http-urls, etcd serves HTTP only at URLs that it does not advertise.
         let servesHTTP = known.contains { $0.2 }
         let unread = known.filter { !$0.2 }.map { subject, target, _ in
             let url = settings.origin(member.endpoint) + target
             return Measurements.Gap(
                 subject: "the \(subject) of \(member.title)",
-                reason: "no page at \(url)" + (servesHTTP ? "" : "; the port serves only gRPC"),
+                reason: "cannot read \(url)" + (servesHTTP ? "" : "; the port serves only gRPC"),
                 next: .shell("curl -isS \(url) | head"),
                 isEssential: servesHTTP && subject != "clock")
         }
@@ -157,12 +160,15 @@ struct ClusterSurvey: Sendable {
         return unread
             + unseen.map { url in
                 Measurements.Gap(
-                    subject: "the certificate at \(url)", reason: "no handshake from this host",
+                    subject: "the certificate at \(url)",
+                    reason: "the TLS handshake from this host fails",
                     next: .memberProgram("diagnose", member: member.title))
             }
     }
 
-    /// - Parameter failures: by origin, for the endpoints that need not be tried again.
+    /// Lists the members, and measures their status, metrics, alarms, leases and keys.
+    ///
+    /// - Parameter failures: the errors of endpoints that need not be tried again, by origin.
     private func measureMembers(
         _ contacts: [Contact], _ failures: [String: GRPCStatus], _ loginFailure: GRPCStatus?,
         _ found: inout Measurements
@@ -229,14 +235,14 @@ struct ClusterSurvey: Sendable {
     private func contact(_ endpoint: String) async -> Result<Contact, GRPCStatus> {
         let client = connect([endpoint])
         var result = await status(client, endpoint)
-        // The member may not know the token of the login yet.
+        // The member may not have applied the entry that created the token yet.
         for _ in 0..<Self.tokenAttempts where !settings.token.isEmpty {
             guard case .failure(let status) = result, status.code == .unauthenticated else { break }
             try? await Task.sleep(for: Self.tokenPause)
             result = await self.status(client, endpoint)
         }
         client.close()
-        // A member that is cut off does not know the token, either.
+        // A member that is cut off from the leader never learns the token. Use its metrics instead.
         if case .failure(let refusal) = result, refusal.isDenied,
             let status = await metrics(at: endpoint)?.status
         {
@@ -378,7 +384,8 @@ struct ClusterSurvey: Sendable {
         }
     }
 
-    /// Computes the hashes of one member after the other, so that the others are not slowed down.
+    /// Asks each member for the hash of its keys. Asks one member at a time, so that only one is
+    /// slowed down.
     private func measureHashes(_ found: inout Measurements) async {
         let statuses = found.responding.compactMap(\.status)
         let size = statuses.map(\.dbSizeInUse).max() ?? 0
@@ -422,13 +429,13 @@ struct ClusterSurvey: Sendable {
 }
 
 extension GRPCStatus {
-    /// Whether the user lacks a permission or is not logged in.
+    /// Whether the user lacks a permission or is not authenticated.
     fileprivate var isDenied: Bool {
         [.permissionDenied, .unauthenticated, .invalidArgument].contains(code)
     }
 }
 
-/// Returns the results in the order of the elements.
+/// Runs `body` for all elements concurrently, and returns the results in the order of the elements.
 func concurrently<Element: Sendable, Result: Sendable>(
     _ elements: [Element], _ body: @escaping @Sendable (Element) async -> Result
 ) async -> [Result] {

@@ -4,12 +4,14 @@ import JSON
 import RuntimeCore
 import RuntimePosix
 
+/// The findings for one set of measurements, formatted as text or as JSON.
 struct DiagnosisReport {
     private let measured: Measurements
     private let program: String
     private let platform: Platform
     private let findings: [Finding]
-    /// What the commands of the client need to reach the same cluster. Only the text has it.
+    /// The flags, such as `--endpoints`, that are appended to suggested `ctl` commands so that they
+    /// reach the same cluster. The JSON output omits them.
     var connectionFlags = ""
 
     /// - Parameters:
@@ -30,15 +32,16 @@ struct DiagnosisReport {
         return findings.map { finding in
             let commands = finding.next.map { command in
                 let flags = if case .client = command { connectionFlags } else { "" }
-                return "  next:  \(command.text(program: program, on: platform))\(flags)\n"
+                return "  next:     \(command.text(program: program, on: platform))\(flags)\n"
             }
             return "\(finding.severity.rawValue): \(finding.summary)\n"
-                + "  known: \(finding.evidence)\n" + (finding.step.map { "  step:  \($0)\n" } ?? "")
+                + "  evidence: \(finding.evidence)\n"
+                + (finding.step.map { "  step:     \($0)\n" } ?? "")
                 + commands.joined()
         }.joined(separator: "\n")
     }
 
-    /// For a healthy cluster or directory.
+    /// The single line that is printed if there are no findings.
     private var summary: String {
         if !measured.directory.isEmpty { return "\(measured.directory) is healthy" }
         let count = measured.members.count

@@ -14,6 +14,7 @@ import EtcdWAL
 import RuntimeCore
 import RuntimePosix
 
+/// Collects the measurements for `diagnose --data-dir` and `diagnose --config-file`.
 enum DirectoryMeasurement {
     /// Reads all files of the directory.
     ///
@@ -51,7 +52,8 @@ enum DirectoryMeasurement {
         if directory != DataDirectory(root: directory.root, walDirectory: "") {
             found.logDirectory = directory.log
         }
-        // Such a member usually runs, and locks its files, but serves no client.
+        // A member with a lineage conflict is usually still running, and holds the lock on its
+        // files.
         found.conflict = RepairFiles(directory, in: PosixFileSystem()).record.conflict
         if found.conflict != nil { return found }
         let inspection = try DataDirectoryInspection(directory)
@@ -109,7 +111,7 @@ enum DirectoryMeasurement {
         }
     }
 
-    /// Adds up the records, old versions included.
+    /// Returns the total size of the records under each prefix below `base`, including the history.
     private static func prefixes(
         in backend: Backend, below base: Bytes
     ) -> ([PrefixSize], isComplete: Bool) {

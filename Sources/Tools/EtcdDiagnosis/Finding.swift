@@ -2,13 +2,14 @@
 
 import RuntimeCore
 
+/// One result of `diagnose`: what is wrong, the evidence for it, and what to do next.
 struct Finding: Sendable, Hashable {
     enum Severity: String, Sendable, Comparable {
-        /// Something fails, or will soon. Decides the exit code.
+        /// Something fails, or will fail soon. Makes `diagnose` exit with code 1.
         case problem
-        /// It works, but something is left to do.
+        /// The cluster works, but the operator should act.
         case warning
-        /// Something could not be measured, or may be intended.
+        /// Something could not be measured, or is unusual but may be intended.
         case note
 
         private var rank: Int {
@@ -39,9 +40,11 @@ struct Finding: Sendable, Hashable {
         /// Shows the end of a member's log, or the last lines that match these arguments of `grep`.
         case log(matching: String? = nil, member: String)
 
-        /// - Parameters:
-        ///   - program: the name by which the user called this program.
-        ///   - platform: where the members are assumed to run. A pod has the name of its member.
+        /// Returns the command line to print.
+        ///
+        /// - Parameter program: the name by which the user called this program.
+        /// - Parameter platform: where the members are assumed to run. A pod has the name of its
+        ///   member.
         func text(program: String, on platform: Platform) -> String {
             func line(_ member: String, host: String, container: String, pod: String) -> String {
                 switch platform {

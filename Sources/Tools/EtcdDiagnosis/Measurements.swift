@@ -5,41 +5,44 @@ import EtcdProto
 import EtcdTLS
 import RuntimeCore
 
+/// Everything that `diagnose` has measured in a cluster or in a data directory.
 struct Measurements: Sendable {
+    /// The measurements of one member.
     struct Member: Sendable {
         let id: UInt64
         var name = ""
         var isLearner = false
-        /// Empty if it has never started.
+        /// Empty if the member has never started.
         var clientURLs: [String] = []
         var peerURLs: [String] = []
         /// The endpoint that responded.
         var endpoint = ""
-        /// `nil` if it did not respond.
+        /// The response to the call Status; `nil` if the member did not respond.
         var status: StatusResponse?
-        /// Whether the status is made from the metrics, because the call needs a login.
+        /// Whether `status` was derived from the metrics, because the call needs authentication.
         var isSeenWithoutLogin = false
-        /// Why it serves no clients, if it or a peer has told that.
+        /// Why the member serves no clients yet, as reported by the member itself or by a peer.
         var wait: MemberWait?
-        /// Why there is no status.
+        /// The error that explains why `status` is `nil`.
         var failure = ""
-        /// Whether it was not contacted, because none of its client URLs has TLS.
+        /// Whether the member was not contacted, because the command requires TLS and none of the
+        /// member's client URLs has it.
         var isSkipped = false
         /// Why `/health` reports an error; empty if the member is healthy.
         var healthError = ""
         /// Whether `/health` responded.
         var hasHealthPage = false
         var metrics: MemberMetrics?
-        /// By how many seconds its clock is ahead of that of this host, with the uncertainty of the
-        /// measurement.
+        /// The seconds by which the member's clock is ahead of the local clock. The width of the
+        /// range is the uncertainty of the measurement.
         var clockLead: ClosedRange<Double>?
-        /// The hash over its keys, at the same revision for all members.
+        /// The hash of the member's keys, taken at the same revision on all members.
         var hash: HashKVResponse?
 
-        /// The name, or the id of a member that has none yet.
+        /// The member's name for messages, or its hexadecimal ID if it has no name yet.
         var title: String { name.isEmpty ? String(id, radix: 16) : name }
         var hasStarted: Bool { !name.isEmpty || !clientURLs.isEmpty }
-        /// The release of its program.
+        /// The version of etcd-swift or of etcd that the member runs.
         var release: String { metrics?.latest.ownVersion ?? status?.version ?? "" }
     }
 
@@ -48,8 +51,9 @@ struct Measurements: Sendable {
         let place: String
         let summary: CertificateSummary
 
-        /// Reads PEM files. Skips empty paths, files that cannot be read, and bundles of public
-        /// authorities, some of which have always expired.
+        /// Returns the certificates in PEM files. Skips empty paths and unreadable files. Also
+        /// skips files with more than ten certificates: these are bundles of public CAs, which
+        /// always contain some expired ones.
         static func inFiles(_ paths: [String]) -> [Certificate] {
             Set(paths).sorted().filter { !$0.isEmpty }.flatMap { path in
                 let found = (try? CertificateSummary.read(path)) ?? []
@@ -59,7 +63,7 @@ struct Measurements: Sendable {
         }
     }
 
-    /// Leases, and the keys of some of them.
+    /// The number of leases in the cluster, and what a sample of them has shown.
     struct Leases: Sendable {
         var count = 0
         var sampled = 0
@@ -72,7 +76,7 @@ struct Measurements: Sendable {
         let subject: String
         let reason: String
         let next: Finding.Command
-        /// Whether the cluster cannot be called healthy without it.
+        /// Whether the cluster cannot be called healthy without this measurement.
         var isEssential = false
     }
 
@@ -80,42 +84,45 @@ struct Measurements: Sendable {
     var now = 0
     /// All members of the cluster; empty if no member responded, and for a data directory.
     var members: [Member] = []
-    /// False if `members` has only the endpoints that responded, because the list needs a login.
+    /// False if the member list could not be read, usually for lack of credentials. `members` then
+    /// has only the endpoints that responded.
     var hasAllMembers = true
-    /// The processes that wait and are not among `members`, by their endpoints or ids.
+    /// The processes that wait at startup and are not in `members`. The title is an endpoint or a
+    /// member ID.
     var waiting: [(title: String, wait: MemberWait)] = []
     /// Why the endpoints of the command line did not respond, if no list of members is known.
     var unreachable: [(endpoint: String, reason: String)] = []
-    /// The cluster ids of the endpoints of the command line that responded.
+    /// The cluster ID of each endpoint of the command line that responded.
     var endpointClusters: [(endpoint: String, cluster: UInt64)] = []
     var alarms: [AlarmMember] = []
     var leases = Leases()
     var certificates: [Certificate] = []
-    /// How clients can use peer ports, and so bypass their restrictions.
+    /// One description for each peer port that clients can use, and so bypass authentication.
     var peerPortAccess: [String] = []
-    /// The largest groups of keys, if space runs low.
+    /// The key prefixes that occupy the most space. Measured only if space is low.
     var prefixes: [PrefixSize] = []
     /// The data directory; empty for a cluster.
     var directory = ""
     var directorySpace: Space?
     /// The cluster version in the data directory, if this program has run in it.
     var directoryVersion: SemanticVersion?
-    /// What `check` reports about the data directory.
+    /// The corruption that `etcd-swift check` finds in the data directory, one text for each error.
     var damages: [String] = []
-    /// What the member and its peers hold, if it has found that they conflict.
+    /// The description of a lineage conflict with its peers that the member has recorded in its
+    /// data directory; `nil` if there is none.
     var conflict: String?
-    /// The repair of these errors that loses the least data.
+    /// The advice for repairing `damages` that loses the least data.
     var remedy: String?
-    /// The directory of the log, if it is not in the data directory.
+    /// The WAL directory, if it is not in the data directory.
     var logDirectory: String?
-    /// The size of databases that were not compared, because they are large; otherwise 0.
+    /// The size of the largest database if the keys were not compared because of it; otherwise 0.
     var uncomparedBytes: Int64 = 0
     var gaps: [Gap] = []
 
     /// Members that responded.
     var responding: [Member] { members.filter { $0.status != nil } }
 
-    /// The space of the member that is closest to its quota.
+    /// The database usage of the data directory, or of the member that is closest to its quota.
     var space: Space? {
         directorySpace ?? members.compactMap(Space.init).max { $0.share < $1.share }
     }
@@ -125,7 +132,7 @@ struct Measurements: Sendable {
     }
 }
 
-/// The space of a database, and what compaction could free.
+/// How much of its quota a database uses, and how much history a compaction could delete.
 struct Space: Sendable {
     /// Bytes that count against the quota: the pages in use, or with etcd the whole file.
     var used: Int64
@@ -135,11 +142,11 @@ struct Space: Sendable {
     /// Revisions since the last compaction.
     var history: Int64
     var keys: Int64
-    /// Whether the file shrinks by itself.
+    /// Whether the database file shrinks by itself, which it does in etcd-swift but not in etcd.
     var shrinks: Bool
 
-    /// The share of the quota above which the use of space is examined. It lies above one
-    /// half, where automatic compaction in the mode `quota` begins.
+    /// The fraction of the quota from which `diagnose` examines what occupies the space. It is just
+    /// above one half, where automatic compaction in the mode `quota` begins.
     static let watchedShare = 0.55
 
     var share: Double { quota > 0 ? Double(used) / Double(quota) : 0 }
@@ -153,7 +160,8 @@ struct Space: Sendable {
 }
 
 extension Space {
-    /// `nil` if the member did not respond, or has no quota.
+    /// Derives the usage from a member's status and metrics. Returns `nil` if the member did not
+    /// respond, or has no quota.
     init?(_ member: Measurements.Member) {
         guard let status = member.status else { return nil }
         let metrics = member.metrics

@@ -12,7 +12,8 @@ package struct MemberSurvey: Sendable {
     /// The time between the two readings of the metrics.
     package static let windowSeconds: Int64 = 2
 
-    /// A member has no status if it did not respond, or waits.
+    /// A member of the cluster and its state. `status` is `nil` if the member did not respond, or
+    /// waits at startup.
     package typealias Condition = (
         member: ClusterMember, status: StatusResponse?, wait: MemberWait?
     )
@@ -24,7 +25,7 @@ package struct MemberSurvey: Sendable {
     private let certificateFiles: [String]
     private let unixSeconds: Int
 
-    /// - Parameter metrics: the local member's page, read twice.
+    /// - Parameter metrics: two readings of the local `/metrics`, `windowSeconds` apart.
     package init(
         members: [Condition], localID: UInt64,
         alarms: [AlarmMember], metrics: (earlier: [UInt8], latest: [UInt8]),
@@ -71,13 +72,14 @@ package struct MemberSurvey: Sendable {
         return found
     }
 
-    /// Returns the status of another member without the values that rules would misjudge.
+    /// Returns the status of another member, adjusted so that values which the peer port does not
+    /// provide cause no false findings.
     private static func peer(_ reported: StatusResponse, own: StatusResponse) -> StatusResponse {
         var status = reported
         // Only the metrics of a member show how many bytes count against its quota, and those of a
         // peer are not available.
         status.dbSizeQuota = 0
-        // An etcd reports only its version on its peer port, which is no sign of a lost leader.
+        // etcd reports only its version on its peer port. That does not mean that it has no leader.
         if status.header == nil {
             status.leader = own.leader
             status.raftAppliedIndex = own.raftIndex

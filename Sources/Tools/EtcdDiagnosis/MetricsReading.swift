@@ -3,7 +3,7 @@
 import EtcdProto
 import RuntimeCore
 
-/// A page in Prometheus' text format. Samples are added up over their labels.
+/// One parsed response of `/metrics`. Samples of the same metric with different labels are summed.
 struct MetricsReading: Sendable {
     /// A histogram: the number of observations, and the cumulative count of each bucket.
     struct Histogram: Sendable {
@@ -18,16 +18,16 @@ struct MetricsReading: Sendable {
     private var bounds: [String: [String: Double]] = [:]
     /// The release of etcd-swift; `nil` for a member that runs etcd.
     private(set) var ownVersion: String?
-    /// Such as `3.5`; `nil` until it is decided.
+    /// The cluster version, such as `3.5`; `nil` until the cluster has decided it.
     private(set) var clusterVersion: String?
     private(set) var memberID: UInt64?
     /// The release of etcd that the member is or emulates.
     private(set) var serverVersion: String?
-    /// The ids of the connected members; `nil` if the page names no peer.
+    /// The IDs of the connected peers; `nil` if the metrics name no peer at all.
     private(set) var activePeers: Set<UInt64>?
-    /// The peers that have another history, and what each of them holds.
+    /// The peers whose data has another lineage, each with a summary of its keys and revision.
     private(set) var otherLineages: [(member: String, dataSummary: String)] = []
-    /// The members whose keys were not those of a majority in the last comparison.
+    /// The members whose keys differed from the majority's in the last periodic comparison.
     private(set) var differingMembers: [UInt64] = []
 
     init(_ text: String) {
@@ -70,7 +70,8 @@ struct MetricsReading: Sendable {
         }
     }
 
-    /// Limits the result, so that rules can convert values, differences and rates to `Int`.
+    /// Adds two samples and clamps the sum, so that rules can convert values, differences and rates
+    /// to `Int` without an overflow.
     private static func sum(_ earlier: Double?, _ value: Double) -> Double {
         min(max((earlier ?? 0) + value, -1e15), 1e15)
     }
@@ -86,8 +87,9 @@ struct MetricsReading: Sendable {
         Histogram(count: values["\(name)_count"] ?? 0, buckets: bounds[name] ?? [:])
     }
 
-    /// What the page tells of the call Status; `nil` if it is not that of a member. It does not
-    /// name the leader, so that is 1 if there is any.
+    /// A substitute for the response to the call Status, derived from the metrics; `nil` if they
+    /// are not those of a member. The metrics do not name the leader, so `leader` is 1 if there is
+    /// a leader, and otherwise 0.
     var status: StatusResponse? {
         guard let memberID, let hasLeader = values["etcd_server_has_leader"] else { return nil }
         func number(_ name: String) -> Int64 { Int64(max(0, values["etcd_" + name] ?? 0)) }
@@ -111,17 +113,17 @@ struct MemberMetrics: Sendable {
     /// The time between the two readings.
     let seconds: Double
 
-    /// The latest value of the first name that the member has.
+    /// Returns the latest value of the first of these metrics that the member exports.
     func value(_ names: String...) -> Double? { names.lazy.compactMap { latest[$0] }.first }
 
-    /// By how much a counter has increased per second.
+    /// Returns the increase per second of the first of these counters that the member exports.
     func rate(_ names: String...) -> Double {
         guard let name = names.first(where: { latest[$0] != nil }), seconds > 0 else { return 0 }
         return max(0, (latest[name] ?? 0) - (earlier[name] ?? 0)) / seconds
     }
 
-    /// The observations between the two readings if there are enough, otherwise all since the start
-    /// of the member.
+    /// Returns the observations of a histogram between the two readings if there are at least
+    /// `count`, and otherwise all observations since the member's startup.
     func recent(_ name: String, atLeast count: Double) -> MetricsReading.Histogram {
         let all = latest.histogram(name)
         let before = earlier.histogram(name)

@@ -1,4 +1,4 @@
-//  Which prefixes of keys need the space.
+//  Finds the key prefixes that occupy the most space in the database.
 
 import EtcdClient
 import EtcdCommandLine
@@ -10,8 +10,9 @@ struct PrefixSize: Sendable, Hashable {
     let prefix: Bytes
     let bytes: Int
 
-    /// Returns the prefix by which the size of a key is added up: up to the next slash after
-    /// `base`, or without one, up to the next digit. A slash at the start does not count.
+    /// Returns the prefix under which a key is counted: the key up to the first slash after `base`,
+    /// or up to the first digit if there is no such slash. A leading slash is ignored. For example,
+    /// `/registry/pods/x` gives `/registry/`, and `user17` gives `user`.
     static func prefix(of key: Bytes, below base: Bytes = .empty) -> Bytes {
         let bytes = key.array
         let start = base.isEmpty && bytes.first == UInt8(ascii: "/") ? 1 : base.count
@@ -23,10 +24,10 @@ struct PrefixSize: Sendable, Hashable {
         return Bytes(Array(bytes.prefix(start + max(1, letters))))
     }
 
-    /// Returns the sizes of the prefixes with one directory, the largest first. If one of them has
-    /// more than half of the space, those below it replace it.
+    /// Returns the sizes of the top-level prefixes, the largest first. If one prefix occupies more
+    /// than half of the space, the prefixes one level below it take its place in the result.
     ///
-    /// - Parameter below: returns the sizes below a prefix, and whether they are complete.
+    /// - Parameter below: returns the sizes below a prefix, and whether that list is complete.
     static func largest(
         _ below: (Bytes) async throws -> ([PrefixSize], isComplete: Bool)
     ) async rethrows -> [PrefixSize] {
@@ -61,7 +62,8 @@ struct PrefixSample {
 
     let range: (RangeRequest) async throws -> RangeResponse
 
-    /// - Returns: whether no limit was reached, too.
+    /// Returns the estimated sizes of the prefixes one level below `base`. `isComplete` is false if
+    /// a limit of count, bytes or time ended the search early.
     func sizes(below base: Bytes) async throws -> ([PrefixSize], isComplete: Bool) {
         let start = ContinuousClock.now
         let last = base.isEmpty ? RangeEnd.unbounded : RangeEnd.of(prefix: base)

@@ -1,4 +1,4 @@
-//  Finds out why processes that do not respond at their client URLs serve nobody.
+//  Finds out whether members that do not respond at their client URLs wait at startup, and why.
 
 import EtcdClient
 import EtcdCommandLine
@@ -10,10 +10,12 @@ import NIOPosix
 import RuntimeCore
 import RuntimePosix
 
-/// Asks, without any login: the local socket of a process on this machine, its peer port if that
-/// needs no certificate of a member, and the members that run. Only the first two tell the reason.
+/// Asks why members wait at startup. Needs no authentication.
+///
+/// There are three sources: the local socket of a member on this machine, the member's peer port if
+/// it has no TLS, and the members that are serving. Only the first two give the detailed reason.
 struct WaitSurvey: Sendable {
-    /// A member that is down has already cost a whole timeout.
+    /// The timeout is short, because a member that is down has already delayed the command once.
     private static let timeout = TimeAmount.seconds(1)
 
     private let settings: ClientSettings
@@ -24,8 +26,10 @@ struct WaitSurvey: Sendable {
         self.pages = pages
     }
 
+    /// Adds the members that wait to `found`.
+    ///
     /// - Parameter silent: the endpoints of the command line that have not responded.
-    /// - Returns: those of them at which a process waits.
+    /// - Returns: those of these endpoints at which a member waits.
     func measure(silent: [String], _ found: inout Measurements) async -> [String] {
         let absent = found.members.filter { $0.status == nil }
         if absent.isEmpty, silent.isEmpty, found.hasAllMembers { return [] }
@@ -49,7 +53,8 @@ struct WaitSurvey: Sendable {
             await askLocally(settings.origin($0))
         }
         for case (let endpoint, let wait?) in zip(unlisted, local) {
-            // Its peers know no client URL of it, or may not tell that, but report the same wait.
+            // Peers may report the same member without its client URL. Match it by its state, so
+            // that it is not listed twice.
             func isSame(_ other: MemberWait?) -> Bool {
                 other?.activity == wait.activity && other?.situation == wait.situation
             }
@@ -67,8 +72,10 @@ struct WaitSurvey: Sendable {
         return zip(unlisted, local).filter { $1 != nil }.map(\.0)
     }
 
-    /// Any local user can take the name of the socket, as of a free port. So it speaks only for an
-    /// address of this machine, which is one that can be bound.
+    /// Asks the local socket of the member with this client URL why the member waits.
+    ///
+    /// Any local user can create a socket of that name. The response is therefore accepted only if
+    /// the URL has an address of this machine, which is tested by binding to it.
     private func askLocally(_ origin: String) async -> MemberWait? {
         guard let url = try? ConfigURL(origin), !url.scheme.isUnix,
             let wait = await ask([
@@ -82,7 +89,8 @@ struct WaitSurvey: Sendable {
         return wait
     }
 
-    /// Returns the first response. Shows no certificate, so a peer port with TLS is not tried.
+    /// Asks the origins in order why their member waits, and returns the first response. Skips
+    /// origins with TLS, because this client presents no certificate.
     private func ask(_ origins: [String]) async -> MemberWait? {
         let loop = MultiThreadedEventLoopGroup.singleton.next()
         let client = HTTPClient(loops: loop, tls: nil)
@@ -98,7 +106,8 @@ struct WaitSurvey: Sendable {
         return nil
     }
 
-    /// Returns what these members say about their peers, by id.
+    /// Asks the members at these endpoints which of their peers wait. Returns the waits by member
+    /// ID.
     private func relayed(by endpoints: [String]) async -> [UInt64: MemberWait] {
         var waits: [UInt64: MemberWait] = [:]
         let responses = await concurrently(endpoints) {

@@ -161,7 +161,7 @@ def test_member_that_waits_to_form_a_cluster(closing, state):
         return found if "no-majority" in found.get("member-waits", {}).get("evidence", "") else None
     found = harness.eventually(waiting, 60, "the wait")
     assert list(found) == ["member-waits"]
-    assert found["member-waits"]["summary"].endswith("waits to form a cluster")
+    assert found["member-waits"]["summary"].endswith("waits to bootstrap the cluster")
     assert found["member-waits"]["step"].startswith("start the other members")
 
 
@@ -200,7 +200,7 @@ def test_clocks(cluster, closing):
     slow = cluster.members[1]
     relay = closing(Relay(slow.address, lambda part, _: re.sub(rb"(?<=Date: )[^\r]+", earlier, part)))
     found = diagnose("--endpoints", relay.url)["clocks-differ"]
-    assert found["summary"].endswith(f"ahead of that of {slow.name}")
+    assert found["summary"].endswith(f"ahead of the clock of {slow.name}")
 
 
 @pytest.mark.parametrize("page", ["health", "metrics"])
@@ -322,7 +322,7 @@ def test_slow_disk(closing):
     member.start().wait_ready()
     for number in range(20):
         member.put("/key", str(number))
-    assert "log syncs" in diagnose("--endpoints", member.client, ignored=())["slow-disk"]["evidence"]
+    assert "WAL fsyncs" in diagnose("--endpoints", member.client, ignored=())["slow-disk"]["evidence"]
 
 
 def test_certificate(closing, tmp_path):

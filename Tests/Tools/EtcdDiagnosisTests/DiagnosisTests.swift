@@ -93,7 +93,7 @@ private let faults: [Fault] = [
         $0.members[2].status = nil
         $0.members[2].failure = "refused"
     },
-    Fault("member-waits", .problem, "situation no-login in start.md: denied") {
+    Fault("member-waits", .problem, "situation no-login: denied") {
         $0.members[2].status = nil
         $0.members[2].wait = MemberWait(.repairing, situation: .noLogin, reason: "denied")
     },
@@ -166,7 +166,7 @@ private let faults: [Fault] = [
             $0.members[place].status?.dbSizeInUse = 20 << 20
         }
     },
-    Fault("slow-disk", .warning, "40 of 1000 log syncs took longer than 0.512 s") {
+    Fault("slow-disk", .warning, "40 of 1000 WAL fsyncs took longer than 0.512 s") {
         $0.setMetrics(
             0,
             """
@@ -175,7 +175,7 @@ private let faults: [Fault] = [
             etcd_disk_wal_fsync_duration_seconds_count 1000
             """)
     },
-    Fault("slow-disk", .warning, "take 0.2 s at present") {
+    Fault("slow-disk", .warning, "currently take 0.2 s") {
         $0.setMetrics(0, "etcd_swift_slow_disk_seconds 0.2")
     },
     Fault("clocks-differ", .warning, "by at least 29 s") {
@@ -213,7 +213,7 @@ private let faults: [Fault] = [
             0, "etcd_debugging_mvcc_watcher_total 4000\netcd_debugging_mvcc_watch_stream_total 2",
             earlier: "etcd_debugging_mvcc_watcher_total 3800")
     },
-    Fault("lease-leak", .warning, "3000 leases; of 32 examined ones, 31 have no keys") {
+    Fault("lease-leak", .warning, "3000 leases; of 32 sampled leases, 31 have no keys") {
         $0.leases.count = 3_000
         $0.leases.sampled = 32
         $0.leases.unused = Array(100..<131)
@@ -262,8 +262,8 @@ private let faults: [Fault] = [
         $0.setBackups(0)
         $0.setBackups(1, "consecutive_failures 34")
     },
-    Fault("backup-overdue", .problem, "none for 10000 s") { $0.setBackups(0, age: 10_000) },
-    Fault("backup-overdue", .problem, "none for 3600 s") {
+    Fault("backup-overdue", .problem, "no backup for 10000 s") { $0.setBackups(0, age: 10_000) },
+    Fault("backup-overdue", .problem, "no backup for 3600 s") {
         $0.setMetrics(0, "etcd_swift_backup_interval_seconds 60")
     },
     Fault("revision-went-back", .problem, "is 1 on a") { $0.setBackups(0, "revision_went_back 1") },
@@ -362,7 +362,7 @@ struct DiagnosisTests {
         measured.members[1].status = nil
         #expect(
             DiagnosisReport(measured, program: "x", platform: platform).text.contains(
-                "next:  \(command)\n"))
+                "next:     \(command)\n"))
     }
 
     @Test("reports problems first, with commands that can be pasted")
@@ -375,9 +375,9 @@ struct DiagnosisTests {
         #expect(
             report.text.hasPrefix(
                 """
-                problem: a may have other keys than the other members
-                  known: alarm CORRUPT
-                  next:  etcd ctl endpoint hashkv --cluster
+                problem: a may have different keys from the other members
+                  evidence: alarm CORRUPT
+                  next:     etcd ctl endpoint hashkv --cluster
 
                 warning: 2 voters
                 """))
@@ -397,8 +397,8 @@ struct DiagnosisTests {
         let findings = Diagnosis.findings(in: measured)
         #expect(
             findings.map(\.summary) == [
-                "c waits to be repaired: without a majority, writes fail",
-                "b waits to be repaired: without a majority, writes fail",
+                "c waits to be repaired: the cluster has no quorum, so writes fail",
+                "b waits to be repaired: the cluster has no quorum, so writes fail",
                 "a has no leader: writes fail",
             ])
         #expect(
@@ -415,7 +415,7 @@ struct DiagnosisTests {
         #expect(
             (Diagnosis.contents(measured) + Diagnosis.alarms(measured)).map(\.summary) == [
                 "the keys of a differ from those of the majority",
-                "the alarm names b, but its keys are those of the majority: keep it",
+                "the alarm names b, but its keys match the majority: keep its data",
                 "members have different keys, and no majority agreed",
             ])
         measured.members[1].hash = nil

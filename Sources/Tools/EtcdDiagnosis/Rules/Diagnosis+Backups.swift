@@ -3,8 +3,8 @@
 extension Diagnosis {
     private static let backupList = Finding.Command.program("snapshot list URL -w table")
 
-    /// Reports members whose backups fail. That is a problem if no voter is left that could make
-    /// them.
+    /// Reports members whose backups fail. The finding is a problem if the backups of all voters
+    /// fail, and otherwise a warning.
     static let failingBackups: Rule = { measured in
         let voters = backupVoters(measured)
         let failing = voters.filter { $0.backup("consecutive_failures") > 0 }
@@ -15,12 +15,14 @@ extension Diagnosis {
                 "the backups of \(names(failing)) fail",
                 evidence: "\(Int(first.backup("consecutive_failures"))) failures in a row on "
                     + "\(first.title) (etcd_swift_backup_consecutive_failures)",
+                step: "correct the error in the member's log; see troubleshooting.md#backup-failed",
                 next: .log(matching: "backup", member: first.title))
         ]
     }
 
-    /// Reports that the newest backup is older than two and a half intervals, like the packaged
-    /// alert, but by each member's own clock. This also finds a store that never responds.
+    /// Reports that the newest backup is older than 2.5 backup intervals, like the alert
+    /// `EtcdBackupTooOld`. The age is measured by each member's own clock. This rule also detects a
+    /// backup store that hangs, which causes no counted failures.
     static let oldBackup: Rule = { measured in
         let ages = backupVoters(measured).map { member in
             let now = measured.now + Int(member.clockLead?.lowerBound ?? 0)
@@ -28,7 +30,7 @@ extension Diagnosis {
             let age = newest > 0 ? Double(now) - newest : member.metrics?.uptime(now: now) ?? 0
             return (member: member, seconds: age, exists: newest > 0)
         }
-        // The five seconds are for the start of a member with very short intervals.
+        // The five extra seconds allow for the startup of a member with a very short interval.
         guard let least = ages.min(by: { $0.seconds < $1.seconds }),
             least.seconds > 2.5 * least.member.backup("interval_seconds") + 5
         else { return [] }
@@ -36,14 +38,15 @@ extension Diagnosis {
             Finding(
                 .problem, "backup-overdue",
                 least.exists ? "the newest backup is too old" : "no backup is known",
-                evidence: "none for \(Int(least.seconds)) s, but one is due every "
+                evidence: "no backup for \(Int(least.seconds)) s, but one is due every "
                     + "\(Int(least.member.backup("interval_seconds"))) s "
                     + "(etcd_swift_backup_newest_timestamp_seconds)",
                 next: .log(matching: "backup", member: least.member.title))
         ]
     }
 
-    /// Reports the faults that members have found in the store of their backups.
+    /// Reports what members have noticed in the backup store: other backup lines, corrupted or
+    /// missing backups, and a lack of space.
     static let backupStore: Rule = { measured in
         func finding(
             _ severity: Finding.Severity, _ name: String, _ summary: String, metric: String
@@ -64,24 +67,26 @@ extension Diagnosis {
                 metric: "revision_went_back")
             ?? finding(
                 .note, "backups-of-others",
-                "the store has backups of other lines of history, which stay until "
-                    + "`snapshot remove` removes them",
+                "the backup store has other backup lines, which stay until you delete them "
+                    + "with `snapshot remove`",
                 metric: "other_lines")
         return [
             lines,
-            finding(.warning, "backups-lost", "backups are damaged or missing", metric: "unusable"),
+            finding(
+                .warning, "backups-lost", "backups are corrupted or missing", metric: "unusable"),
             finding(
                 .warning, "backup-store-full",
-                "the store is full: backups are removed before their time", metric: "store_full"),
+                "the backup store is full, so old backups are deleted early", metric: "store_full"),
         ].compactMap(\.self)
     }
 
-    /// Returns the warning about backups that ends the evidence of the alarm CORRUPT. A valid
-    /// digest shows only that a backup is unchanged, not that the member who wrote it was intact.
+    /// Returns the warning about backups that is appended to the evidence of the alarm CORRUPT. A
+    /// valid SHA-256 proves only that a backup is unchanged, not that the member that wrote it had
+    /// the right keys.
     static func suspectBackups(of member: UInt64, _ measured: Measurements) -> String {
         if backupVoters(measured).isEmpty { return "" }
         return "; the backups that \(member == 0 ? "any member" : measured.title(of: member)) made "
-            + "since the last clean check are suspect, and none is removed during the alarm"
+            + "since the last clean check are suspect, and no backup is deleted during the alarm"
     }
 
     private static func backupVoters(_ measured: Measurements) -> [Measurements.Member] {

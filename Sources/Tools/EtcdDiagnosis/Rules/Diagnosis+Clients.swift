@@ -1,11 +1,11 @@
-//  Rules about what clients do, and how their requests fare.
+//  Rules about wasteful behavior of clients, and about failed and slow requests.
 
 extension Diagnosis {
     /// A shell command that lists the connections of clients.
     private static let connections = "ss -Htn state established '( sport = :2379 )'"
 
-    /// Reports many reads although almost nothing changes. Watches would transfer each change only
-    /// once.
+    /// Reports clients that poll: there are many reads although almost nothing changes. A watch
+    /// would transfer each change only once.
     static let polling: Rule = { measured in
         func rate(_ member: Measurements.Member) -> Double {
             guard let metrics = member.metrics else { return 0 }
@@ -26,14 +26,15 @@ extension Diagnosis {
         else { return [] }
         return [
             Finding(
-                .warning, "polling", "clients read again and again instead of watching",
+                .warning, "polling", "clients poll for keys instead of watching them",
                 evidence: "\(Int(reads)) reads per second, but \(Int(changes.rounded())) changes "
                     + "(etcd_mvcc_range_total, etcd_debugging_store_reads_total)",
                 next: .host(connections, member: busiest.title))
         ]
     }
 
-    /// Reports thousands of watches, with hundreds on each stream.
+    /// Reports a probable leak of watches: at least 1000 on one member, with an average of at least
+    /// 100 on each stream.
     static let watches: Rule = { measured in
         measured.members.compactMap { member in
             guard let metrics = member.metrics,
@@ -43,14 +44,16 @@ extension Diagnosis {
             else { return nil }
             let growth = Int(metrics.rate("etcd_debugging_mvcc_watcher_total"))
             return Finding(
-                .warning, "watch-leak", "clients of \(member.title) create watches and keep them",
+                .warning, "watch-leak",
+                "clients of \(member.title) create watches and never cancel them",
                 evidence: "\(Int(watches)) watches on \(Int(streams)) streams, "
                     + "\(growth) more per second (etcd_debugging_mvcc_watcher_total)",
                 next: .host(connections, member: member.title))
         }
     }
 
-    /// Reports thousands of leases, most of them without keys.
+    /// Reports a probable leak of leases: there are at least 1000, and most of a sample have no
+    /// keys.
     static let leases: Rule = { measured in
         let leases = measured.leases
         guard let example = leases.unused.first, leases.count >= ClusterSurvey.manyLeases,
@@ -60,7 +63,7 @@ extension Diagnosis {
         return [
             Finding(
                 .warning, "lease-leak", "clients create leases and do not use them",
-                evidence: "\(leases.count) leases; of \(leases.sampled) examined ones, "
+                evidence: "\(leases.count) leases; of \(leases.sampled) sampled leases, "
                     + "\(leases.unused.count) have no keys",
                 next: .client("lease timetolive \(id) --keys"), .client("lease revoke \(id)"))
         ]
@@ -77,7 +80,8 @@ extension Diagnosis {
         }
     }
 
-    /// Reports at least one slow request per second now, or one per minute since the start.
+    /// Reports members with at least one slow request per second now, or on average one per minute
+    /// since their startup.
     static let slowRequests: Rule = { measured in
         measured.members.compactMap { member in
             let name = "etcd_server_slow_apply_total"

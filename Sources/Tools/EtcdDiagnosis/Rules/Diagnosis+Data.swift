@@ -1,4 +1,4 @@
-//  Rules about the database: alarms, differing contents, damage and space.
+//  Rules about the database: alarms, data inconsistency, corruption and space.
 
 import EtcdCommandLine
 import EtcdMVCC
@@ -28,8 +28,10 @@ extension Diagnosis {
         }
     }
 
-    /// Describes the alarm CORRUPT. A leader of etcd names all members that differ from itself,
-    /// even if it is the damaged one.
+    /// Returns the summary for the alarm CORRUPT on `member`, where 0 means all members.
+    ///
+    /// The alarm can name an intact member: a leader that runs etcd names all members that differ
+    /// from the leader, even if the leader's own data is corrupted.
     private static func suspicion(of member: UInt64, _ measured: Measurements) -> String {
         guard member != 0 else { return "members have different keys, and no majority agreed" }
         let title = measured.title(of: member)
@@ -37,14 +39,15 @@ extension Diagnosis {
             if case .differ(let wrong) = result, !wrong.contains(member),
                 group.contains(where: { $0.id == member })
             {
-                return "the alarm names \(title), but its keys are those of the majority: keep it"
+                return "the alarm names \(title), but its keys match the majority: keep its data"
             }
         }
-        return "\(title) may have other keys than the other members"
+        return "\(title) may have different keys from the other members"
     }
 
-    /// Reports members whose keys differ at the same revision. Without such hashes, as in the
-    /// console or for large databases, it reports what the members have found themselves.
+    /// Reports members whose keys differ at the same revision. The console and large databases
+    /// provide no hashes; in that case the rule reports the result of the members' own periodic
+    /// comparison.
     static let contents: Rule = { measured in
         let found = comparisons(measured).compactMap { group, result -> Finding? in
             let evidence =
@@ -65,7 +68,10 @@ extension Diagnosis {
         return [difference(of: hasMajority ? ids : [], evidence, measured)]
     }
 
-    /// - Parameter minority: empty if no majority agrees.
+    /// Returns the finding of a data inconsistency.
+    ///
+    /// - Parameter minority: the members that differ from the majority; empty if no majority
+    ///   agrees.
     private static func difference(
         of minority: [UInt64], _ evidence: String, _ measured: Measurements
     ) -> Finding {
@@ -75,18 +81,20 @@ extension Diagnosis {
             minority.isEmpty
                 ? "members have different keys, and no majority agrees"
                 : "the keys of \(titles) differ from those of the majority", evidence: evidence,
-            step: "read the keys from each member with --consistency=s: a majority may be wrong, "
-                + "too. To give up the keys of a minority, stop it and use the first command. To "
-                + "keep those of one member, stop all, and use the second command on that one and "
-                + "the first on the rest (repair.md#members-with-different-keys)",
+            step: "read your keys from each member with --consistency=s, because the "
+                + "majority may be wrong. The commands below need stopped members, and "
+                + "discard the keys of one side; first see "
+                + "repair.md#members-with-different-keys",
             next: .host(
                 "etcd-swift recover --from peers --data-dir DIRECTORY",
                 member: "each member with wrong keys"),
             .host("etcd-swift recover --data-dir DIRECTORY", member: "the member to keep"))
     }
 
-    /// Compares the hashes in groups. Two hashes are comparable only if they begin at the same
-    /// compacted revision. The hash of a compacted store without keys also depends on the release.
+    /// Groups the members whose hashes are comparable, and compares the hashes in each group.
+    ///
+    /// Two hashes are comparable only if they begin at the same compacted revision. The hash of a
+    /// compacted store without keys also depends on the release of the program.
     private static func comparisons(_ measured: Measurements)
         -> [(group: [Measurements.Member], result: HashComparison<UInt64>.Result)]
     {
@@ -108,7 +116,7 @@ extension Diagnosis {
         }
     }
 
-    /// Reports errors in the files of a data directory.
+    /// Reports corruption in the files of a data directory.
     static let damages: Rule = { measured in
         guard let first = measured.damages.first else { return [] }
         return [
@@ -144,15 +152,15 @@ extension Diagnosis {
         else { return [] }
         return [
             Finding(
-                .warning, "history", "old versions of keys fill the database",
+                .warning, "history", "the history of old revisions fills the database",
                 evidence: "\(space.history) revisions since the last compaction, for "
                     + "\(space.keys) keys; the database uses \(space.text)",
                 step: compactionStep(measured), next: .client("compact \(space.revision)"))
         ]
     }
 
-    /// Reports many free pages in the database of an etcd member, whose file keeps its size and
-    /// counts fully against the quota.
+    /// Reports many free pages in the database of a member that runs etcd. etcd does not shrink its
+    /// file by itself, and counts the whole file against the quota.
     static let freePages: Rule = { measured in
         guard let space = measured.space, !space.shrinks, space.share >= Space.watchedShare,
             space.inUse < space.used / 2
@@ -172,15 +180,15 @@ extension Diagnosis {
         return space + (prefixes.isEmpty ? "" : "; the largest prefixes: \(prefixes)")
     }
 
-    /// A compaction may destroy the only copy of deleted keys.
+    /// Returns the warning to save a snapshot before a compaction, because the history may hold the
+    /// only copy of deleted keys. Returns `nil` if space is not low.
     private static func compactionStep(_ measured: Measurements) -> String? {
         guard let space = measured.space, space.share >= Space.watchedShare else { return nil }
-        return "the old versions of \(space.history) revisions count, too. "
-            + "`compact \(space.revision)` drops them and all that `undo` could bring back, so "
-            + "save a snapshot first (space.md)"
+        return "save a snapshot first: `compact \(space.revision)` deletes the history of "
+            + "\(space.history) revisions, and `undo` cannot bring it back; see space.md"
     }
 
-    /// Returns the command that frees space.
+    /// Returns the next command for a full database, chosen by what occupies the space.
     private static func remedy(_ measured: Measurements) -> Finding.Command {
         guard let space = measured.space, space.share >= Space.watchedShare else {
             return .client("alarm disarm")

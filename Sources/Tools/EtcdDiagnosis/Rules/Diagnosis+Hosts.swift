@@ -6,19 +6,19 @@ import EtcdTLS
 import RuntimeCore
 
 extension Diagnosis {
-    /// Reports a disk on which more than 1 % of the syncs take over half a second, like the
-    /// packaged alert, or more than half of them over an eighth of a second. A member of
-    /// etcd-swift also reports itself that its writes are slow at present, or that one hangs.
+    /// Reports a slow disk: more than 1 % of the WAL fsyncs or database commits take over 0.5 s, or
+    /// more than half of them take over 0.125 s. Also reports a member of etcd-swift whose own
+    /// metric says that its WAL writes are slow or hang right now.
     static let slowDisk: Rule = { measured in
         let operations = [
-            ("etcd_disk_wal_fsync_duration_seconds", "log syncs"),
+            ("etcd_disk_wal_fsync_duration_seconds", "WAL fsyncs"),
             ("etcd_disk_backend_commit_duration_seconds", "database commits"),
         ]
         return measured.members.compactMap { member in
             guard let metrics = member.metrics else { return nil }
             var slow = operations.compactMap { name, operation -> String? in
                 let times = metrics.recent(name, atLeast: 20)
-                // The few syncs of a member's start are too small a sample.
+                // The few fsyncs of a member's startup are too small a sample.
                 guard times.count >= 20 else { return nil }
                 for (bound, share) in [("0.512", 0.01), ("0.128", 0.5)] {
                     let above = times.above(bound)
@@ -31,12 +31,13 @@ extension Diagnosis {
             }
             let current = "etcd_swift_slow_disk_seconds"
             if let seconds = metrics.latest[current], seconds > 0 {
-                slow.append("writes of the log take \(seconds) s at present (\(current))")
+                slow.append("WAL writes currently take \(seconds) s (\(current))")
             }
             if slow.isEmpty { return nil }
             return Finding(
                 .warning, "slow-disk", "the disk of \(member.title) is slow",
                 evidence: slow.joined(separator: "; "),
+                step: "find what else uses the disk; see troubleshooting.md#slow-fdatasync",
                 next: .host("iostat -x 1 3", member: member.title))
         }
     }
@@ -53,7 +54,7 @@ extension Diagnosis {
         return [
             Finding(
                 .warning, "clocks-differ",
-                "the clock of \(ahead.0.title) is ahead of that of \(behind.0.title)",
+                "the clock of \(ahead.0.title) is ahead of the clock of \(behind.0.title)",
                 evidence: "by at least \(Int(difference)) s (Date headers)",
                 next: .host("timedatectl", member: ahead.0.title),
                 .host("timedatectl", member: behind.0.title))
@@ -134,11 +135,11 @@ extension Diagnosis {
         return [
             Finding(
                 .note, "version-held",
-                "the cluster version is held at \(version.majorMinor), so that etcd "
-                    + "\(version.majorMinor) can return",
+                "the cluster version is held at \(version.majorMinor), so a rollback to etcd "
+                    + "\(version.majorMinor) is possible",
                 evidence: "the cluster version is \(version); to raise it, restart every member "
                     + "with ETCD_EMULATED_VERSION=\(newest.majorMinor), after which older releases "
-                    + "reject the data",
+                    + "of etcd reject the data",
                 next: .client("endpoint status --cluster"))
         ]
     }
@@ -155,7 +156,7 @@ extension Diagnosis {
                 "a downgrade to \(status.downgradeInfo?.targetVersion ?? "") is in progress",
                 evidence: "Status reports it; members run "
                     + Set(measured.responding.map { $0.status?.version ?? "" }).sorted()
-                    .joined(separator: ", ") + ", and none can be added",
+                    .joined(separator: ", ") + ", and no member can be added",
                 next: .client("endpoint status --cluster --write-out=json"))
         ]
     }

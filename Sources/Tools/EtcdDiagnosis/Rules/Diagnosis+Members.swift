@@ -1,10 +1,11 @@
-//  Rules about the majority, the leader and single members.
+//  Rules about the quorum, the leader and single members.
 
 import EtcdDataDirectory
 import EtcdProto
 
 extension Diagnosis {
-    /// Reports the endpoints of the command line that do not respond, if no list has their names.
+    /// Reports the endpoints of the command line that do not respond. This rule applies when the
+    /// member list is unavailable; otherwise `membersDown` reports the members by name.
     static let unreachable: Rule = { measured in
         guard !measured.unreachable.isEmpty else { return [] }
         guard measured.members.isEmpty, measured.waiting.isEmpty else {
@@ -19,21 +20,22 @@ extension Diagnosis {
                 .problem, "unreachable", "no member can be reached",
                 evidence: measured.unreachable.map { "\($0.endpoint): \($0.reason)" }
                     .joined(separator: "; ")
-                    + ". A member that waits for others tells that only on its own machine",
+                    + ". If a member waits at startup, run diagnose on its machine to see why",
                 next: .status(member: nil))
         ]
     }
 
-    /// Returns what the absent voters mean for writes, and how many are present.
+    /// Returns two texts for a finding: what the missing voters mean for writes, and how many
+    /// voters respond.
     static func quorum(_ measured: Measurements) -> (consequence: String, count: String) {
         let voters = measured.members.filter { !$0.isLearner }
         let present = voters.count { $0.status != nil || $0.isSkipped }
         let spare = present - (voters.count / 2 + 1)
         let consequence =
             switch spare {
-            case ..<0: "without a majority, writes fail"
+            case ..<0: "the cluster has no quorum, so writes fail"
             case 0: "the next failure stops all writes"
-            default: "after \(spare) more failure\(spare == 1 ? "" : "s"), writes still work"
+            default: "the cluster tolerates \(spare) more failure\(spare == 1 ? "" : "s")"
             }
         return (consequence, "\(present) of \(voters.count) voters respond")
     }
@@ -58,12 +60,12 @@ extension Diagnosis {
         guard let first = affected.first else { return [] }
         var evidence = "Status reports leader 0, term \(first.status?.raftTerm ?? 0)"
         if first.isSeenWithoutLogin {
-            evidence = "etcd_server_has_leader is 0, and without a leader nobody can log in"
+            evidence = "etcd_server_has_leader is 0, and authentication needs a leader"
         }
         if let peers = first.metrics?.latest.activePeers {
             evidence += "; \(first.title) is connected to \(peers.count) of its peers"
         }
-        // A member that waits knows better what it needs.
+        // If a member waits at startup, its own finding has a more specific step.
         let needsOthers = affected.count == measured.responding.count && waits(measured).isEmpty
         return [
             Finding(
@@ -74,7 +76,7 @@ extension Diagnosis {
         ]
     }
 
-    /// Reports members that call themselves unhealthy for a reason that no other rule covers.
+    /// Reports members whose `/health` fails, unless a missing leader or an alarm explains that.
     static let unhealthy: Rule = { measured in
         measured.responding.filter {
             !$0.healthError.isEmpty && $0.status?.leader != 0 && measured.alarms.isEmpty
@@ -86,8 +88,8 @@ extension Diagnosis {
         }
     }
 
-    /// Reports frequent changes of the leader: four in 15 minutes, like the packaged alert, on
-    /// average since the start.
+    /// Reports frequent leader changes: on average at least four in 15 minutes since the member's
+    /// startup. The alert `EtcdFrequentLeaderChanges` has the same threshold.
     static let leaderChanges: Rule = { measured in
         let quarter = 900.0
         let found = measured.members.compactMap { member -> (Measurements.Member, Int, Int)? in
@@ -101,9 +103,11 @@ extension Diagnosis {
         guard let (member, changes, minutes) = found.max(by: { $0.1 < $1.1 }) else { return [] }
         return [
             Finding(
-                .warning, "leader-changes", "the leader changes often",
+                .warning, "leader-changes", "leader elections are frequent",
                 evidence: "\(member.title) saw \(changes) changes in \(minutes) minutes "
                     + "(etcd_server_leader_changes_seen_total)",
+                step: "check the disks, CPUs and "
+                    + "network; see troubleshooting.md#frequent-leader-elections",
                 next: .log(matching: "-i leader", member: member.title))
         ]
     }
@@ -114,7 +118,7 @@ extension Diagnosis {
         return [
             Finding(
                 .warning, "even-voters",
-                "\(count) voters survive no more failures than \(count - 1)",
+                "\(count) voters tolerate no more failures than \(count - 1): use an odd number",
                 evidence: "\(count) of \(measured.members.count) members vote",
                 next: .client("member add NAME --peer-urls=URL"))
         ]
@@ -125,7 +129,7 @@ extension Diagnosis {
             Finding(
                 member.isLearner ? .warning : .problem, "member-not-started",
                 "a member was added, but has never started"
-                    + (member.isLearner ? "" : ": it counts for the majority"),
+                    + (member.isLearner ? "" : ": it counts for the quorum"),
                 evidence: "member \(member.title) at \(member.peerURLs.joined(separator: ",")) "
                     + "has no name",
                 next: .client("member remove \(String(member.id, radix: 16))"))
@@ -139,20 +143,21 @@ extension Diagnosis {
             $0.isLearner && $0.metrics?.uptime(now: measured.now) ?? 0 >= 600
         }.map { member in
             Finding(
-                .note, "learner", "\(member.title) has no vote",
+                .note, "learner", "\(member.title) is a learner, and does not vote",
                 evidence: "it has been a learner for at least ten minutes",
                 next: .client("member promote \(String(member.id, radix: 16))"))
         }
     }
 
-    /// Reports members so far behind that they may need a snapshot of the whole database.
+    /// Reports members that are so far behind in the Raft log that they may need a snapshot of the
+    /// whole database.
     static let lag: Rule = { measured in
         let newest = measured.responding.compactMap(\.status?.raftIndex).max() ?? 0
         return measured.responding.compactMap { member in
             let applied = member.status?.raftAppliedIndex ?? 0
             guard newest > applied, newest - applied >= 5_000 else { return nil }
             return Finding(
-                .warning, "lag", "\(member.title) lags behind the others",
+                .warning, "lag", "\(member.title) lags behind the other members",
                 evidence: "it has applied entry \(applied) of \(newest)",
                 next: .host("top -b -n 1 | head -n 15", member: member.title))
         }

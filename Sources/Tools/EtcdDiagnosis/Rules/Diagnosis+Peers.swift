@@ -1,10 +1,11 @@
-//  Rules about the links between members, and about members that do not keep up with the log.
+//  Rules about the connections between members, and about members that stop applying entries.
 
 import EtcdProto
 
 extension Diagnosis {
-    /// Reports two running members that were not connected at either reading of the metrics.
-    /// Nothing fails while both reach the leader, but neither can vote for the other.
+    /// Reports pairs of running members that were not connected at either reading of the metrics.
+    /// Nothing fails while both reach the leader, but in an election neither can vote for the
+    /// other.
     static let brokenLinks: Rule = { measured in
         let members = measured.responding
         func isCut(_ from: Measurements.Member, _ to: Measurements.Member) -> Bool {
@@ -21,7 +22,7 @@ extension Diagnosis {
                 return Finding(
                     one.isLearner || other.isLearner ? .warning : .problem, "peers-disconnected",
                     "\(from.title) cannot reach \(to.title)"
-                        + (cut.count == 2 ? ", nor \(to.title) \(from.title)" : ""),
+                        + (cut.count == 2 ? ", and \(to.title) cannot reach \(from.title)" : ""),
                     evidence: "\(from.title) has no connection to "
                         + "\(to.peerURLs.joined(separator: ",")) (etcd_network_active_peers)",
                     next: .log(matching: "-i peer", member: from.title))
@@ -29,8 +30,8 @@ extension Diagnosis {
         }
     }
 
-    /// Reports links on which more than half of the round trips take over 0.2 s, which is two
-    /// heartbeats by default.
+    /// Reports members for which more than half of the round trips to peers take over 0.2 s, which
+    /// is two heartbeat intervals by default.
     static let slowLinks: Rule = { measured in
         measured.members.compactMap { member in
             let name = "etcd_network_peer_round_trip_time_seconds"
@@ -45,8 +46,8 @@ extension Diagnosis {
         }
     }
 
-    /// Reports endpoints of the command line that are not members of the examined cluster, such as
-    /// one that has started a cluster of its own on an empty directory.
+    /// Reports that the endpoints of the command line belong to different clusters, for example
+    /// because a member has bootstrapped its own cluster on an empty data directory.
     static let otherClusters: Rule = { measured in
         let clusters = Dictionary(grouping: measured.endpointClusters, by: \.cluster)
         guard clusters.count > 1 else { return [] }
@@ -60,8 +61,8 @@ extension Diagnosis {
         ]
     }
 
-    /// Reports members that applied nothing between the readings, although entries were committed
-    /// before.
+    /// Reports members that applied no entry between the two readings of the metrics, although
+    /// committed entries were already waiting at the first reading.
     static let stalled: Rule = { measured in
         let applied = "etcd_server_proposals_applied_total"
         let committed = "etcd_server_proposals_committed_total"

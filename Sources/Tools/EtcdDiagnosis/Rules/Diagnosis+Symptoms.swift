@@ -1,4 +1,4 @@
-//  Rules that need one metric of one member, and about comparisons that could not be made.
+//  Rules that each read a metric of single members, and the rule about incomparable hashes.
 
 import EtcdProto
 
@@ -8,9 +8,15 @@ extension Diagnosis {
         ("etcd_server_read_indexes_failed_total", "failed-reads", "linearizable reads fail", 0),
         ("etcd_server_slow_read_indexes_total", "slow-reads", "linearizable reads are slow", 1),
         ("etcd_server_heartbeat_send_failures_total", "late-heartbeats", "heartbeats are late", 2),
-        ("etcd_network_snapshot_send_failures", "failed-snapshots", "snapshots are not sent", 0),
-        ("etcd_network_snapshot_receive_failures", "failed-snapshots", "snapshots are lost", 0),
-        ("etcd_swift_client_memory_exceeded_total", "client-memory", "clients lack memory", 0),
+        ("etcd_network_snapshot_send_failures", "failed-snapshots", "snapshots cannot be sent", 0),
+        (
+            "etcd_network_snapshot_receive_failures", "failed-snapshots",
+            "snapshots cannot be received", 0
+        ),
+        (
+            "etcd_swift_client_memory_exceeded_total", "client-memory",
+            "clients use too much memory", 0
+        ),
         ("etcd_swift_audit_records_lost_total", "lost-audit-records", "audit records are lost", 0),
         ("etcd_swift_trace_spans_dropped_total", "dropped-traces", "traces are dropped", 0),
     ]
@@ -49,13 +55,14 @@ extension Diagnosis {
         }
     }
 
-    /// Reports a finished repair for a day, like the packaged alert: it may hide a failing disk.
+    /// Reports a repair that is pending, or that began within the last day. A successful repair is
+    /// reported because it may hide a failing disk.
     static let repairs: Rule = { measured in
         measured.members.compactMap { member -> Finding? in
             guard let metrics = member.metrics?.latest else { return nil }
             if metrics["etcd_swift_repair_pending"] == 1 {
                 return Finding(
-                    .problem, "repair-pending", "\(member.title) has found damage in its files",
+                    .problem, "repair-pending", "\(member.title) has found corruption in its files",
                     evidence: "etcd_swift_repair_pending is 1",
                     next: .log(matching: "repair", member: member.title))
             }
@@ -79,20 +86,24 @@ extension Diagnosis {
             Finding(
                 .note, "repair-login-missing",
                 "\(members.map(\.title).joined(separator: ", ")) "
-                    + "would not be able to return after damage to "
-                    + "the log, nor take a database from etcd",
-                evidence: "\(name) is 1: there are users and --join-user is not set, or the "
+                    + "could not rejoin after WAL corruption, nor fetch a database from etcd, "
+                    + "for lack of credentials",
+                evidence:
+                    "\(name) is 1: authentication is enabled and --join-user is not set, or the "
                     + "certificate does not permit client authentication",
                 next: .memberProgram("config print | grep -i 'join\\|cert'", member: first.title))
         ]
     }
 
-    /// Reports members that wait beside the cluster. They serve no client, so their peers tell.
+    /// Reports members that wait because their data has another lineage than the cluster's, such as
+    /// after a restore of only some members. These members serve no clients, so the facts come from
+    /// the metrics of their peers, or from the data directory.
     static let otherLineages: Rule = { measured in
         if let conflict = measured.conflict {
             return [
                 Finding(
-                    .problem, "other-history", "the files conflict with those of the other members",
+                    .problem, "other-history",
+                    "the data has another lineage than that of the other members",
                     evidence: conflict,
                     next: .program(
                         "check --data-dir \(measured.directory)"
@@ -107,13 +118,14 @@ extension Diagnosis {
             return metrics.otherLineages.filter { reported.insert($0.member).inserted }.map {
                 Finding(
                     .problem, "other-history",
-                    "\($0.member) waits with data that this cluster does not continue",
+                    "\($0.member) waits, because its data has another lineage than the cluster's",
                     evidence:
                         "\($0.member) has \($0.dataSummary); \(member.title) serves \(keys) keys "
-                        + "at revision \(revision) now. If the cluster runs on wrong or empty "
-                        + "directories, put the right ones back. The first command keeps the "
-                        + "cluster's data; the second keeps that of \($0.member), and needs the "
-                        + "first on all others. Stop the members before",
+                        + "at revision \(revision) now",
+                    step: "check that the cluster runs on the right data directories. The "
+                        + "commands below need stopped members: the first discards the data of "
+                        + "\($0.member), and the second keeps it in place of the cluster's; first "
+                        + "see troubleshooting.md#other-data",
                     next: .host(
                         "etcd-swift recover --from peers --data-dir DIRECTORY", member: $0.member),
                     .host("etcd-swift recover --data-dir DIRECTORY", member: $0.member))
@@ -121,7 +133,7 @@ extension Diagnosis {
         }
     }
 
-    /// Reports members that use more than 90 % of their file descriptors, like the packaged alert.
+    /// Reports members that use more than 90 % of their limit of file descriptors.
     static let descriptors: Rule = { measured in
         measured.members.compactMap { member in
             guard let open = member.metrics?.value("process_open_fds"),
@@ -167,8 +179,8 @@ extension Diagnosis {
         ]
     }
 
-    /// Reports hashes that a compaction has made incomparable. The rule `gaps` reports the other
-    /// reasons for a missing comparison.
+    /// Reports that the members' keys could not be compared, because the members have compacted
+    /// different revisions. The rule `gaps` reports the other reasons for a missing comparison.
     static let uncompared: Rule = { measured in
         let members = measured.responding
         let compactions = Set(members.map { $0.hash.map { max(0, $0.compactRevision) } })
@@ -178,7 +190,8 @@ extension Diagnosis {
         return [
             Finding(
                 .note, "not-measured", "the keys of the members could not be compared",
-                evidence: "they have not compacted the same revisions", next: .program("diagnose"))
+                evidence: "the members have not compacted the same revisions",
+                next: .program("diagnose"))
         ]
     }
 }

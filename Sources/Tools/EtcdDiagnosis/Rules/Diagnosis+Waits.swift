@@ -1,13 +1,15 @@
-//  The rule about processes that run, but serve no clients yet.
+//  The rule about members that are running, but wait at startup and serve no clients yet.
 
 import EtcdDataDirectory
 
 extension Diagnosis {
-    /// Reports them in the order of the table in start.md, whose first row is the one to follow.
+    /// Reports the members that wait, sorted by the order of the cases of `Situation`. The operator
+    /// should resolve the first finding first.
     static let waits: Rule = { measured in
         let consequence = quorum(measured).consequence
         let members = measured.members.compactMap { member in
-            // One that starts may already vote.
+            // A member in the state `starting` may already vote, so it does not endanger the
+            // quorum.
             let isMissed = !member.isLearner && member.wait?.activity != .starting
             return member.wait.map { (member.title, $0, isMissed ? ": \(consequence)" : "") }
         }
@@ -15,31 +17,32 @@ extension Diagnosis {
         let rows: [Situation?] = Situation.allCases + [nil]
         return rows.flatMap { row in all.filter { $0.1.situation == row } }.map {
             title, wait, effect in
-            let situation = wait.situation.map { "situation \($0.rawValue) in start.md" }
-            let known = [situation ?? "it names no obstacle", wait.reason].filter { !$0.isEmpty }
+            let situation = wait.situation.map { "situation \($0.rawValue)" }
+            let facts = [situation ?? "no situation is reported", wait.reason]
             return Finding(
                 .problem, "member-waits", "\(title) \(wait.activity.summary)\(effect)",
-                evidence: known.joined(separator: ": "), step: wait.step,
+                evidence: facts.filter { !$0.isEmpty }.joined(separator: ": "), step: wait.step,
                 next: .log(member: title))
         }
     }
 }
 
 extension MemberWait {
-    /// Members that reject each other's certificates seem to be down, although they run.
+    /// What the operator should do. Members that reject each other's certificates report
+    /// `no-majority` although all of them are running, so TLS errors get a step of their own.
     fileprivate var step: String? {
         guard situation == .noMajority, reason.contains("tls: ") || reason.contains("x509: ") else {
             return situation?.step
         }
-        return "check the issuer, names and dates of its certificates, and of those of the members "
-            + "that it names (tls.md#if-a-certificate-is-rejected)"
+        return "check the issuer, names and dates of the certificates of this member and "
+            + "its peers; see tls.md#if-a-certificate-is-rejected"
     }
 }
 
 extension MemberWait.Activity {
     fileprivate var summary: String {
         switch self {
-        case .forming: "waits to form a cluster"
+        case .forming: "waits to bootstrap the cluster"
         case .joining: "waits to join the cluster"
         case .repairing: "waits to be repaired"
         case .starting: "has started, but serves no clients yet"
@@ -49,39 +52,43 @@ extension MemberWait.Activity {
 }
 
 extension Situation {
-    /// What the operator does, as in start.md.
+    /// What the operator should do first, and the section of the manual that has the alternatives.
     var step: String {
         switch self {
         case .noLogin:
-            "set ETCD_JOIN_USER and ETCD_JOIN_PASSWORD_FILE, or --join-user (repair.md#logins)"
+            "give the member credentials with ETCD_JOIN_USER (--join-user) and "
+                + "ETCD_JOIN_PASSWORD_FILE; see troubleshooting.md#no-login"
         case .wrongSettings:
-            "do what its log says; usually set --initial-cluster-state auto, and list all present "
-                + "members in --initial-cluster"
+            "correct the setting that the member's log names; see troubleshooting.md#wrong-settings"
         case .emptied:
-            "mount its volume; if the data is lost, set --initial-cluster-state auto"
+            "mount the member's data volume; if its data is lost, see troubleshooting.md#emptied"
         case .missingFiles:
-            "mount its volumes; if the rest is lost, give it an empty directory, and set "
-                + "--initial-cluster-state auto"
+            "mount the member's data and WAL volumes; if files are lost, see "
+                + "troubleshooting.md#missing-files"
         case .copy:
-            "give it an empty directory, a name and peer URLs of its own, and "
-                + "--initial-cluster-state auto"
+            "give the copy its own name, its own peer URLs and an empty data "
+                + "directory; first see troubleshooting.md#copy"
         case .moved:
-            "start it with its old name, or update the member (members.md#move-a-member)"
-        case .removed: "to bring it back, stop it and run `etcd-swift recover --from peers` on it"
+            "start the member with its old name; if it has moved, see troubleshooting.md#moved"
+        case .removed:
+            "to add the member again, stop it and run `etcd-swift recover --from "
+                + "peers` on its data directory; first see troubleshooting.md#removed"
         case .otherData:
-            "put the right directories back, restore the same backup on all members, or choose a "
-                + "side (repair.md#another-history)"
-        case .peersDiffer: "choose the right peer, and recover from it (restore.md#lost-quorum)"
+            "check that every member runs on the right data directory; to choose which "
+                + "data to keep, see troubleshooting.md#other-data"
+        case .peersDiffer:
+            "find out which peer has the right data; see troubleshooting.md#peers-differ"
         case .behind:
-            "mount its volume; if its data is lost or old, run `etcdctl move-leader`, or restart "
-                + "the leader (repair.md#a-member-that-is-behind)"
+            "mount the member's data volume; if its data is lost or old, see "
+                + "troubleshooting.md#behind"
         case .lostQuorum:
-            "start the other members; if they are lost, recover from the member with the newest "
-                + "log (restore.md#lost-quorum)"
-        case .corrupted: "stop it, run `etcd-swift check` on it, and follow the last line"
+            "start the other members; if they are lost, see troubleshooting.md#lost-quorum"
+        case .corrupted:
+            "stop the member, and run `etcd-swift check` on its data directory; see "
+                + "troubleshooting.md#damaged"
         case .noMajority:
-            "start the other members, and check that they reach each other; only if they are lost, "
-                + "recover from the member whose data you want (restore.md#lost-quorum)"
+            "start the other members, and check that they can reach each other; if they are "
+                + "lost, see troubleshooting.md#no-majority"
         }
     }
 }

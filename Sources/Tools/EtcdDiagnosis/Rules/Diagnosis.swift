@@ -1,8 +1,10 @@
 //  Derives findings from measurements. To add a rule, write a function and add it to the table.
 
-/// A rule is a pure function.
+/// A pure function that looks for one kind of fault in the measurements, and returns a finding for
+/// each occurrence.
 typealias Rule = @Sendable (Measurements) -> [Finding]
 
+/// The rules of `etcd-swift diagnose`.
 enum Diagnosis {
     static let rules: [Rule] = [
         waits, unreachable, membersDown, leaderMissing, unhealthy, leaderChanges, evenVoters,
@@ -23,8 +25,9 @@ enum Diagnosis {
         }
     }
 
-    /// Reports what could not be measured. That is a problem if it leaves the health of a member
-    /// unknown. If there is no leader, `leaderMissing` explains the gaps.
+    /// Reports everything that could not be measured. The finding is a problem if the health of a
+    /// member stays unknown, and otherwise a note. Reports nothing if a member has no leader,
+    /// because the rule `leaderMissing` then explains the failed measurements.
     static let gaps: Rule = { measured in
         if !leaderMissing(measured).isEmpty { return [] }
         return measured.gaps.map { gap in
