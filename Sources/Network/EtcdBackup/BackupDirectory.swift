@@ -6,7 +6,8 @@ import NIOPosix
 import RuntimeCore
 import RuntimePosix
 
-/// While a file is incomplete, its name begins with a dot and ends with `.part`.
+/// A backup store in a directory. While a file is being written, its name begins with a dot and
+/// ends with `.part`.
 struct BackupDirectory: BackupStore {
     private static let partSuffix = ".part"
 
@@ -29,7 +30,7 @@ struct BackupDirectory: BackupStore {
         try await blocking { files in
             guard try files.info(path) != nil else { return [] }
             return try files.list(path).filter { $0.hasPrefix(prefix) }.compactMap { name in
-                // Another member may just have removed it.
+                // Another member may just have deleted the file.
                 guard let info = try files.info("\(path)/\(name)"), !info.isDirectory else {
                     return nil
                 }
@@ -68,7 +69,7 @@ struct BackupDirectory: BackupStore {
                 try files.syncDirectory(path)
             }
         } catch {
-            // In a task of its own, because a cancelled one gets no thread.
+            // Clean up in a new task, because the thread pool runs no work for a cancelled task.
             await Task { try? await blocking { try $0.remove(incomplete) } }.value
             throw BackupError(url, error)
         }
@@ -100,7 +101,7 @@ struct BackupDirectory: BackupStore {
         }
     }
 
-    /// Removes the incomplete files of backups from before `limit`.
+    /// Deletes the incomplete files of backups that were begun before `limit`.
     private func removeIncomplete(_ files: PosixFileSystem, before limit: WallTime) throws {
         for name in try files.list(path) where name.hasSuffix(Self.partSuffix) {
             let parts = name.dropFirst().split(separator: ".db.")

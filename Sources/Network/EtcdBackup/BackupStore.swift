@@ -1,23 +1,23 @@
-//  The interface of the places where backups are.
+//  The interface of backup stores: directories and S3 buckets.
 
 package import EtcdBackupPolicy
 package import EtcdConfig
 
-/// Files below one URL. Each method may be called from any task.
+/// A place that holds backup files, named by a URL. Each method may be called from any task.
 package protocol BackupStore: Sendable {
-    /// Such as `s3://bucket/prefix`.
+    /// The URL of the store, such as `s3://bucket/prefix`.
     var url: String { get }
 
-    /// Throws if the store is known not to take backups. Leaves no file in it.
+    /// Tests access to the store, and throws if it cannot accept backups. Leaves no file in it.
     func probe() async throws(BackupError)
 
     /// Returns the files whose names begin with `prefix`, sorted by name. Omits incomplete ones.
     func list(prefix: String) async throws(BackupError) -> [StoredFile]
 
-    /// Writes a whole file or none, and replaces one of the same name.
+    /// Writes a file atomically, and replaces any file of the same name.
     ///
-    /// - Parameter part: returns the bytes at an offset, of this count. Called in order, once for
-    ///   each part. Offsets are multiples of `BackupTransfer.partBytes`.
+    /// - Parameter part: returns `count` bytes of the content at `offset`. Called in order, once
+    ///   for each part. Offsets are multiples of `BackupTransfer.partBytes`.
     func write(
         _ name: String, size: Int, part: (_ offset: Int, _ count: Int) async throws -> [UInt8]
     ) async throws(BackupError)
@@ -25,10 +25,10 @@ package protocol BackupStore: Sendable {
     /// Returns up to `count` bytes; fewer only at the end of the file.
     func read(_ name: String, at offset: Int, count: Int) async throws(BackupError) -> [UInt8]
 
-    /// A missing file is no error: another member may have removed it.
+    /// Deletes a file. A missing file is not an error, because another member may have deleted it.
     func remove(_ name: String) async throws(BackupError)
 
-    /// Removes the incomplete files of all members, after a write has failed for lack of space.
+    /// Deletes the incomplete files of all members, after a write has failed for lack of space.
     ///
     /// - Returns: the free bytes; `nil` if they are not known.
     func reclaimSpace() async -> Int?

@@ -6,19 +6,22 @@ package import Logging
 package import RuntimeCore
 import RuntimePosix
 
-/// Executes the queries of `BackupProcedure`. Confined to one task.
+/// Runs `BackupProcedure` for a member, and executes its queries on the member and the backup
+/// store. Use it from one task only.
 package struct BackupTask {
-    /// What a backup needs of the member.
+    /// The operations of the member that a backup needs.
     package struct Member: Sendable {
-        /// The member's position and the number of voters; `nil` if it has no slot.
+        /// Returns the member's position in the order in which voters try to make the backup, and
+        /// the number of voters. Returns `nil` if the member must not make backups now.
         package let slot: @Sendable () -> (position: Int, voters: Int)?
-        /// The members that the alarm CORRUPT names; 0 stands for all of them.
+        /// Returns the members that the alarm CORRUPT names; 0 stands for all members.
         package let suspects: @Sendable () -> [UInt64]
-        /// Returns the member's history, with all writes acknowledged before.
+        /// Returns the member's lineage, index and revision, after it has applied all writes that
+        /// were acknowledged before.
         package let lineage: @Sendable () async throws -> BackupLineage
-        /// Puts a request into the log.
+        /// Proposes a new branch to Raft, which begins a new backup line.
         package let propose: @Sendable (LineageBranch) -> Void
-        /// Returns the present state.
+        /// Pins the current state of the database, and returns it.
         package let open: @Sendable () async throws -> BackupImage
 
         package init(
@@ -36,7 +39,7 @@ package struct BackupTask {
         }
     }
 
-    /// Between two messages about the progress of a backup.
+    /// The time between two log messages about the progress of a backup.
     private static let reportNanoseconds: UInt64 = 10_000_000_000
 
     private var procedure: BackupProcedure
@@ -62,7 +65,7 @@ package struct BackupTask {
         self.logger = logger
     }
 
-    /// When to call `run` again; `nil` if the task was cancelled in it.
+    /// When to call `run` again; `nil` if the task was cancelled during `run`.
     package var wakeAt: Instant? { procedure.wakeAt }
 
     /// Makes the backup if it is due.

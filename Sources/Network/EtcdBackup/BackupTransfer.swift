@@ -5,9 +5,9 @@ package import EtcdBackupPolicy
 
 /// A state of the database that does not change while it is saved.
 package struct BackupImage: Sendable {
-    /// A multiple of 512, as all sizes of databases.
+    /// The size in bytes. Like that of every database, it is a multiple of 512.
     package let size: Int
-    /// Returns the bytes at an offset, of this count.
+    /// Returns `count` bytes of the database at `offset`.
     package let read: @Sendable (_ offset: Int, _ count: Int) async throws -> [UInt8]
     /// Returns the errors in the database; empty if it is consistent.
     package let check: @Sendable () async throws -> [String]
@@ -23,17 +23,19 @@ package struct BackupImage: Sendable {
     }
 }
 
-/// A backup is a database and its SHA-256 digest, the format of etcd's `snapshot save`.
+/// The sizes in a backup file. The file is a database followed by its SHA-256 digest, which is the
+/// format of etcd's `snapshot save`.
 package enum BackupTransfer {
-    /// S3 accepts parts from 5 MiB on, and 10 000 of them.
+    /// The size of one part of an upload. S3 requires at least 5 MiB, and accepts up to 10 000
+    /// parts.
     static let partBytes = 8 << 20
     package static let digestBytes = 32
     static let sectorBytes = 512
 }
 
 extension BackupStore {
-    /// Saves a database, and compares what the store returns with what was sent. Removes a file
-    /// that differs.
+    /// Saves a database as a backup, reads the file back, and compares it with what was sent.
+    /// Deletes the file and throws if it differs.
     ///
     /// - Parameter progress: called with the number of bytes sent, then of those read back.
     func save(
@@ -60,7 +62,8 @@ extension BackupStore {
                 progress("reading the backup back", offset + bytes.count)
             }
             guard saved == expected else {
-                throw BackupError("\(url)/\(name): the store returned another file than was saved")
+                throw BackupError(
+                    "\(url)/\(name): the store returned different data than was saved")
             }
         } catch {
             try? await remove(name)
@@ -80,7 +83,7 @@ extension BackupStore {
     ) async throws(BackupError) -> [UInt8] {
         let place = "\(url)/\(file.name)"
         func corruption(_ reason: String) -> BackupError {
-            BackupError("\(place) is damaged: \(reason)", kind: .corrupted)
+            BackupError("\(place) is corrupted: \(reason)", kind: .corrupted)
         }
         let end = file.size - BackupTransfer.digestBytes
         guard end > 0, end % BackupTransfer.sectorBytes == 0 else {

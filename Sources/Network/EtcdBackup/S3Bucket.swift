@@ -10,7 +10,8 @@ import NIOPosix
 import RuntimeCore
 import RuntimePosix
 
-/// Requests name the bucket in their path, which Amazon and all other stores support.
+/// A backup store in an S3 bucket. It uses path-style requests, which Amazon and compatible stores
+/// support.
 struct S3Bucket: BackupStore {
     /// The time for sending or receiving one part, and for the store to join the parts of a file.
     private static let timeout = TimeAmount.minutes(3)
@@ -18,7 +19,7 @@ struct S3Bucket: BackupStore {
 
     let url: String
     private let bucketPath: String
-    /// Empty, or with a slash at its end.
+    /// The prefix of all object names. It is empty or ends with a slash.
     private let prefix: String
     private let endpoint: String
     private let region: String
@@ -53,7 +54,8 @@ struct S3Bucket: BackupStore {
 
     // MARK: Files
 
-    /// Only lists, because a bucket with versions or object locks would keep a file for ever.
+    /// Tests access only by listing. A bucket with versioning or object locks would keep a test
+    /// file forever.
     func probe() async throws(BackupError) { _ = try await list(prefix: "probe") }
 
     func list(prefix: String) async throws(BackupError) -> [StoredFile] {
@@ -95,7 +97,7 @@ struct S3Bucket: BackupStore {
         }
     }
 
-    /// The file appears when all parts have arrived.
+    /// Writes a file as a multipart upload. The file appears only when all parts have arrived.
     private func writeParts(
         _ name: String, size: Int, part: (_ offset: Int, _ count: Int) async throws -> [UInt8]
     ) async throws {
@@ -143,7 +145,7 @@ struct S3Bucket: BackupStore {
         try await send(S3Request(method: "DELETE", path: path(name)))
     }
 
-    /// Incomplete uploads are left to a lifecycle rule of the bucket.
+    /// Frees nothing. A lifecycle rule of the bucket must delete incomplete uploads.
     func reclaimSpace() async -> Int? { nil }
 
     private func path(_ name: String) -> String { "\(bucketPath)/\(prefix)\(name)" }
@@ -214,7 +216,7 @@ struct S3Bucket: BackupStore {
             kind: isFull ? .full : response.status == 416 ? .corrupted : .other)
     }
 
-    /// Returns the content of the first element of this name.
+    /// Returns the content of the first XML element with this name.
     private static func element(_ name: String, of text: String) -> String? {
         guard let start = text.firstRange(of: "<\(name)>"),
             let end = text[start.upperBound...].firstRange(of: "</\(name)>")

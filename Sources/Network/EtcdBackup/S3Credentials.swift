@@ -1,4 +1,4 @@
-//  The keys for an S3-compatible store.
+//  The credentials for an S3-compatible store.
 
 import EtcdBackupPolicy
 import Glibc
@@ -8,10 +8,11 @@ import RuntimePosix
 struct S3Credentials: Sendable, Hashable {
     let accessKey: String
     let secretKey: String
-    /// Empty for keys that do not expire.
+    /// Empty for permanent credentials.
     let sessionToken: String
 
-    /// Reads the file, or the variables of AWS's tools if `file` is empty.
+    /// Reads the credentials from `file`. If `file` is empty, takes them from the environment
+    /// variables of AWS's tools, or from the file that `AWS_SHARED_CREDENTIALS_FILE` names.
     static func read(file: String) throws(BackupError) -> S3Credentials {
         let variables = S3Credentials(
             accessKey: variable("AWS_ACCESS_KEY_ID"), secretKey: variable("AWS_SECRET_ACCESS_KEY"),
@@ -20,14 +21,14 @@ struct S3Credentials: Sendable, Hashable {
         let path = file.isEmpty ? variable("AWS_SHARED_CREDENTIALS_FILE") : file
         if path.isEmpty {
             throw BackupError(
-                "no keys for the S3 store: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or "
-                    + "--backup-s3-credentials-file")
+                "no credentials for the S3 store: set AWS_ACCESS_KEY_ID and "
+                    + "AWS_SECRET_ACCESS_KEY, or --backup-s3-credentials-file")
         }
         let text: String
         do {
             text = String(decoding: try PosixFileSystem().contents(of: path), as: UTF8.self)
         } catch {
-            throw BackupError("cannot read the keys for the S3 store: \(error)")
+            throw BackupError("cannot read the credentials for the S3 store: \(error)")
         }
         let credentials = S3Credentials(file: text)
         if !credentials.isComplete {

@@ -5,9 +5,9 @@ import RuntimeCore
 
 struct S3Request: Sendable {
     let method: String
-    /// Not encoded; begins with a slash.
+    /// The path, without percent-encoding. Begins with a slash.
     let path: String
-    /// Not encoded.
+    /// The query parameters, without percent-encoding.
     var query: [String: String] = [:]
     var headers: [String: String] = [:]
     var body: [UInt8] = []
@@ -22,7 +22,7 @@ struct S3Request: Sendable {
             .sorted { $0.0 < $1.0 }.map { "\($0)=\($1)" }.joined(separator: "&")
     }
 
-    /// Returns the headers to send, with the signature. They do not include the request's own.
+    /// Returns the headers that sign the request. Send them in addition to `headers`.
     func signature(
         _ credentials: S3Credentials, region: String, host: String, at time: WallTime
     ) -> [String: String] {

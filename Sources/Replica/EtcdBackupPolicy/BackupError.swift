@@ -2,7 +2,7 @@
 
 import RuntimeCore
 
-/// Why a backup cannot be written, read or found, with the place.
+/// An error in writing, reading or finding a backup. The description names the file or the store.
 package struct BackupError: Error, Sendable, Hashable, CustomStringConvertible {
     package enum Kind: Sendable {
         /// The store has no room.
@@ -22,7 +22,7 @@ package struct BackupError: Error, Sendable, Hashable, CustomStringConvertible {
         self.kind = kind
     }
 
-    /// Keeps the reason of another error.
+    /// Wraps another error, and prefixes its text with `place`. A `BackupError` is kept unchanged.
     package init(_ place: String, _ error: any Error) {
         let cause = (error as? FileError)?.kind
         let kind: Kind = cause == .noSpace ? .full : cause == .inputOutput ? .corrupted : .other

@@ -1,27 +1,29 @@
-//  What a member knows of the backups in the store, and which of them it may remove.
+//  What a member knows about the backups in the store, and which of them it may delete.
 
 import Logging
 import RuntimeCore
 
-/// The backups of a member's line, the damaged ones among them, and the other lines. Logs what an
-/// operator must know of them.
+/// A member's view of the backup store: the backups of its own line, which of them are corrupted or
+/// missing, and the other lines. It logs the changes that an operator must know about.
 struct BackupInventory: Sendable {
-    /// How much of the earlier backups is read again after each new one, but at least one of them.
+    /// How many bytes of earlier backups are verified again after each new backup. At least one
+    /// backup is verified, whatever its size.
     private static let checkedBytesMax = 256 << 20
 
     private let settings: BackupProcedure.Settings
     private let metrics: BackupMetrics
     private let logger: Logger
-    /// The backups of this member's line at the last attempt, oldest first. No others are removed.
+    /// The backups of this member's line at the last attempt, oldest first. Only these are ever
+    /// deleted.
     private(set) var own: [StoredBackup] = []
     /// The other lines at the last attempt.
     private var otherLines: [BackupLine] = []
-    /// Of these, the ones that were found ahead of this member.
+    /// The IDs of other lines that were found to have a higher revision than this member.
     private var linesAhead: Set<String> = []
-    /// Of these, the ones that have got a new backup while this process ran, with its time. They
-    /// count as continued for a day.
+    /// The other lines that have received a new backup while this process ran, with the time of
+    /// that backup. Such a line counts as in use for a day.
     private var liveLines: [String: WallTime] = [:]
-    /// Backups that were reported as damaged or missing.
+    /// Backups that were reported as corrupted or missing.
     private var lost: Set<BackupName> = []
 
     init(_ settings: BackupProcedure.Settings, metrics: BackupMetrics, logger: Logger) {
@@ -30,7 +32,7 @@ struct BackupInventory: Sendable {
         self.logger = logger
     }
 
-    /// Takes over a list of the store.
+    /// Replaces the inventory with a new listing of the store, and reports what has changed.
     mutating func update(
         _ backups: [StoredBackup], line: BackupLine?, others: [BackupLine],
         _ lineage: BackupLineage,
@@ -50,16 +52,18 @@ struct BackupInventory: Sendable {
 
     mutating func remove(_ backup: StoredBackup) { own.removeAll { $0 == backup } }
 
-    /// Forgets the losses from before the oldest backup, and returns the number of the others.
+    /// Returns the number of corrupted or missing backups. First forgets those that precede the
+    /// oldest backup of the line.
     mutating func countUnusable() -> Int {
         let oldest = own.first?.name.index ?? 0
         lost = lost.filter { $0.index >= oldest }
         return lost.count
     }
 
-    // MARK: Removing
+    // MARK: Deleting
 
-    /// Returns those that the retention does not keep. Damaged ones do not count as kept.
+    /// Returns the backups that the retention no longer keeps. Corrupted backups do not count
+    /// towards the number to keep.
     func expired(at now: WallTime) -> [StoredBackup] {
         let intact = own.filter { !lost.contains($0.name) }
         let expired = Set(settings.retention.expired(intact, by: settings.schedule, at: now))
@@ -68,7 +72,8 @@ struct BackupInventory: Sendable {
         return own.filter { expired.contains($0) || older.contains($0) }
     }
 
-    /// Returns the oldest of `backups`, until they have `bytes`.
+    /// Returns the fewest oldest of `backups` whose sizes add up to `bytes`, or all of them, and
+    /// their total size.
     func oldest(of backups: [StoredBackup], bytes: Int) -> (chosen: [StoredBackup], bytes: Int) {
         var chosen: [StoredBackup] = []
         var freed = 0
@@ -79,8 +84,9 @@ struct BackupInventory: Sendable {
         return (chosen, freed)
     }
 
-    /// What makes room in a full store: the removal of the line that has been idle for the longest
-    /// time. Its newest backup stays while this member's line has none, or lacks its writes.
+    /// The advice for a full store: add space, or delete the other line that has been unused for
+    /// the longest time. The suggested command keeps that line's newest backup if this member's
+    /// line has no backup yet, or if the cluster lacks writes of that line.
     var spaceAdvice: String {
         func keptCount(of line: BackupLine) -> Int {
             own.isEmpty || linesAhead.contains(line.id) ? 1 : 0
@@ -93,22 +99,23 @@ struct BackupInventory: Sendable {
         }
         let kept = keptCount(of: line)
         let warning = linesAhead.contains(line.id) ? " with writes that this cluster lacks" : ""
-        return "add space, or give up \(line.backups.count - kept) backups of another line of "
-            + "history\(warning), whose last one is \(line.newest.name), if no cluster continues "
-            + "it: etcd-swift snapshot remove \(settings.url) --line \(line.id)"
+        return
+            "add space, or, if no cluster uses them, delete \(line.backups.count - kept) backups "
+            + "of another backup line\(warning) (its newest backup is "
+            + "\(line.newest.name)): etcd-swift snapshot remove \(settings.url) --line \(line.id)"
             + (kept > 0 ? " --keep 1" : "")
     }
 
     // MARK: Checks
 
-    /// The earlier backups that are read again, so that damage is noticed before they are needed:
-    /// all of them if they are small, otherwise some at equal distances, which each backup passes
-    /// as it ages.
+    /// The earlier backups to verify again, so that corruption is noticed before a restore needs
+    /// them. These are all backups if they are small. Otherwise they are taken at evenly spaced
+    /// positions in the line, which every backup passes as it ages.
     var dueForCheck: [StoredBackup] {
         let earlier = own.dropLast()
         guard let size = earlier.last?.file.size else { return [] }
         let count = min(earlier.count, max(1, Self.checkedBytesMax / max(1, size)))
-        // The middles of as many equal parts.
+        // Divide the backups into `count` equal parts, and take the middle of each.
         return (0..<count).map { earlier[(2 * $0 + 1) * earlier.count / (2 * count)] }
     }
 
@@ -125,7 +132,7 @@ struct BackupInventory: Sendable {
         }
     }
 
-    /// Reports backups that have disappeared, or have another size, although the retention keeps
+    /// Reports backups that have disappeared or changed their size, although the retention keeps
     /// them.
     private mutating func reportMissing(
         from backups: [StoredBackup], line: BackupLine?, at now: WallTime
@@ -149,8 +156,9 @@ struct BackupInventory: Sendable {
         logger.error(problem, metadata: fields)
     }
 
-    /// Reports each other line once, and again if this cluster's revision was higher in it. That
-    /// remains true when this member overtakes it.
+    /// Logs a warning once for each other backup line. Also logs an error once if that line has
+    /// this cluster's ID and a higher revision. The metric for that error stays set when this
+    /// member's revision overtakes the line's, because the writes are still missing.
     private mutating func reportOthers(_ others: [BackupLine], _ lineage: BackupLineage) {
         for line in others {
             guard let highest = line.backups.max(by: { $0.name.revision < $1.name.revision })?.name
@@ -165,10 +173,13 @@ struct BackupInventory: Sendable {
                 }
             } else {
                 logger.warning(
-                    "found backups of another line of history; only `snapshot remove` removes them",
+                    "found backups of another backup line; only `snapshot remove` deletes them",
                     metadata: fields)
             }
             if lineage.isBehind(highest), linesAhead.insert(line.id).inserted {
+                var fields = fields
+                fields["recommended"] =
+                    "check the volumes; see troubleshooting.md#revision-went-back"
                 logger.error(
                     "revision went back: a backup has writes that this cluster lacks",
                     metadata: fields)

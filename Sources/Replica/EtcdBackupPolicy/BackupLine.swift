@@ -1,16 +1,18 @@
-//  Lines of history: which backups continue each other, and which of them a member continues.
+//  Backup lines: which backups continue each other, and which line a member continues.
 
 import RuntimeCore
 
-/// The backups of one cluster id and branch.
+/// The backups of one cluster, until it is restored or copied. A cluster deletes only backups of
+/// its own line.
 package struct BackupLine: Sendable {
-    /// Oldest first, by log index, which does not depend on any clock. Never empty.
+    /// The backups, oldest first. They are sorted by Raft index, which depends on no clock. Never
+    /// empty.
     package let backups: [StoredBackup]
 
     package var newest: StoredBackup { backups[backups.count - 1] }
     package var id: String { newest.name.line }
 
-    /// Returns the lines of these backups, sorted by id.
+    /// Groups backups into lines, sorted by the ID of the line.
     package static func all(in backups: [StoredBackup]) -> [BackupLine] {
         Dictionary(grouping: backups, by: \.name.line).sorted { $0.key < $1.key }.map {
             BackupLine(backups: $0.value.sorted { $0.order < $1.order })
@@ -23,12 +25,14 @@ extension StoredBackup {
     var order: (UInt64, String, Int) { (name.index, file.name, file.size) }
 }
 
-/// The number that names the backups of a history: a request to change it, or its record in the
-/// database. It is taken from the history's id, and changes when a copy continues by itself.
+/// The number that, together with the cluster ID, identifies a backup line. It is derived from the
+/// ID of the cluster's lineage, and changes when a copy of the cluster continues by itself. This
+/// type is both the proposal to change the number, and its record in the database.
 package struct LineageBranch: Sendable, Hashable {
-    /// 0 if the next backup needs a new one.
+    /// The number; 0 if a new one must be chosen before the next backup.
     package let value: UInt32
-    /// Of a request, the last entry that its sender knew; of the record, the entry that set it.
+    /// In a proposal, the index of the last Raft entry that the proposer knew. In the record, the
+    /// index of the entry that set the value.
     package let index: UInt64
 
     package init(_ value: UInt32, index: UInt64) {
@@ -37,13 +41,13 @@ package struct LineageBranch: Sendable, Hashable {
     }
 }
 
-/// A member's place in the history of its cluster.
+/// The state of a member that determines the name and the line of its next backup.
 package struct BackupLineage: Sendable {
     let cluster: UInt64
     let member: UInt64
     let index: UInt64
     let revision: Int64
-    /// 0 if the cluster has none.
+    /// The value of the cluster's `LineageBranch`; 0 if it has none yet.
     package var branch: UInt32
 
     package init(cluster: UInt64, member: UInt64, index: UInt64, revision: Int64, branch: UInt32) {
@@ -54,10 +58,11 @@ package struct BackupLineage: Sendable {
         self.branch = branch
     }
 
-    /// The id of the line that this history continues.
+    /// The ID of the backup line that this member continues.
     package var line: String { String(branch ^ UInt32(truncatingIfNeeded: cluster), radix: 16) }
 
-    /// Returns whether a backup of this cluster has a higher revision.
+    /// Returns whether the named backup has this cluster's ID and a higher revision than this
+    /// member.
     func isBehind(_ name: BackupName) -> Bool {
         name.cluster == String(cluster, radix: 16) && name.revision > revision
     }

@@ -2,10 +2,10 @@
 
 package import RuntimeCore
 
-/// Usable from any thread.
+/// The metrics `etcd_swift_backup_*` of one member. Usable from any thread.
 package final class BackupMetrics: Sendable {
     struct Values: Sendable {
-        /// 0 if there is none.
+        /// The time of the newest known backup; 0 if there is none.
         var newestUnixSeconds = 0
         var newestBytes = 0
         var durationSeconds = 0.0
@@ -55,12 +55,13 @@ package final class BackupMetrics: Sendable {
             Double(values.newestBytes))
         text.gauge(
             "etcd_swift_backup_duration_seconds",
-            "Time that this member's last backup took, with its check.", values.durationSeconds)
+            "Time that this member's last backup took, including its verification.",
+            values.durationSeconds)
         text.counter(
             "etcd_swift_backup_failures_total", "Backups that this member could not make.",
             values.failures)
         text.counter(
-            "etcd_swift_backup_lost_total", "Earlier backups that were found damaged or missing.",
+            "etcd_swift_backup_lost_total", "Earlier backups that were found corrupted or missing.",
             values.lost)
         text.gauge(
             "etcd_swift_backup_consecutive_failures",
@@ -68,11 +69,11 @@ package final class BackupMetrics: Sendable {
             Double(values.consecutiveFailures))
         text.gauge(
             "etcd_swift_backup_unusable",
-            "Damaged or missing backups in the time that the retention covers.",
+            "Corrupted or missing backups in the time that the retention covers.",
             Double(values.unusable))
         text.gauge(
             "etcd_swift_backup_other_lines",
-            "Lines of history in the store that this cluster does not continue.",
+            "Backup lines in the store other than the line of this cluster.",
             Double(values.otherLines))
         text.gauge(
             "etcd_swift_backup_revision_went_back",
@@ -80,7 +81,7 @@ package final class BackupMetrics: Sendable {
             values.revisionWentBack ? 1 : 0)
         text.gauge(
             "etcd_swift_backup_store_full",
-            "1 if backups were removed before their time to make room for the last one.",
+            "1 if backups were deleted early to make room for the newest backup.",
             values.isStoreFull ? 1 : 0)
     }
 }

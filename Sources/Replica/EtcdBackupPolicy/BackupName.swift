@@ -2,16 +2,19 @@
 
 package import RuntimeCore
 
-/// `etcd-TIME-CLUSTER-LINE-WRITER-INDEX-REVISION.db`. Names sort by time.
+/// The file name of a backup: `etcd-TIME-CLUSTER-LINE-WRITER-INDEX-REVISION.db`. Names sort by
+/// time.
 package struct BackupName: Sendable, Hashable, CustomStringConvertible {
-    /// In whole seconds.
+    /// When the backup was begun, in whole seconds.
     package let time: WallTime
-    /// The ids of the cluster and of the line of history, in hexadecimal.
+    /// The IDs of the cluster and of the backup line, in hexadecimal.
     package let cluster: String
     package let line: String
-    /// A random number of the process that made it, followed by the low 32 bits of its member's id.
+    /// Identifies the process that made the backup: a random number in the high 32 bits, and the
+    /// low 32 bits of its member ID.
     let writer: UInt64
-    /// The backup contains at least this log entry and this revision.
+    /// The backup contains the Raft log at least up to `index`, and the keys at least up to
+    /// `revision`.
     package let index: UInt64
     package let revision: Int64
 
@@ -24,7 +27,7 @@ package struct BackupName: Sendable, Hashable, CustomStringConvertible {
 }
 
 extension BackupName {
-    /// `nil` unless `text` is exactly the name of a backup.
+    /// Parses a file name. Returns `nil` unless `text` is exactly the name of a backup.
     package init?(_ text: some StringProtocol) {
         let parts = String(text).dropLast(3).split(separator: "-")
         guard parts.count == 7, let date = CivilDate(compact: parts[1]),

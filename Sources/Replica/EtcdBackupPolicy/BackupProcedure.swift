@@ -1,16 +1,18 @@
-//  The decisions of a member about scheduled backups: when it makes one, and which it removes.
+//  Decides when a member makes a scheduled backup, and which old backups it deletes.
 
 package import Logging
 package import RuntimeCore
 
-/// Checks once in each interval whether the cluster has a backup, and makes it if not.
+/// The state machine of scheduled backups. Once in each backup interval, it checks whether the
+/// store has a backup for that interval, and makes one if not. It does no I/O: the caller executes
+/// each `Query`, and passes the result back as an `Event`.
 ///
-/// Each `.wake` begins an attempt, and there is no `wakeAt` until that has ended.
+/// The event `.wake` begins an attempt, and `wakeAt` is `nil` until the attempt has ended.
 package struct BackupProcedure: Procedure {
     package typealias Step = ProcedureStep<Query, Never>
 
     package struct Settings: Sendable {
-        /// The place of the backups, for messages.
+        /// The URL of the backup store, for messages.
         package let url: String
         let schedule: BackupSchedule
         let retention: BackupSchedule.Retention
@@ -22,23 +24,25 @@ package struct BackupProcedure: Procedure {
         }
     }
 
+    /// An operation that the procedure asks its caller to execute.
     package enum Query: Sendable {
-        /// Response: `backups`.
+        /// List the backups in the store. Response: `backups`.
         case list
-        /// Read the member's history, with all writes acknowledged before. Response: `lineage`.
+        /// Read the member's lineage, index and revision, after it has applied all writes that were
+        /// acknowledged before. Response: `lineage`.
         case readLineage
-        /// Pin the present state of the database, and check it. Response: `opened`.
+        /// Pin the current state of the database, and check it for corruption. Response: `opened`.
         case openDatabase
-        /// Save that state, read it back, and remove the file if it differs. After a success,
-        /// release the state. Response: `saved`.
+        /// Save the pinned state, read the file back, and delete the file if it differs. After a
+        /// success, release the pinned state. Response: `saved`.
         case save(BackupName)
-        /// Read a file, and compare it with its digest. Response: `done`.
+        /// Read a file, and verify its SHA-256. Response: `done`.
         case check(StoredFile)
-        /// Remove incomplete files. Response: `free`.
+        /// Delete incomplete files to free space. Response: `free`.
         case reclaimSpace
-        /// Response: `done`.
+        /// Delete a backup. Response: `done`.
         case remove(StoredFile)
-        /// Put this request into the log. No response.
+        /// Propose a new branch to Raft, which begins a new backup line. No response.
         case propose(LineageBranch)
     }
 
@@ -47,10 +51,10 @@ package struct BackupProcedure: Procedure {
         case done
         case backups([StoredBackup])
         case lineage(BackupLineage)
-        /// The size that the backup will have, and the errors in the database.
+        /// The size that the backup will have, and the corruption that was found in the database.
         case opened(size: Int, corruption: [String])
         case saved(StoredFile)
-        /// `nil` if it is not known.
+        /// The free bytes in the store; `nil` if they are not known.
         case free(bytes: Int?)
         case failed(BackupError)
     }
@@ -64,13 +68,15 @@ package struct BackupProcedure: Procedure {
         var noRoom: BackupError?
     }
 
-    /// The removal of backups before their time.
+    /// The state of an attempt to free space in a full store, by deleting backups that the
+    /// retention would still keep.
     private struct Shortage {
         let draft: Draft
-        /// The bytes to free, and those without which no backup is removed.
+        /// `wanted` is the number of bytes to free. If less than `required` can be freed, no backup
+        /// is deleted.
         let wanted: Int
         let required: Int
-        /// Those before the verified ones.
+        /// The candidates for deletion: the backups that are older than the verified ones.
         var older: [StoredBackup]
         var verified = 0
     }
@@ -79,23 +85,25 @@ package struct BackupProcedure: Procedure {
     private enum Phase {
         case idle, listing
         case readingLineage([StoredBackup])
-        /// If it is not intact, this member makes the backup of this name.
+        /// Verifying the newest backup. If it is not intact, this member makes the backup
+        /// `otherwise`.
         case checkingNewest(StoredBackup, otherwise: BackupName, member: UInt64)
         case opening(Draft)
         case saving(Draft)
         case reclaiming(Draft, BackupError)
         case checkingMinimum(StoredBackup, Shortage)
         case checkingEarlier(StoredBackup, rest: ArraySlice<StoredBackup>)
-        /// With a draft, the removals make room for it.
+        /// Deleting old backups. If there is a draft, they are deleted to make room for it.
         case removing(StoredBackup, rest: ArraySlice<StoredBackup>, Draft?)
     }
 
-    /// The longest sleep, because the wall clock may be set in the meantime.
+    /// The longest sleep. It is limited because the wall clock may be changed in the meantime.
     private static let pauseMaxNanoseconds: Int64 = 60_000_000_000
-    /// How often backups are removed for space until a new one has been saved. If that does not
-    /// help, something else takes the space.
+    /// How often backups may be deleted early to make room for one new backup. If that does not
+    /// help, something else is filling the store.
     private static let earlyRemovalsMax = 2
-    /// The time in which the original of a copy completes a backup that is due.
+    /// The time that another process with this member's data is given to complete a due backup, and
+    /// so to reveal that it exists.
     private static let backupNanosecondsMax: UInt64 = 3_600_000_000_000
 
     package private(set) var wakeAt: Instant?
@@ -113,9 +121,10 @@ package struct BackupProcedure: Procedure {
     private var phase = Phase.idle
     /// The time and the slot of the last attempt.
     private var attempt = (time: WallTime(unixNanoseconds: 0), position: 0, voters: 0)
-    /// Whether that attempt began after `aloneAt`.
+    /// Whether the last attempt began at or after `aloneAt`.
     private var isAlone = false
-    /// Whether it found a backup of a twin: another running process with the id of this member.
+    /// Whether the last attempt found a backup of a twin: another running process with the ID of
+    /// this member, such as one that was started on a copy of its data directory.
     private var hasTwin = false
     /// The clocks at the current event.
     private var now = ClockReading(
@@ -124,18 +133,22 @@ package struct BackupProcedure: Procedure {
     private var completed: WallTime?
     /// Distinguishes the backups of this process from those of a copy of the member.
     private let process: UInt32
-    /// The last known branch. A snapshot from a leader of etcd may lack it.
+    /// The last known branch. It is remembered because a snapshot from a leader that runs etcd may
+    /// lack it.
     private var branch: UInt32 = 0
-    /// The backups at the first attempt, and the line that this member leaves to its twin.
+    /// The backups that were already in the store at the first attempt of this process.
     private var inherited: Set<BackupName>?
+    /// The backup line that this member must leave, because a twin writes to it, too.
     private var sharedLine: String?
-    /// The member may be a copy. From this time on, the store shows whether its original runs.
+    /// The time by which a twin would have revealed itself with a backup. No backup is deleted
+    /// before it, because this member may be a copy, and the backups those of its original.
     private var aloneAt = Instant(nanoseconds: .max)
-    /// Whether this process has saved a backup before that time, and not yet applied the retention.
+    /// Whether the deletion of expired backups was postponed because `aloneAt` had not been
+    /// reached.
     private var owesRemoval = false
-    /// How often backups were removed for space since the last interval with a backup.
+    /// How often backups were deleted early for space since the last completed interval.
     private var earlyRemovals = 0
-    /// The suspects that were logged last.
+    /// The members under the alarm CORRUPT at the last attempt, so that each change is logged once.
     private var reportedSuspects: [UInt64] = []
 
     /// - Parameters:
@@ -168,7 +181,8 @@ package struct BackupProcedure: Procedure {
         case (_, .wake):
             return beginAttempt()
         case (.listing, .backups(let backups)):
-            // After the list, so that it is not older than any backup of this cluster in it.
+            // Read the lineage after the list, so that it is not older than any listed backup of
+            // this cluster.
             return request(.readLineage, .readingLineage(backups))
         case (.readingLineage(let backups), .lineage(let lineage)):
             return examine(backups, lineage)
@@ -198,7 +212,7 @@ package struct BackupProcedure: Procedure {
             return checkEarlier(rest)
         case (.removing(let backup, let rest, let draft), _):
             if let error {
-                logger.warning("cannot remove an old backup", metadata: ["error": "\(error)"])
+                logger.warning("cannot delete an old backup", metadata: ["error": "\(error)"])
             } else {
                 inventory.remove(backup)
             }
@@ -232,7 +246,8 @@ package struct BackupProcedure: Procedure {
         return request(.list, .listing)
     }
 
-    /// Ends an attempt after which the last backup of the line is the verified one of the interval.
+    /// Ends a successful attempt: the newest backup of the line is from this interval, and
+    /// verified.
     private mutating func complete() -> Step {
         let unusable = inventory.countUnusable()
         metrics.note(newest: inventory.own.last)
@@ -258,12 +273,13 @@ package struct BackupProcedure: Procedure {
         return sleep(until: schedule.slot(attempt.position, of: attempt.voters, from: next))
     }
 
-    /// A short pause: leaders and reachable members change.
+    /// Ends the attempt, and schedules a retry after a tenth of the interval, at most ten minutes.
+    /// The leader and the reachable members may have changed by then.
     private mutating func sleepBriefly() -> Step {
         sleep(until: schedule.slot(1, of: 9, from: attempt.time))
     }
 
-    /// Ends the attempt, with `step` as its last one.
+    /// Ends the attempt, schedules the next one for `time`, and returns `step`.
     private mutating func sleep(until time: WallTime, after step: Step = .wait) -> Step {
         let pause = min(time.unixNanoseconds - now.wall.unixNanoseconds, Self.pauseMaxNanoseconds)
         phase = .idle
@@ -274,7 +290,8 @@ package struct BackupProcedure: Procedure {
 
     // MARK: Lines
 
-    /// Finds the member's line, and in it the backup of the interval.
+    /// Decides, from the backups in the store, whether to begin a new backup line, to verify the
+    /// existing backup of this interval, or to make a backup.
     private mutating func examine(_ backups: [StoredBackup], _ lineage: BackupLineage) -> Step {
         let lines = BackupLine.all(in: backups)
         let line = lines.first { $0.id == lineage.line }
@@ -304,12 +321,14 @@ package struct BackupProcedure: Procedure {
         guard let newest = line?.newest, schedule.start(of: newest.name.time) == start,
             !isSuspect(newest), !hasTwin
         else { return open(name, of: lineage.member) }
-        // Its maker may have stopped before the check, or failed to remove it after the check.
+        // The member that made this backup may have stopped before verifying it, or may have failed
+        // to delete it after a failed verification.
         return request(
             .check(newest.file), .checkingNewest(newest, otherwise: name, member: lineage.member))
     }
 
-    /// Proposes a branch, and tries again when the log should have it.
+    /// Begins a new backup line: proposes a branch to Raft, and schedules a retry for when the
+    /// proposal should be applied.
     private mutating func beginLine(_ lineage: BackupLineage) -> Step {
         if lineage.branch != 0 || branch == 0 { branch = .random(in: 1 ... .max, using: &random) }
         let next = min(now.wall.advanced(bySeconds: 1), schedule.slot(1, of: 9, from: now.wall))
@@ -317,19 +336,21 @@ package struct BackupProcedure: Procedure {
             until: next, after: .ask(.propose(LineageBranch(branch, index: lineage.index))))
     }
 
-    /// Leaves a line that a twin uses, too. Neither knows which of them is the copy, so each saves
-    /// one last backup in it, by which the other one notices.
+    /// Leaves a backup line to which a twin writes, too. Neither process knows which of them is the
+    /// copy, so both leave. Each has first saved one last backup in the line, so that the other
+    /// process notices the conflict as well.
     private mutating func leave(_ line: String) -> Step {
         logger.error(
-            "a copy of this member uses the same backup URL; beginning a new line of history",
+            "a copy of this member uses the same backup URL; beginning a new backup line",
             metadata: ["url": "\(settings.url)", "line": "\(line)"])
         sharedLine = line
         completed = nil
         return sleepBriefly()
     }
 
-    /// Returns the nanoseconds between the last two backups of a line, which show the interval of
-    /// an original with other settings; 0 if the next one is overdue by that measure.
+    /// Returns the nanoseconds between the last two backups of a line, as an estimate of the backup
+    /// interval of a twin with other settings. Returns 0 if there are fewer than two backups, or if
+    /// the next one is already overdue by that estimate.
     private func interval(of names: [BackupName]) -> Int64 {
         let times = names.suffix(2).map(\.time.unixNanoseconds)
         guard times.count == 2 else { return 0 }
@@ -343,8 +364,8 @@ package struct BackupProcedure: Procedure {
 
     // MARK: Corruption
 
-    /// Reports a new alarm. The backup of this interval may be one of a damaged member, so it is
-    /// checked again.
+    /// Logs a new alarm CORRUPT. The backup of this interval may come from a corrupted member, so
+    /// the interval no longer counts as completed.
     private mutating func noteSuspects() {
         let suspects = self.suspects()
         if suspects == reportedSuspects { return }
@@ -352,7 +373,7 @@ package struct BackupProcedure: Procedure {
         if suspects.isEmpty { return }
         completed = nil
         logger.error(
-            "backups since the last clean corruption check are suspect; removing no backups",
+            "backups since the last clean corruption check are suspect; deleting no backups",
             metadata: [
                 "url": "\(settings.url)",
                 "member-ids": .array(suspects.map { .string(String($0, radix: 16)) }),
@@ -363,8 +384,8 @@ package struct BackupProcedure: Procedure {
         suspects().contains { backup.name.isMade(by: $0) }
     }
 
-    /// False during the alarm CORRUPT: the older backups may be the only right ones. False, too,
-    /// while they may be those of a running original.
+    /// Whether backups may be deleted. False during the alarm CORRUPT, because the older backups
+    /// may be the only correct ones. Also false while they may belong to a twin.
     private var mayRemove: Bool { suspects().isEmpty && isAlone && !hasTwin }
 
     // MARK: Saving
@@ -401,7 +422,7 @@ package struct BackupProcedure: Procedure {
         return request(.check(backup.file), .checkingEarlier(backup, rest: backups.dropFirst()))
     }
 
-    // MARK: Removing
+    // MARK: Deleting
 
     private mutating func removeExpired() -> Step {
         owesRemoval = !isAlone
@@ -424,8 +445,9 @@ package struct BackupProcedure: Procedure {
                 older: inventory.own))
     }
 
-    /// Removes the oldest backups before their time, after it has verified the minimum of newer
-    /// ones. Removes none if they have less than the required bytes.
+    /// Deletes the oldest backups to make room, although the retention would keep them. First
+    /// verifies the newer backups that are always kept. Deletes nothing if that would free less
+    /// than `shortage.required` bytes.
     private mutating func makeRoom(_ shortage: Shortage) -> Step {
         var shortage = shortage
         if shortage.verified < BackupSchedule.Retention.minimum,
@@ -437,14 +459,14 @@ package struct BackupProcedure: Procedure {
         guard freed >= shortage.required else { return giveUp(shortage.draft) }
         guard isAlone else {
             return fail(
-                "\(shortage.draft.noRoom?.description ?? ""); after a start, the oldest backups "
-                    + "are removed only when an interval has shown that no other process with this "
-                    + "member's data writes to the store. Wait for the next backup, or add space")
+                "\(shortage.draft.noRoom?.description ?? ""); after a restart, the deletion of "
+                    + "old backups pauses for up to two backup intervals; add space, or see "
+                    + "troubleshooting.md#backup-store-is-full")
         }
         guard mayRemove else { return giveUp(shortage.draft) }
         earlyRemovals += 1
         logger.warning(
-            "backup store is full; removing the oldest backups before their time",
+            "backup store is full; deleting the oldest backups early",
             metadata: [
                 "url": "\(settings.url)", "count": "\(chosen.count)",
                 "recommended": "\(inventory.spaceAdvice)",
@@ -454,7 +476,7 @@ package struct BackupProcedure: Procedure {
 
     private mutating func giveUp(_ draft: Draft) -> Step {
         fail(
-            "\(draft.noRoom?.description ?? ""); no more backups can be removed safely: "
+            "\(draft.noRoom?.description ?? ""); no more backups can be deleted safely: "
                 + inventory.spaceAdvice)
     }
 

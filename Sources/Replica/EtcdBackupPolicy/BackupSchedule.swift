@@ -1,13 +1,13 @@
-//  When backups are due, which member makes them, and which old ones are removed.
+//  When backups are due, which member makes them, and which old backups are deleted.
 
 package import Raft
 package import RuntimeCore
 
 /// Divides time into intervals that are the same for all members. Each interval needs one backup.
 ///
-/// The members need no agreement: each checks for the interval's backup in the store in its own
-/// slot, and makes the backup only if it is missing. Thus another member takes over if the first
-/// one is down or cannot reach the store.
+/// The members need no coordination. Each has its own slot, a time within the interval, at which it
+/// looks for the interval's backup in the store, and makes the backup if it is missing. So the next
+/// member takes over if the first one is down or cannot reach the store.
 package struct BackupSchedule: Sendable {
     /// Which backups are kept after a new one.
     package enum Retention: Sendable, Hashable {
@@ -35,11 +35,11 @@ package struct BackupSchedule: Sendable {
         return start.advanced(byNanoseconds: Int64(position) * pause)
     }
 
-    /// Returns the position of `local` in the order of slots: followers by id, the leader, which
-    /// has the most to do, and voters that cannot be reached.
+    /// Returns the position of `local` in the order of slots. The followers come first, sorted by
+    /// ID. The leader follows, because it is the busiest member, and unreachable voters are last.
     ///
-    /// - Returns: `nil` if it has no slot: learners, and members without a leader, may lack the
-    ///   last writes.
+    /// - Returns: `nil` for a learner and for a member without a leader. They make no backups,
+    ///   because they may lack the latest writes.
     package static func position(
         of local: MemberID, voters: [MemberID], leader: MemberID, isReachable: (MemberID) -> Bool
     ) -> Int? {
@@ -63,8 +63,9 @@ extension BackupSchedule.Retention {
 
     /// Returns the backups that are no longer kept.
     ///
-    /// An age keeps at least as many as are due in that time. Therefore neither a wrong clock nor a
-    /// long time without backups removes more than one for each new one.
+    /// A retention by age also keeps at least as many backups as are due in that time. So neither a
+    /// wrong clock nor a long time without backups deletes more than one old backup for each new
+    /// one.
     ///
     /// - Parameter backups: of one line, oldest first.
     func expired(

@@ -180,11 +180,11 @@ def test_damage(start, tmp_path):
     data[len(data) // 2] ^= 1
     path.write_bytes(data)
     rows, done = listed(url, "--check")
-    assert done.returncode == 1 and f"{path} is damaged: its SHA-256 does not match" in done.stderr
+    assert done.returncode == 1 and f"{path} is corrupted: its SHA-256 does not match" in done.stderr
     assert [row[-1] for row in rows if row[0] == path.name] == ["damaged"]
     done = harness.run([US, "snapshot", "restore", f"{url}/{path.name}", "--data-dir",
                         str(tmp_path / "new")])
-    assert done.returncode == 1 and "is damaged" in done.stderr and not (tmp_path / "new").exists()
+    assert done.returncode == 1 and "is corrupted" in done.stderr and not (tmp_path / "new").exists()
     member.resume()
     eventually(lambda: "an earlier backup cannot be used" in member.log(), 30, "damage noticed")
     saved()[-1].unlink()

@@ -352,7 +352,7 @@ def test_store_full_of_an_old_line(start, closing):
     store.fault = "full"
     old = set(store.files)
     member.start(extra=["--force-new-cluster"]).wait_ready()
-    advice = eventually(lambda: re.search(r'give up (\d+) backups .*?: etcd-swift (snapshot remove [^"]+)',
+    advice = eventually(lambda: re.search(r'delete (\d+) backups .*?: etcd-swift (snapshot remove [^"]+)',
                                           member.log()), 30, "the advice")
     assert set(store.files) == old and int(advice[1]) == len(old) - 1
     wrong = harness.run([US, "snapshot", "remove", "s3://bucket", "--line", "0"], environment=environment)

@@ -173,7 +173,8 @@ private final class LoneLineage: Sendable {
         let error = await #expect(throws: BackupError.self) {
             try await store.check(backups[2].file)
         }
-        #expect(error?.description == "file://\(corrupted) is damaged: its SHA-256 does not match")
+        #expect(
+            error?.description == "file://\(corrupted) is corrupted: its SHA-256 does not match")
     }
 
     @Test("A failure is counted, leaves the earlier backups, and is repeated soon")
