@@ -5,14 +5,15 @@ import EtcdRequestDispatch
 import JSON
 import RuntimeCore
 
-/// The line of one record.
+/// One line of the audit log, encoded as JSON.
 struct AuditLine {
-    /// For all keys together. Enough to list every key of a transaction with the default limit of
-    /// operations.
+    /// The most bytes for all keys of one line. Enough to list every key of a transaction with the
+    /// default limit of operations.
     private static let keysBytesMax = 24 << 10
-    /// The same for a denied request, which any client can send.
+    /// The most bytes for all keys of a denied request. It is lower, because any client can send
+    /// one.
     private static let deniedKeysBytesMax = 2 << 10
-    /// The bytes for one key or range, including its punctuation.
+    /// The least and the most bytes that one key or range may use, including its punctuation.
     private static let shares = 96...1_024
     private static let punctuationBytes = 26
     /// The maximum length of every other field.
@@ -33,13 +34,13 @@ struct AuditLine {
         bytes += "}\n".utf8
     }
 
-    /// The line for records that could not be kept.
+    /// Creates the line that says how many records were lost.
     init(lost: Int, at time: WallTime) {
         add("ts", Bytes(TimestampText.microseconds(time)))
         bytes += ",\"lost\":\(lost)}\n".utf8
     }
 
-    /// The line for anonymous requests without records of their own.
+    /// Creates the line that counts the anonymous requests which got no records of their own.
     init(summarized: Int, byHost hosts: [String: Int], at time: WallTime) {
         add("ts", Bytes(TimestampText.microseconds(time)))
         bytes += ",\"summarized\":\(summarized),\"remotes\":{".utf8
@@ -56,8 +57,8 @@ struct AuditLine {
         append(value, bytesMax: AuditLine.textBytesMax)
     }
 
-    /// Gives each key an equal share of what the keys before it have left, so that long keys cannot
-    /// displace others.
+    /// Appends the keys of a record. Each key may use an equal share of the remaining bytes, so
+    /// that long keys cannot displace other keys.
     private mutating func addKeys(of record: AuditRecord) {
         let budget = record.isDenied ? AuditLine.deniedKeysBytesMax : AuditLine.keysBytesMax
         let end = bytes.count + budget
@@ -89,8 +90,8 @@ struct AuditLine {
         bytes.append(UInt8(ascii: "}"))
     }
 
-    /// Appends a JSON string with up to `bytesMax` bytes between its quotes. A longer text loses
-    /// its middle to a mark such as `\[749000 bytes]`.
+    /// Appends a JSON string with up to `bytesMax` bytes between its quotes. The middle of a longer
+    /// text is replaced by a mark such as `\[749000 bytes]`.
     private mutating func append(_ text: Bytes, bytesMax: Int) {
         bytes.append(UInt8(ascii: "\""))
         let start = bytes.count
@@ -106,8 +107,9 @@ struct AuditLine {
         bytes.append(UInt8(ascii: "\""))
     }
 
-    /// Returns how many bytes of `text` fit. So that different keys never look alike, a byte that
-    /// is not valid UTF-8 reads as `\xff`, and a backslash is doubled.
+    /// Appends as much of `text` as fits into `bytesMax`, and returns how many of its bytes that
+    /// were. A byte that is not valid UTF-8 is written like `\xff`, and a backslash is doubled, so
+    /// that different keys never look alike.
     private mutating func appendEscaped(_ text: Bytes, bytesMax: Int) -> Int {
         let end = bytes.count + bytesMax
         var position = 0
@@ -136,7 +138,8 @@ struct AuditLine {
         return position
     }
 
-    /// `nil` unless `text` begins with valid UTF-8.
+    /// Returns the bytes of the first character, or `nil` if `text` does not begin with valid
+    /// UTF-8.
     private static func firstCharacter(of text: Bytes) -> Bytes? {
         let character = text.prefix(max(1, (~text[0]).leadingZeroBitCount))
         return String(validating: character.array, as: UTF8.self) == nil ? nil : character

@@ -1,7 +1,8 @@
 //  The audit log: one JSON object per line, written in the background so that no event loop waits
-//  for the disk. While the file falls behind, requests are rejected, so that a flood cannot hide a
-//  write. While it cannot be written at all, requests are served, and lost records are counted.
-//  Anonymous requests have a budget, so that they cause neither.
+//  for the disk. If the disk is too slow, requests are rejected, so that a flood of requests cannot
+//  hide a write. If the file cannot be written at all, requests are served, and the lost records
+//  are counted. Records of anonymous requests have a size budget, so that unauthenticated clients
+//  can cause neither rejections nor lost records.
 
 package import EtcdConfig
 package import EtcdRequestDispatch
@@ -11,15 +12,16 @@ package import RuntimeCore
 import RuntimePosix
 
 package final class AuditLog: AuditTrail {
-    /// The period of the budget and the summary of anonymous requests.
+    /// The interval after which the budget for anonymous requests is renewed, and their summary
+    /// written.
     private static let intervalSeconds = 60
-    /// Anonymous requests get records of their own until these have this size in one interval, or
-    /// until this much is unwritten.
+    /// The budget for the records of anonymous requests in one interval. Beyond it, or while this
+    /// many bytes are unwritten, anonymous requests are only counted.
     private static let anonymousBytesMax = 1 << 20
     private static let summaryHostsMax = 32
     /// A file that does not accept `chunkBytes` in this time counts as not writable.
     private static let stalledSecondsMax = 30
-    /// How long a stop waits for a file that makes no progress.
+    /// How long a shutdown waits for a file that makes no progress.
     private static let stopTimeout = Duration.seconds(3)
     private static let chunkBytes = 64 << 10
 
@@ -29,10 +31,11 @@ package final class AuditLog: AuditTrail {
         var waiting: [UInt8] = []
         /// The size of `waiting` and of the lines that are being written.
         var backlog = 0
-        /// The number of requests without a record that the file does not mention yet.
+        /// The number of lost records that the file does not mention yet.
         var lost = 0
         var lostTotal = 0
-        /// How much of the first waiting line a failed write has left in the file.
+        /// The number of bytes of the first waiting line that a failed write has already put in the
+        /// file.
         var partialBytes = 0
         var isFailing = false
         var isWriting = false
@@ -42,7 +45,8 @@ package final class AuditLog: AuditTrail {
         var writtenChunks = 0
         /// The size of the records of anonymous requests in this interval.
         var anonymousBytes = 0
-        /// The anonymous requests for the next summary, and their first hosts.
+        /// The number of anonymous requests for the next summary, and their counts for the first
+        /// few hosts.
         var summarized = 0
         var summarizedHosts: [String: Int] = [:]
         var summarizedTotal = 0
@@ -59,8 +63,8 @@ package final class AuditLog: AuditTrail {
             lostTotal += count
         }
 
-        /// Counts an anonymous request for the summary and returns true, unless there is room for
-        /// its record.
+        /// Returns true, and counts the anonymous request for the summary, if the budget has no
+        /// room for its record. Otherwise returns false.
         mutating func summarizeIfOverBudget(_ record: AuditRecord) -> Bool {
             guard max(anonymousBytes, backlog) >= AuditLog.anonymousBytesMax else { return false }
             summarized += 1
@@ -187,12 +191,13 @@ package final class AuditLog: AuditTrail {
         }
     }
 
-    /// Logins count as writes.
+    /// Returns whether a request is rejected while the backlog is full. Authentication requests
+    /// count as writes.
     private func needsRoom(_ record: AuditRecord) -> Bool { record.isWrite || events == .all }
 
-    /// Changes the state, and starts the writer unless it runs.
+    /// Changes the state, and starts the background writer if it is not running.
     ///
-    /// - Parameter retries: whether to start it even if the last write has failed.
+    /// - Parameter retries: whether to start the writer even if the last write has failed.
     private func change(retries: Bool = true, _ body: (inout State) -> Void) {
         let mustStart = state.withLock { state in
             body(&state)
@@ -209,8 +214,8 @@ package final class AuditLog: AuditTrail {
         while writeWaiting() {}
     }
 
-    /// Returns false if there is nothing more to write, or after an error. The lines then stay, and
-    /// the next tick starts another attempt.
+    /// Writes the waiting lines. Returns false if there is nothing more to write, or after an
+    /// error. After an error the lines are kept, and the next `tick` retries.
     private func writeWaiting() -> Bool {
         let (taken, lost) = state.withLock { state in
             let lost = state.hasRoom ? state.lost : 0
@@ -246,7 +251,8 @@ package final class AuditLog: AuditTrail {
         }
     }
 
-    /// Returns the end of the bytes that are in the file, and why that is not the end of `lines`.
+    /// Writes `lines` from offset `start`. Returns the offset up to which they are written, and the
+    /// error if that is not their end.
     private func write(_ lines: [UInt8], to descriptor: Int32, from start: Int) -> (Int, String?) {
         var end = start
         while end < lines.count {

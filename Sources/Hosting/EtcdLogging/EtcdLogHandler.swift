@@ -7,7 +7,8 @@ package import Logging
 package import RuntimeCore
 import RuntimePosix
 
-/// The swift-log backend. Masks the user and password of every URL.
+/// The swift-log backend that formats log messages as etcd does. It masks the user and password of
+/// every URL.
 struct EtcdLogHandler: LogHandler {
     var metadata: Logger.Metadata = [:]
     private let sink: LogSink
@@ -107,18 +108,18 @@ struct EtcdLogHandler: LogHandler {
 }
 
 extension Logger {
-    /// Creates a logger with etcd's format: JSON, or otherwise that for the console.
+    /// Creates a logger with etcd's JSON format, or with its console format if `isJSON` is false.
     package init(_ sink: LogSink, isJSON: Bool, clock: any Clock) {
         self.init(label: "") { _ in EtcdLogHandler(sink: sink, isJSON: isJSON, clock: clock) }
     }
 
-    /// Logs to standard error as JSON, for commands without settings for the log.
+    /// Returns a logger that writes JSON to standard error, for commands that have no log settings.
     package static func forCommands(level: Logger.Level = .info) -> Logger {
         let destination = QueuedLog(DescriptorLog(descriptor: STDERR_FILENO))
         return Logger(LogSink([destination], level: level), isJSON: true, clock: SystemClock())
     }
 
-    /// Logs a message about a setting.
+    /// Logs a notice that was produced while the configuration was read.
     package func log(_ notice: ConfigNotice) {
         var metadata: Logger.Metadata = ["setting": "\(notice.setting)"]
         for field in notice.fields { metadata[field.key] = "\(field.value)" }

@@ -4,10 +4,11 @@ import Glibc
 import Logging
 import RuntimePosix
 
-/// Takes complete lines, from any thread.
+/// A place to which complete log lines are written. Callable from any thread.
 protocol LogDestination: Sendable {
     func write(_ line: [UInt8], level: Logger.Level)
-    /// Whether `write` depends only on a file system, and not on a reader.
+    /// Whether the destination is a regular file. A write to it cannot block on a slow reader, as a
+    /// write to a pipe or terminal can.
     var isRegularFile: Bool { get }
 }
 
@@ -15,7 +16,7 @@ extension LogDestination {
     var isRegularFile: Bool { false }
 }
 
-/// An open descriptor, which this type does not close.
+/// A log destination that writes to an open file descriptor, and never closes it.
 struct DescriptorLog: LogDestination {
     let descriptor: Int32
 
@@ -29,7 +30,8 @@ struct DescriptorLog: LogDestination {
     }
 }
 
-/// The systemd journal, by its native protocol, with the level as priority.
+/// A log destination that writes to the systemd journal by its native protocol. The log level
+/// becomes the journal's priority.
 struct JournalLog: LogDestination {
     var socket = "/run/systemd/journal/socket"
 
@@ -43,11 +45,11 @@ struct JournalLog: LogDestination {
         }
     }
 
-    /// Returns whether the journal has accepted the text. A text that exceeds a datagram becomes
-    /// several entries.
+    /// Sends a text to the journal, and returns whether the journal has accepted it. A text that is
+    /// too long for one datagram becomes several entries.
     private func send(_ text: ArraySlice<UInt8>, priority: Int) -> Bool {
         var message = Array("PRIORITY=\(priority)\nSYSLOG_IDENTIFIER=etcd-swift\nMESSAGE\n".utf8)
-        // With its length, because a line break would otherwise end the field.
+        // Send the length before the text, because a line break would otherwise end the field.
         withUnsafeBytes(of: UInt64(text.count).littleEndian) { message += $0 }
         message += text
         message.append(UInt8(ascii: "\n"))

@@ -4,17 +4,20 @@
 import Logging
 import RuntimeCore
 
-/// Counts the lines of each second by level and text. Callable from any thread.
+/// A filter that limits repeated log messages. It counts the messages of each second by level and
+/// text. Callable from any thread.
 final class LogSampler: Sendable {
-    /// Per second, the first lines are all written, then every hundredth (etcd's values).
+    /// In each second, this many equal messages are written, and then every hundredth, as in etcd.
     private static let first = 100
     private static let thereafter = 100
-    /// The number of texts counted separately per second. Texts with ids can be numerous.
+    /// The most different texts that are counted separately in one second. The limit is needed
+    /// because some texts contain IDs.
     static let textsMax = 4_096
 
     private struct Second {
         var start = Instant(nanoseconds: 0)
-        /// By a hash of level and text: a collision at worst drops a line.
+        /// The number of messages for each hash of level and text. At worst, a collision drops a
+        /// line.
         var counts: [Int: Int] = [:]
         /// The number of lines that did not fit into `counts`.
         var others = 0

@@ -1,4 +1,4 @@
-//  Where log lines go, and from which level on.
+//  The destinations of the log, and its minimum level.
 
 package import EtcdConfig
 import Glibc
@@ -14,7 +14,7 @@ package final class LogSink: Sendable {
     /// Lines below this level are dropped. Can be changed at run time.
     private let levelValue: Atomic<Int>
 
-    /// The names of the levels in both loggers of etcd.
+    /// The log level for each name that etcd's two loggers, zap and capnslog, accept.
     private static let levels: [String: Logger.Level] = [
         "TRACE": .trace, "T": .trace, "DEBUG": .debug, "D": .debug, "INFO": .info, "I": .info,
         "NOTICE": .notice, "N": .notice, "WARNING": .warning, "WARN": .warning, "W": .warning,
@@ -61,7 +61,7 @@ package final class LogSink: Sendable {
     /// Whether debug messages are logged.
     package var isDebugging: Bool { levelValue.load(ordering: .relaxed) <= LogSink.debugRank }
 
-    /// Sets the level by its name, in any case. Returns false for an unknown one.
+    /// Sets the level by its name, in upper or lower case. Returns false if the name is unknown.
     package func setLevel(_ word: String) -> Bool {
         guard let level = LogSink.levels[word.uppercased()] else { return false }
         self.level = level

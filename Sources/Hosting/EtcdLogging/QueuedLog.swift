@@ -17,14 +17,14 @@ package final class QueuedLog: LogDestination {
         var bytes = 0
         /// The number of dropped lines that the log does not mention yet.
         var dropped = 0
-        /// Whether a wait for the file has timed out since the queue was last empty.
+        /// Whether a writer has timed out waiting for the file since the queue was last empty.
         var isBehind = false
     }
 
     private static let bytesMax = 1 << 20
     private static let fileWriteTimeout = DispatchTimeInterval.milliseconds(100)
     private static let flushTimeout = DispatchTimeInterval.seconds(2)
-    /// Has an item for each waiting line of all queues.
+    /// Counts the unwritten lines of all queues, so that `flush` can wait for them.
     private static let unwritten: DispatchGroup = {
         atexit { QueuedLog.flush() }
         return DispatchGroup()
@@ -35,7 +35,7 @@ package final class QueuedLog: LogDestination {
 
     private let destination: any LogDestination
     private let isFile: Bool
-    /// Bypasses the queue, so only `thread` may use it.
+    /// The logger that reports dropped lines. It bypasses the queue, so only `thread` may use it.
     private let reporter: Logger
     private let thread = NIOThreadPool(numberOfThreads: 1)
     private let state = Locked(State())
@@ -56,16 +56,18 @@ package final class QueuedLog: LogDestination {
     /// Waits for a limited time until all queues are empty. `exit` calls it; `_exit` does not.
     package static func flush() { _ = unwritten.wait(timeout: .now() + flushTimeout) }
 
-    /// Writes why a program ends to standard error, after the lines of its log, and masks the
-    /// credentials in URLs. Does not keep the process alive if the text is not read.
+    /// Writes the reason why the program exits to standard error, after the queued log lines, and
+    /// masks the credentials in URLs. A reader that does not accept the text cannot keep the
+    /// process alive.
     package static func reportFailure(_ text: String) {
         flush()
         let log = QueuedLog(DescriptorLog(descriptor: STDERR_FILENO))
         log.write(Array(Secrets.hidden(in: text).utf8), level: .error)
     }
 
-    /// For a regular file, waits until the line is written, so that it survives a kill. A file that
-    /// stalls costs one short wait, and no further one until it has caught up.
+    /// Queues a line, or drops it if the queue is full. For a regular file, also waits until the
+    /// line is written, so that the line survives a kill. If the file stalls, only the first call
+    /// waits, briefly; later calls do not wait until the file has caught up.
     func write(_ line: [UInt8], level: Logger.Level) {
         let waits: Bool? = state.withLock { state in
             guard state.bytes == 0 || state.bytes + line.count <= Self.bytesMax else {
@@ -91,7 +93,8 @@ package final class QueuedLog: LogDestination {
         }
     }
 
-    /// Frees the room of a written line. Reports dropped lines once the queue is empty.
+    /// Frees the queue space of a written line. Logs the number of dropped lines once the queue is
+    /// empty.
     private func release(_ bytes: Int) {
         let dropped = state.withLock { state in
             state.bytes -= bytes

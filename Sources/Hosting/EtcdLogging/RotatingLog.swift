@@ -8,7 +8,8 @@ import NIOPosix
 import RuntimeCore
 import RuntimePosix
 
-/// Old files are kept in the same directory as `NAME-2026-01-02T03-04-05.678.EXT`, as in etcd.
+/// A log file that is rotated by size. As in etcd, old files stay in the same directory, with names
+/// such as `NAME-2026-01-02T03-04-05.678.EXT`.
 final class RotatingLog: LogDestination {
     private struct State {
         var descriptor: Int32
