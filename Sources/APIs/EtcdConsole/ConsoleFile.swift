@@ -3,13 +3,13 @@
 import CConsole
 import RuntimeCore
 
-/// A file of the page, in the forms in which it is sent.
+/// One file of the web console, both uncompressed and compressed.
 package struct ConsoleFile: Sendable {
     package let contentType: String
     package let content: [UInt8]
-    /// The same with gzip.
+    /// The content, compressed with gzip.
     package let compressed: [UInt8]
-    /// Identifies this content for caches.
+    /// The value of the ETag header, which identifies this content for caches.
     package let tag: String
 
     private init(_ contentType: String, _ content: [UInt8]) {
@@ -22,7 +22,7 @@ package struct ConsoleFile: Sendable {
     /// Returns the file for the part of a path after `/console/`.
     package static func named(_ name: String) -> ConsoleFile? { all[name] }
 
-    /// By the extension of a file.
+    /// The content type for each file extension.
     private static let contentTypes: [Substring?: String] = [
         "css": "text/css; charset=utf-8", "html": "text/html; charset=utf-8",
         "js": "text/javascript; charset=utf-8", "svg": "image/svg+xml",

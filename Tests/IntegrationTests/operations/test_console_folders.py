@@ -204,12 +204,12 @@ def test_restoration(visit, member):
     page.wait(r"/, 20\d\d|time unknown/.test(document.querySelector('.revisions time').textContent)")
     undo(page, 1)
     page.wait_text("To create: 299")
-    for text in (f"Undo revision {mistake:,}", "It had a lease.", "It has changed again since."):
+    for text in (f"Undo revision {mistake:,}", "The key had a lease.", "The key has changed again since."):
         assert text in page.text()
     put(member, "/site/shop/200", "meanwhile")
     confirm(page)
     page.wait_text("Keys written: 298 of 301.")
-    assert groups(page) == ["Not written, because changed since the preview: 1", "Skipped: 2", "Written: 298"]
+    assert groups(page) == ["Not written (changed since the preview): 1", "Skipped: 2", "Written: 298"]
     assert stored(member, "/site/") == {
         b"/site/shop/%03d" % number: {0: b"newer", 200: b"meanwhile"}.get(number, b"v") for number in range(300)}
     close(page)
@@ -422,7 +422,7 @@ def test_export_and_import(visit, member):
     put(member, "/file/extra", "stays")
     put_leased(member, "/file/000", "v")
     choose(page, text)
-    page.wait_text("It has a lease now, and becomes permanent.")
+    page.wait_text("The key has a lease now. It will lose the lease, and no longer expire.")
     assert groups(page) == ["To change: 3", "To create: 100", "Skipped: 1", "Unchanged: 100"]
     assert "- new\n+ old\n" in texts(page, ".difference")
     confirm(page)
@@ -459,9 +459,9 @@ def test_lost_response(visit, member):
     intercept(page, "request_put", "if (count == 2) throw new TypeError('lost');")
     page.evaluate("{ const real = URL.createObjectURL; URL.createObjectURL = blob => real(window.file = blob); }")
     confirm(page)
-    page.wait_text("Begin again to see what still differs")
+    page.wait_text("Start again to see what still differs")
     assert groups(page) == [
-        "Not known whether written: 128", "Not written, because stopped before: 44", "Written: 128"]
+        "Result unknown: 128", "Not written (stopped early): 44", "Written: 128"]
     assert json.loads(page.evaluate("window.file.text()"))["keys"] == entries[128:]
     close(page)
     choose(page, entries)
@@ -492,13 +492,13 @@ def test_limits(start, visit):
     page.wait_text("These are the changes")
     assert "may be missing" not in page.text()
     undo(page, 4)
-    page.wait_text("Nothing was written: this needs 1.1 MB")
+    page.wait_text("Nothing was written: the keys need 1.1 MB")
     assert page.evaluate("document.querySelector('dialog .primary').hidden")
     close(page)
     undo(page, 0)
     confirm(page)
     page.wait_text("Keys written: 15 of 30.")
-    assert groups(page) == ["Not written, because refused: 15", "Written: 15"]
+    assert groups(page) == ["Not written (rejected by the member): 15", "Written: 15"]
     page.wait_text("small/")
     page.problems.clear()
 
@@ -529,5 +529,5 @@ def test_login_ends_while_writing(start, visit):
     log_in(page, "root", "new")
     page.wait("!document.querySelector('.login')")
     page.wait_text("Keys written: 128 of 200.")
-    assert groups(page) == ["Not written, because stopped before: 72", "Written: 128"]
+    assert groups(page) == ["Not written (stopped early): 72", "Written: 128"]
     page.problems.clear()

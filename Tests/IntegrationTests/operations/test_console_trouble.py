@@ -86,11 +86,11 @@ def test_healthy_only_if_known(visit, member):
     # A leader has not yet noticed that it is alone.
     others = "body.members.push(...['a', 'b'].map(id => ({ member: { id, name: id }, status: null, %s })))"
     change_document(page, "status", others % "")
-    poll_until(page, "infra0 reaches no majority")
+    poll_until(page, "infra0 cannot reach a quorum")
     assert "Reads and writes work" not in page.text()
     change_document(page, "status", others % "waiting: { state: 'repairing', situation: 'no-login' }")
-    poll_until(page, "waits for its repair: no-login")
-    assert "not reachable" not in page.text()
+    poll_until(page, "waits to be repaired: no-login")
+    assert "unreachable" not in page.text()
 
 
 def test_leases_and_open_keys(visit, member):
@@ -127,7 +127,7 @@ def test_login_without_leader(visit):
         assert "etcd-swift diagnose" in page.text()
         log_in(page, "root", "r")
         page.skip(20)
-        page.wait_text("The login has failed")
+        page.wait_text("Authentication failed")
         ours.kill()
         poll_until(page, "No connection")
 
@@ -183,7 +183,7 @@ def test_certificates_of_the_manual(closing, tmp_path):
     token = member.gateway("auth/authenticate", name="root", password="r").json()["token"]
     assert member.request("POST", "/v3/auth/user/changepw", headers=[("Authorization", token)],
                           json_body={"name": "root", "password": "s"}).status == 200
-    poll_until(page, "The login has expired.")
+    poll_until(page, "The session has expired.")
     page.click("中文")
     page.click("English")
     log_in(page, "root", "s")

@@ -2,13 +2,16 @@
 
 import { t } from './texts.js';
 
-/** Keys and values are strings with one character for each byte, which compare as etcd's keys do. */
+/**
+ * Converts text to the form in which the page holds keys and values: a string with one character for each
+ * byte. Such strings sort as etcd's keys do.
+ */
 export const toBytes = (text) =>
     Array.from(new TextEncoder().encode(text), (byte) => String.fromCharCode(byte)).join('');
 
 export const toArray = (bytes) => Uint8Array.from(bytes, (character) => character.charCodeAt(0));
 
-/** The text of UTF-8 bytes; undefined for other bytes. */
+/** Decodes bytes as UTF-8. Returns undefined if they are not valid UTF-8. */
 export function toText(bytes) {
     try {
         return new TextDecoder('utf-8', { fatal: true, ignoreBOM: true }).decode(toArray(bytes));
@@ -17,12 +20,15 @@ export function toText(bytes) {
     }
 }
 
-/** Bytes as a part of a URL, and back. */
+/** Percent-encodes bytes for use in a URL. */
 export const escape = (bytes) =>
     bytes.replace(/[^\w\-.~/]/g, (byte) => '%' + byte.charCodeAt(0).toString(16).padStart(2, '0'));
 export const unescape = (text) => text.replace(/%(..)/g, (_, digits) => String.fromCharCode(parseInt(digits, 16)));
 
-/** `status` is that of HTTP, and 0 if there was no response. `errorCode` is that of the v2 API. */
+/**
+ * A failed request. `status` is the HTTP status, or 0 if there was no response. `errorCode` is the error code
+ * of the v2 API.
+ */
 export class Failure extends Error {
     constructor(message, status, errorCode) {
         super(message);
@@ -34,11 +40,11 @@ export class Failure extends Error {
 /** Returns the failure of a stream that has ended, for the reason that the member has given, if any. */
 export const closed = (reason) => new Failure(reason || t('The connection was closed.'));
 
-/** A member gives up after seven seconds. A large body may take longer. */
+/** How long to wait for a response. A member times out after seven seconds, and a large body needs time to arrive. */
 export const responseMilliseconds = 12_000;
 const bodyMilliseconds = 60_000;
 
-/** Fetches a whole response in time, or with `isStream` its beginning. */
+/** Fetches a response, with a timeout. With `isStream`, waits only for the beginning of the response. */
 async function request(url, credentials, { signal = undefined, isStream = false, ...options } = {}) {
     // Pages of other origins cannot send this field. It works behind any reverse proxy.
     const headers = { 'X-Etcd-Console': '1', ...(credentials && { Authorization: credentials }) };
@@ -68,7 +74,7 @@ export function logOut() {
     Object.assign(session, { token: '', basic: '', user: '' });
 }
 
-/** Responds to a request; fails with the member's own text. */
+/** Sends a request to the member and returns the response. Throws the member's own error text. */
 async function send(path, credentials, options) {
     // Relative, so that a proxy can serve the member below a path of its own.
     const response = await request('../' + path, credentials, options);
@@ -91,7 +97,7 @@ async function send(path, credentials, options) {
 
 export const metrics = async () => (await send('metrics')).text();
 
-/** Why the member cannot serve, as it tells anybody; empty if it can. */
+/** Returns why the member cannot serve requests, or an empty string if it can. Needs no authentication. */
 export async function fault() {
     const response = await request('../health');
     const { health, reason = '' } = await response.json().catch(() => ({}));
@@ -102,14 +108,17 @@ export async function fault() {
     return t('The health check fails: {0}', reason || `HTTP ${response.status}`);
 }
 
-/** A document of the console, or `{login: API}` if the user has to log in. */
+/**
+ * Returns one of the JSON reports that the member makes for the console, or `{login: API}` if the user has to
+ * log in.
+ */
 async function report(name) {
     const response = await request(name, session.token || session.basic);
     if (!response.ok && response.status !== 401) throw new Failure(`HTTP ${response.status}`, response.status);
     return response.json();
 }
 
-/** The findings of `diagnose`, after some seconds; undefined if the user has to log in. */
+/** Returns the findings of `diagnose`, which takes some seconds; undefined if the user has to log in. */
 export const findings = async () => (await report('findings')).findings;
 
 /** The status of the cluster, or `{login: API}` if the user has to log in. */
@@ -127,7 +136,7 @@ export async function logIn(api, name, password) {
     Object.assign(session, { basic, user: name });
 }
 
-/** A call of the v3 API. */
+/** Makes a unary call of the v3 API through the JSON gateway. */
 export async function call(method, body = {}, options = {}) {
     const response = await send('v3/' + method, session.token, {
         method: 'POST',
@@ -146,7 +155,7 @@ export async function* stream(method, body, signal) {
     }
 }
 
-/** A WebSocket for a streaming call. It cannot have header fields, so the token is a subprotocol. */
+/** Opens a WebSocket for a streaming call. A browser cannot set its headers, so the token is sent as a subprotocol. */
 export const socket = (method) =>
     new WebSocket(
         new URL('../v3/' + method, location.href).href.replace(/^http/, 'ws'),
@@ -166,7 +175,7 @@ export async function keys(method, key, query = {}, form, signal) {
     }
 }
 
-/** The JSON documents of a response, one a line. */
+/** Yields the JSON documents of a response that has one on each line. */
 export async function* lines(response) {
     const reader = response.body.pipeThrough(new TextDecoderStream()).getReader();
     try {

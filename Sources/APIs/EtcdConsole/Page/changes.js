@@ -1,4 +1,4 @@
-// The recent changes below a folder, with the buttons that take them back.
+// The list of recent changes below a folder, with the buttons that undo them.
 
 import { button, h, moment, number, readable } from './dom.js';
 import { changesOf, Compacted, namesMax, newestRevision, Past, unconfirmed } from './history.js';
@@ -6,17 +6,17 @@ import { paged, preview } from './preview.js';
 import { t } from './texts.js';
 import { restoration, undo } from './undo.js';
 
-/** After so many revisions, the page asks before it reads older ones. */
+/** The number of revisions to search before the page asks whether to continue with older ones. */
 const stepMin = 50_000;
-/** The entries of one page, and the number after which older ones take their place. */
+/** The number of entries on one page, and the most entries that are shown at once. */
 const pageMax = 50, shownMax = 1000;
 
-/** A failure that says what still helps if the older values are gone. */
+/** Adds advice to a failure that was caused by a compaction of the older values. */
 const explained = (failure) =>
     failure instanceof Compacted || /compacted/.test(failure.message)
         ? new Error(
             t(
-                'The older values have been compacted. {0} takes them from a backup.',
+                'The older values have been compacted. {0} can restore them from a backup.',
                 'etcd-swift ctl undo --from-backup',
             ),
         )

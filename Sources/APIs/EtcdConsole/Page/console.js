@@ -10,7 +10,10 @@ import { Samples } from './plots.js';
 import { v2, v3 } from './stores.js';
 import { language, setLanguage, t } from './texts.js';
 
-/** The time between two readings of the status, and the age at which it and the findings are old. */
+/**
+ * The time between two polls of the status, and the ages at which the status and the findings count as out of
+ * date.
+ */
 const pollMilliseconds = 3000, statusMilliseconds = 10_000, findingsMilliseconds = 25_000;
 
 let latest, view, samples = new Samples(), timer, found = {}, isExamining = false;
@@ -18,7 +21,7 @@ let latest, view, samples = new Samples(), timer, found = {}, isExamining = fals
 /** When the status was last requested with success, the failure since then, and the number of the latest poll. */
 let readTime, failure, polls = 0;
 
-/** The API whose login was last required. */
+/** The API that last required authentication. */
 let loginAPI;
 
 const isWritable = () => latest.writable;
@@ -36,8 +39,9 @@ const notice = h('p', { class: 'notice', role: 'alert', hidden: true });
 const links = h('nav', { 'aria-label': t('Views') });
 
 /**
- * Shows the view that the address names, in the form `#VIEW:PREFIX:KEY`. Its `draw` gets all that the
- * frame knows. Its `update` is called after each poll to read its own data, with whether there was a gap.
+ * Shows the view that the URL fragment `#VIEW:PREFIX:KEY` names. The view's `draw` receives the shared state
+ * of the page. Its `update` is called after each poll so that it can read its own data, and is told whether
+ * polling was interrupted.
  */
 function route() {
     const [name, ...place] = location.hash.slice(1).split(':');
@@ -104,7 +108,7 @@ function announce(text) {
     if (notice.textContent !== text) notice.textContent = text;
 }
 
-/** Shows what is known, and whether it is old. */
+/** Draws the last known state of the cluster, and marks it if it is out of date. */
 function draw() {
     if (!view) {
         const problem = failure ? `${t('No connection')}: ${failure.message}` : found.fault ?? found.failure;
@@ -152,12 +156,12 @@ function logInFirst(problem = '') {
                 try {
                     await logIn(latest.login, name.value, password.value);
                     await poll();
-                    if (latest.login) throw failure ?? new Failure(t('The name or the password is wrong.'));
+                    if (latest.login) throw failure ?? new Failure(t('The user name or the password is wrong.'));
                 } catch (cause) {
                     logOut();
-                    // What the member tells anybody explains more than a timeout.
+                    // The reason that the member reports without authentication explains more than a timeout.
                     const known = !failure && (cause.status === 0 || cause.status >= 500) && found.fault;
-                    message.textContent = t('The login has failed: {0}', known || cause.message);
+                    message.textContent = t('Authentication failed: {0}', known || cause.message);
                     password.select();
                 }
                 submit.disabled = false;
@@ -179,7 +183,7 @@ function accept(next, page, time) {
     [latest, readTime, failure] = [next, time, undefined];
     if (hadGap || latest.login !== last?.login) found = {};
     if (latest.login) {
-        if (!last?.login) logInFirst(last && user() ? t('The login has expired.') : '');
+        if (!last?.login) logInFirst(last && user() ? t('The session has expired.') : '');
     } else {
         samples.add(page);
         if (!last || last.login) show();
@@ -208,7 +212,7 @@ async function examine() {
 /** Reads the status now, and again after a while. */
 async function poll() {
     clearTimeout(timer);
-    // A hidden page causes no load, and its login expires.
+    // A hidden page does not poll. So it causes no load, and its session expires.
     if (document.hidden) return;
     const own = polls += 1, time = Date.now();
     try {
@@ -269,7 +273,7 @@ document.addEventListener('visibilitychange', () => {
     poll();
 });
 document.body.append(notice);
-// What is shown grows old while a request hangs.
+// Redraw regularly, so that the state is marked as out of date while a request hangs.
 setInterval(() => {
     if (!document.hidden) draw();
 }, 1000);

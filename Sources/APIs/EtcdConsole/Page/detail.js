@@ -1,4 +1,4 @@
-// The open key: its facts, its value, its older values, and the buttons that change it.
+// The panel of the open key: its metadata, its value, its older values, and the buttons that change it.
 
 import { difference } from './difference.js';
 import { button, h, moment, number, readable, size, timeLeft } from './dom.js';
@@ -52,19 +52,22 @@ function olderValues(store, record, choose) {
     return h('section', { class: 'history' }, h('h3', {}, t('Older values')), items, note, more);
 }
 
-/** Returns the buttons for these forms of a value. */
+/** Returns the buttons that choose the format in which a value is shown. */
 function formChooser(all, current, choose) {
     const names = { json: 'JSON', text: t('Text'), hex: t('Hex') };
     const buttons = all.map((form) =>
         button(names[form], () => choose(form), { 'aria-pressed': String(form === current) })
     );
-    return h('div', { class: 'forms', role: 'group', 'aria-label': t('Form') }, buttons);
+    return h('div', { class: 'forms', role: 'group', 'aria-label': t('Format') }, buttons);
 }
 
 export class KeyDetail {
     element = h('article', { class: 'card detail', 'aria-label': t('Key'), hidden: true });
 
-    /** Nothing moves under the reader: a new value is shown on request. */
+    /**
+     * The notice that the key has changed. The new value is shown only on request, so that the text does not
+     * move while the user reads it.
+     */
     #news = h('span');
     #notice = h(
         'p',
@@ -121,7 +124,7 @@ export class KeyDetail {
         }
     }
 
-    /** Tells the user whether the open key still is as it is shown. */
+    /** Checks whether the open key has changed since it was shown, and tells the user. */
     async check() {
         const own = this.#opened;
         if (!own || own.key !== this.#place.key || this.#isChecking) return;
@@ -146,7 +149,10 @@ export class KeyDetail {
         if (this.#news.textContent !== text) this.#news.textContent = text;
     }
 
-    /** Only the member knows whether a lease was renewed, so the page does not count down. */
+    /**
+     * Shows the remaining TTL as the member reports it. The page does not count down, because it cannot see
+     * keep-alives.
+     */
     async #showTimeLeft(record) {
         const own = this.#opened;
         const left = record?.lease > 0 ? await this.#store.remaining(record.lease).catch(() => undefined) : record?.ttl;

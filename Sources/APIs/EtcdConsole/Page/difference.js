@@ -4,10 +4,10 @@ import { h, number } from './dom.js';
 import { t } from './texts.js';
 import { forms, linesOf } from './value.js';
 
-/** The most differences that are searched for, lines that are shown, and characters of each. */
+/** Limits: the most edits that the search tries, the most lines that are shown, and the most characters of a line. */
 const stepsMax = 2000, linesMax = 2000, widthMax = 600;
 
-/** How many elements two lists or strings share at their start, and of the rest at their end. */
+/** Returns the lengths of the common beginning and the common end of two lists or strings. The two do not overlap. */
 function shared(a, b) {
     const most = Math.min(a.length, b.length);
     let start = 0, end = 0;
@@ -16,7 +16,10 @@ function shared(a, b) {
     return [start, end];
 }
 
-/** The fewest signs that turn `a` into `b`, by Myers' algorithm; undefined if too many are needed. */
+/**
+ * Returns the shortest edit script that turns `a` into `b`, by Myers' algorithm; undefined if it needs too
+ * many edits.
+ */
 function signs(a, b) {
     // For each diagonal x - y, the path that gets furthest, linked to its earlier steps.
     const paths = new Map().set(1, { x: 0 });
@@ -64,7 +67,7 @@ export function difference(old, now) {
     if ([old, now].every((each) => forms(each).includes('text') && !/(^|[^\r])\n/.test(each))) {
         [old, now] = [old, now].map((each) => each.replaceAll('\r\n', '\n'));
     }
-    // JSON in one line is compared by its members, unless that would hide the difference.
+    // Single-line JSON is indented before the comparison, unless that would hide the difference.
     const isCompact = ![old, now].some((each) => each.trimEnd().includes('\n'));
     const others = forms(now);
     let lines;

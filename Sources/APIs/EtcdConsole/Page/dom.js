@@ -1,4 +1,5 @@
-// Elements, and values as text. Everything from the cluster enters the page as text nodes only.
+// Helpers that create DOM elements and format values. Data from the cluster enters the page only as text
+// nodes.
 
 import { toText } from './api.js';
 import { language, t } from './texts.js';
@@ -74,20 +75,23 @@ export function size(bytes) {
     return `${number(bytes)} ${units[step]}`;
 }
 
-/** Seconds until something ends. */
+/** Formats a duration that is given in seconds. */
 export function remaining(seconds) {
     if (seconds < 120) return unit(seconds, 'second');
     if (seconds < 7200) return unit(seconds / 60, 'minute');
     return seconds < 172800 ? unit(seconds / 3600, 'hour') : unit(seconds / 86400, 'day');
 }
 
-/** The seconds that a lease or key has left, which are negative after its end, and undefined if not known. */
+/**
+ * Formats the remaining TTL of a lease or key. `seconds` is negative after the expiry, and undefined if it is
+ * not known.
+ */
 export function timeLeft(seconds) {
     if (seconds === undefined) return t('not known');
     return seconds < 0 ? t('expired or revoked') : remaining(seconds);
 }
 
-/** A measured time in seconds. */
+/** Formats a latency that is given in seconds. */
 export const latency = (seconds) =>
     seconds < 1
         ? `${format(seconds * 1000, { maximumSignificantDigits: 2 })} ms`
@@ -98,7 +102,7 @@ export const clock = (time) => new Intl.DateTimeFormat(language, { timeStyle: 'm
 export const moment = (time) =>
     new Intl.DateTimeFormat(language, { dateStyle: 'medium', timeStyle: 'medium' }).format(time);
 
-/** A line that tells when a list was read, which `mark` sets, with a button that reads it again. */
+/** Returns a line that shows when a list was read, with a button that reads it again. Call `mark` to set the time. */
 export function readAt(onclick) {
     const time = h('span');
     const element = h('p', { class: 'read soft', hidden: true }, time, button(t('Refresh'), onclick));

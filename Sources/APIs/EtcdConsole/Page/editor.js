@@ -7,11 +7,11 @@ import { keyOf } from './stores.js';
 import { t } from './texts.js';
 import { isJSON } from './value.js';
 
-/** What a failed change means. Without a refusal by the member, it may have been made. */
+/** Returns the message for a failed write. Unless the member has rejected it, the write may have been applied. */
 const outcome = (failure) =>
     !failure.isUncertain
         ? failure.message
-        : `${t('It is not known whether the change was made. Trying again is safe.')} (${failure.message})`;
+        : `${t('It is not known whether the change was made. It is safe to retry.')} (${failure.message})`;
 
 /** Asks for input and repeats that until the user cancels, or `action` succeeds and does not return false. */
 export function dialog(title, verb, fields, action) {
@@ -62,7 +62,7 @@ function withLineEnds(edited, original) {
     return lines.slice(0, -1).join('');
 }
 
-/** The open edit, which outlasts its dialog if the login expires. `old` is the record that it would replace. */
+/** The edit in progress. It outlives its dialog if the session expires. `old` is the record that it would replace. */
 let draft;
 
 export const hasDraft = () => Boolean(draft?.isChanged);
@@ -191,9 +191,12 @@ class Editor {
         this.#done(key);
     }
 
-    /** Fails because another client was faster. The user may replace its value after seeing the difference. */
+    /**
+     * Reports that another client has changed the key first. The user may overwrite that value after seeing
+     * the difference.
+     */
     #refuse(latest) {
-        if (this.#draft.isNew) throw new Error(t('The key exists already.'));
+        if (this.#draft.isNew) throw new Error(t('The key already exists.'));
         this.#draft.old = latest;
         this.#turn(true);
         throw new Error(

@@ -5,7 +5,7 @@ import { button, clock, h, number, readable } from './dom.js';
 import { t } from './texts.js';
 import { excerpt } from './value.js';
 
-/** The changes that stay visible. */
+/** The most changes that are shown. */
 const changesMax = 200;
 
 export class Feed {
@@ -87,7 +87,7 @@ export class Feed {
 
     #markGap() {
         if (this.#rows.firstChild?.className === 'gap') this.#rows.firstChild.remove();
-        this.#prepend('gap', Date.now(), t('The watch has begun again. Earlier changes may be missing.'));
+        this.#prepend('gap', Date.now(), t('The watch was restarted. Earlier changes may be missing.'));
         this.#owner.missed();
     }
 

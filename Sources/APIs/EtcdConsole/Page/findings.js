@@ -1,9 +1,12 @@
-// What `diagnose` finds as far as this member can tell, and the state of its scheduled backups.
+// The cards that show the findings of `diagnose`, and the state of this member's scheduled backups.
 
 import { h, number, remaining, size } from './dom.js';
 import { language, t } from './texts.js';
 
-/** A card whose content `update` replaces only if it differs, so that marked text stays marked. */
+/**
+ * Returns a card whose `update` replaces the content only if it differs, so that the user's text selection
+ * survives.
+ */
 function card(name, title) {
     const content = h('div');
     return {
@@ -50,7 +53,7 @@ export function findings() {
                     'small',
                     {},
                     t(
-                        'From the status of all members and the metrics of this one. The command {0} also compares keys and examines the other members.',
+                        'Based on the status of all members and the metrics of this member. The command {0} also compares the keys and reads the metrics of all members.',
                         'etcd-swift diagnose',
                     ),
                 ),
@@ -80,8 +83,8 @@ export function backups() {
                     fact(t('Newest backup'), newest ? date(newest) : t('none yet')),
                     fact(t('Size'), newest ? size(state.newest_size_bytes) : '–'),
                     fact(t('Interval'), remaining(state.interval_seconds)),
-                    fact(t('Failures in a row'), number(state.consecutive_failures), state.consecutive_failures > 0),
-                    fact(t('Damaged or missing'), number(state.unusable), state.unusable > 0),
+                    fact(t('Consecutive failures'), number(state.consecutive_failures), state.consecutive_failures > 0),
+                    fact(t('Corrupted or missing'), number(state.unusable), state.unusable > 0),
                 ),
             );
         },

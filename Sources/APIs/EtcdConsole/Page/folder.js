@@ -8,8 +8,8 @@ import { t } from './texts.js';
 import { exportFolder, importFile } from './transfer.js';
 
 /**
- * Work that the user can stop and start again, and that ends with `signal`. `work(stop)` returns whether
- * there is more to do, which a button with this text then offers.
+ * Runs work that the user can stop and resume, until `signal` aborts it. `work(stop)` returns whether there
+ * is more to do. In that case, a button with the label `text` offers to continue.
  */
 function task(text, work, signal) {
     let running;

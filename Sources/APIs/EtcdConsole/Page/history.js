@@ -6,14 +6,20 @@ import { below, v3 } from './stores.js';
 import { t } from './texts.js';
 import { bytesOf, heldBytesMax, tooLarge } from './writer.js';
 
-/** The revisions that one window keeps, and the keys that it keeps of each. */
+/** The most revisions that are kept of one window. */
 const revisionsMax = 1000;
 export const namesMax = 3;
-/** The similar revisions in a row that become one entry, and the number after which the next entry may begin. */
+/**
+ * The fewest consecutive similar revisions that are merged into one entry, and the number after which a new
+ * entry may begin.
+ */
 const runMin = 51, runMax = 10_000;
-/** A longer pause ends such a run: within a folder, and between two. */
+/** The longest pauses that do not end a run of similar revisions: within one folder, and between two folders. */
 const pauseMillisecondsMax = 10_000, scriptPauseMillisecondsMax = 750;
-/** The revisions of the smallest window, and the changes after which a larger one is made smaller. */
+/**
+ * The number of revisions in the smallest window, and the number of changes at which a larger window is made
+ * smaller.
+ */
 const spanMin = 1000, denseMin = 5000;
 const askMilliseconds = 100, silenceMilliseconds = 3000;
 
@@ -23,7 +29,7 @@ const creation = (prefix, from) => ({
 });
 
 export const unconfirmed = () =>
-    t('Changes may be missing: without a WebSocket, the member cannot confirm that it has sent all.');
+    t('Changes may be missing: without a WebSocket, the member cannot confirm that the list is complete.');
 
 export class Compacted extends Error {
     constructor(revision) {
@@ -33,8 +39,8 @@ export class Compacted extends Error {
 }
 
 /**
- * Passes the events of a response up to revision `to` to `take`. Returns whether none of these can
- * follow, which the header of events and of a progress notification tells.
+ * Passes the events of a watch response up to revision `to` to `take`. Returns whether all events up to `to`
+ * have now arrived, which the header of an event or of a progress notification shows.
  */
 function deliver(response, to, take) {
     if (response.compact_revision) throw new Compacted(Number(response.compact_revision));
@@ -48,8 +54,8 @@ function deliver(response, to, take) {
 }
 
 /**
- * The member ignores a progress request until the watch has caught up, and only a WebSocket can repeat
- * it. Returns false if the socket did not get as far as a watch in time.
+ * Watches over a WebSocket. The member ignores a progress request until the watch has caught up, and only a
+ * WebSocket can send that request again. Returns false if the watch was not established in time.
  */
 function watchBySocket(request, receive, signal) {
     const own = socket('watch');
@@ -78,7 +84,10 @@ function watchBySocket(request, receive, signal) {
     });
 }
 
-/** Without a WebSocket, a silence has to be taken for the end. Returns false in that case. */
+/**
+ * Watches over a plain HTTP request. A long silence then has to count as the end of the events, and the
+ * result is false.
+ */
 async function watchByRequest(request, receive, signal) {
     const silence = new AbortController();
     // A proxy may hold back even the first response.
@@ -137,8 +146,8 @@ const kindOf = ({ count, created, deleted }) =>
 const folderOf = ({ first: [{ key }] }) => key.slice(0, key.lastIndexOf('/') + 1);
 
 /**
- * Whether two revisions in a row may be the work of one script. Values count only within one folder, because
- * most of them are intended.
+ * Returns whether two consecutive revisions may come from one script. Changes of values are grouped only
+ * within one folder, because most of them are intended.
  */
 function belongTogether(newer, older) {
     if (kindOf(newer) !== kindOf(older)) return false;
@@ -170,7 +179,7 @@ export class Past {
     #pending = [];
     /** The oldest revision that can have changes. The first one is that of an empty store. */
     oldest = 2;
-    /** The revisions of the next window. */
+    /** The number of revisions in the next window. */
     span = spanMin;
     /** Whether the member has confirmed the end of each window. */
     isCertain = true;

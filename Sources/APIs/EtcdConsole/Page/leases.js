@@ -12,7 +12,7 @@ const place = new Place('v3');
 /** Returns the row of a lease. While the lease lasts, `live` has a function for the row that reads its time again. */
 function leaseRow(id, { TTL = 0, grantedTTL, keys = [] }, live) {
     const left = h('span'), bar = h('i');
-    // Only the member knows whether a lease was renewed, so the page does not count down.
+    // The page cannot see keep-alives, so it shows the TTL that the member reports, and does not count down.
     function show(seconds) {
         left.textContent = timeLeft(seconds);
         bar.style.width = `${100 * Math.max(0, seconds ?? 0) / Number(grantedTTL)}%`;

@@ -6,9 +6,9 @@ import { folderOf } from './place.js';
 import { after, entryOf, isInFolder } from './stores.js';
 import { t } from './texts.js';
 
-/** The entries of one page. */
+/** The number of entries on one page. */
 const pageMax = 100;
-/** The deleted keys of later pages that the list remembers. After more, it is read again. */
+/** The most deleted keys of later pages that the list remembers. Beyond that, the list is read again. */
 const deletedMax = 10_000;
 
 export class KeyList {

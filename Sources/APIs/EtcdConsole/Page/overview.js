@@ -7,22 +7,22 @@ import { t } from './texts.js';
 
 const hexadecimal = (id) => BigInt(id ?? 0).toString(16);
 
-/** What a member does that runs but does not serve. */
+/** Returns the text for a member that is running but serves no clients. */
 function waitingOf({ state, situation }) {
     const text = {
-        forming: t('waits to form the cluster'),
+        forming: t('waits to bootstrap the cluster'),
         joining: t('waits to join'),
-        repairing: t('waits for its repair'),
-        starting: t('starts'),
-        stopping: t('stops'),
+        repairing: t('waits to be repaired'),
+        starting: t('is starting'),
+        stopping: t('is stopping'),
     }[state] ?? state;
     return situation ? `${text}: ${situation}` : text;
 }
 
 /**
- * What is known means `{level, title, notes}`, with level `good`, `warn`, `bad` or `unknown`. `found` has
- * the `list` of the findings and the member's `fault`, or a `failure`, or nothing yet. `doubt` has
- * level and title if the status is old.
+ * Returns the health of the cluster as `{level, title, notes}`, where the level is `good`, `warn`, `bad` or
+ * `unknown`. `found` has the `list` of findings and the member's `fault`, or a `failure`, or nothing yet.
+ * `doubt` is set if the status is out of date, and has the level and title to show then.
  */
 export function health({ member: ownID, members, alarms, v2Keys }, found, doubt) {
     if (doubt) return { ...doubt, notes: [] };
@@ -36,13 +36,15 @@ export function health({ member: ownID, members, alarms, v2Keys }, found, doubt)
             'The database of {0} is over its quota. Until there is space again, v3 keys can be deleted, but not written.',
             name(member),
         ),
-        CORRUPT: t('The data of {0} differ from those of the other members.', name(member)),
+        CORRUPT: t('Data inconsistency: the keys of {0} differ from those of the other members.', name(member)),
     }[alarm] ?? `${name(member)}: ${alarm}`));
     if (v2Keys) notes.push(v2Keys.replace(/^etcdserver: /, ''));
     if (spare < 0 || !Number(own?.status?.leader)) {
         // The others may have a leader that this member cannot reach.
-        const title = spare < 0 ? t('{0} reaches no majority', nameOf(own)) : t('{0} has no leader', nameOf(own));
-        notes.unshift(t('Writes and linearizable reads need a leader that is connected to a majority of the members.'));
+        const title = spare < 0 ? t('{0} cannot reach a quorum', nameOf(own)) : t('{0} has no leader', nameOf(own));
+        notes.unshift(
+            t('Writes and linearizable reads need a leader and a quorum: more than half of the voting members.'),
+        );
         return { level: 'bad', title, notes };
     }
     if (found.fault && !alarms.length) notes.unshift(found.fault);
@@ -52,7 +54,7 @@ export function health({ member: ownID, members, alarms, v2Keys }, found, doubt)
             notes.unshift(
                 spare > 0
                     ? t('Reads and writes work. The cluster tolerates the loss of another member.')
-                    : t('Reads and writes work, but not if another member is lost.'),
+                    : t('Reads and writes work, but the cluster loses its quorum if another member fails.'),
             );
         }
         const title = silent.length
@@ -71,7 +73,7 @@ export function health({ member: ownID, members, alarms, v2Keys }, found, doubt)
 
 const nameOf = (each) => each?.member.name || each?.member.id || '?';
 
-/** One line of the table, which `update` fills, so that marked text stays marked. */
+/** Returns a row of the member table. `update` fills it in place, so that the user's text selection survives. */
 function row() {
     const cells = Object.fromEntries(['name', 'badges', 'id', 'version', 'lag', 'space', 'bar', 'file']
         .map((key) => [key, h('span', { class: key })]));
@@ -95,7 +97,7 @@ function row() {
                 member.id === leader && ['leader', t('leader')],
                 isLearner && ['learner', t('learner')],
                 member.id === own && ['own', t('serves this page')],
-                !status && ['bad', waiting ? waitingOf(waiting) : t('not reachable')],
+                !status && ['bad', waiting ? waitingOf(waiting) : t('unreachable')],
                 ...alarms.filter((each) => each.member === member.id).map((each) => ['bad', each.alarm]),
             ].filter(Boolean);
             element.className = badges.some((each) => each[0] === 'bad') ? 'bad' : 'good';

@@ -3,10 +3,10 @@
 import { clock, h, latency, number, svg } from './dom.js';
 import { t } from './texts.js';
 
-/** Readings that are kept, and the fewest that fill a plot: five minutes, and one. */
+/** The most readings that are kept (five minutes), and the fewest that a plot spans (one minute). */
 const readingsMax = 100, readingsMin = 20;
 
-/** The usual time between two readings, and the longest one that is no gap. */
+/** The usual time between two readings, and the longest time that is not drawn as a gap. */
 const stepMilliseconds = 3000, gapMilliseconds = 15_000;
 
 const reads = ['Range', 'ReadonlyTxn'], writes = ['Put', 'Txn', 'DeleteRange'];
@@ -18,7 +18,10 @@ const gauges = {
     process_start_time_seconds: 'start',
 };
 
-/** Sums of a metrics page: requests, the cumulative buckets of two histograms, and backups. */
+/**
+ * Parses `/metrics` into request counts, the cumulative buckets of two latency histograms, and the state of
+ * backups.
+ */
 function read(text) {
     const sums = { time: Date.now(), reads: 0, writes: 0, v2: 0, requests: {}, syncs: {}, backups: {} };
     const lines = /^(\w+)(?:{(.*)})? (\S+)$/gm;
@@ -39,7 +42,7 @@ function read(text) {
     return sums;
 }
 
-/** The value below which a share of the new observations lies, as Prometheus estimates it. */
+/** Estimates a quantile of the observations between two readings of a histogram, as Prometheus does. */
 export function quantile(share, before, after) {
     const buckets = Object.entries(after)
         .map(([bound, count]) => [bound === '+Inf' ? Infinity : Number(bound), count - (before[bound] ?? 0)])
@@ -55,10 +58,10 @@ export function quantile(share, before, after) {
     }
 }
 
-/** The rates and times between consecutive metrics pages. */
+/** The throughput and latencies between consecutive readings of `/metrics`. */
 export class Samples {
     all = [];
-    /** The last page. */
+    /** The latest reading. */
     latest;
 
     add(text) {
@@ -81,7 +84,7 @@ export class Samples {
         if (this.all.length > readingsMax) this.all.shift();
     }
 
-    /** Readings without values, for a time in which the page was hidden or the member away. */
+    /** Adds empty samples for a time in which the page was hidden or the member was unreachable. */
     addGap(start, end) {
         const length = Math.min(readingsMax, Math.ceil((end - start) / stepMilliseconds));
         const gap = Array.from({ length }, (_, index) => ({ time: end - (length - 1 - index) * stepMilliseconds }));
@@ -89,7 +92,7 @@ export class Samples {
     }
 }
 
-/** The next number of the form 1, 2 or 5 times a power of ten. */
+/** Rounds up to 1, 2 or 5 times a power of ten. */
 function ceiling(value) {
     const power = 10 ** Math.floor(Math.log10(value || 1));
     return [1, 2, 5, 10].find((step) => step * power >= value) * power;
@@ -173,9 +176,9 @@ function plot(title, format, series) {
 export function plots() {
     const perSecond = (value) => `${number(value)}/s`;
     const all = [
-        plot(t('Requests'), perSecond, [['reads', t('reads')], ['writes', t('writes')], ['v2', 'v2']]),
-        plot(t('Response time'), latency, [['request50', t('median')], ['request99', t('slowest 1 %')]]),
-        plot(t('Disk sync'), latency, [['sync50', t('median')], ['sync99', t('slowest 1 %')]]),
+        plot(t('Throughput'), perSecond, [['reads', t('reads')], ['writes', t('writes')], ['v2', 'v2']]),
+        plot(t('Request latency'), latency, [['request50', t('median')], ['request99', t('99th percentile')]]),
+        plot(t('WAL fsync latency'), latency, [['sync50', t('median')], ['sync99', t('99th percentile')]]),
     ];
     return {
         element: h('section', { class: 'plots', 'aria-label': t('Plots') }, all.map((each) => each.element)),

@@ -1,4 +1,4 @@
-// The dialog of an undo, a restoration or an import: first what would be written, then what was.
+// The dialog of an undo, a restore or an import. It first previews the writes, and then shows their results.
 
 import { user } from './api.js';
 import { difference } from './difference.js';
@@ -12,7 +12,7 @@ const pageMax = 100;
 /** The dialog that has begun to write and was not closed, as `{box, user}`. */
 let unread;
 
-/** Shows that dialog again after an expired login has removed it. */
+/** Shows the dialog with unread results again, after an expired session has closed it. */
 export function showUnread() {
     if (unread?.user !== user() || unread.box.isConnected) return;
     unread.box.removeAttribute('open');
@@ -32,7 +32,7 @@ export function paged(items, row) {
     return h('div', { class: 'paged' }, list, more);
 }
 
-/** Makes its content when it is first opened. */
+/** Returns a collapsible section that creates its content when it is first opened. */
 function folded(title, content, isOpen) {
     const fill = () => {
         if (box.open && box.childElementCount === 1) box.append(h('div', {}, content()));
@@ -47,7 +47,9 @@ const plain = (item) => h('li', {}, label(item));
 const withValue = (item) => plain({ ...item, note: excerpt(item.value ?? item.now.value) });
 
 function changed(item, index) {
-    const note = item.now.lease === '0' ? undefined : t('It has a lease now, and becomes permanent.');
+    const note = item.now.lease === '0'
+        ? undefined
+        : t('The key has a lease now. It will lose the lease, and no longer expire.');
     if (item.now.value === item.value) return plain({ ...item, note });
     return h('li', {}, folded(label({ ...item, note }), () => difference(item.now.value, item.value), index < 3));
 }
@@ -70,7 +72,10 @@ function sorted(items) {
 
 const wantedOf = (plan) => [...plan.create, ...plan.change, ...plan.remove];
 
-/** A compaction may drop the values that were to be written, so that nobody could begin again. */
+/**
+ * Offers the unwritten items as a file for import, because a compaction may delete their values before the
+ * user retries.
+ */
 function asFile(all) {
     // A file for import has no deletions.
     const items = all.filter((each) => !isDeletion(each));
@@ -96,11 +101,17 @@ function report({ written, overtaken, refused, unknown, left, failure }, { skipp
         ),
         failure && h('p', { class: 'bad' }, failure.message),
         unknown.length + left.length > 0 &&
-        h('p', {}, t('Begin again to see what still differs, and to write that.'), ' ', asFile([...unknown, ...left])),
-        group(t('Not known whether written'), unknown),
-        group(t('Not written, because changed since the preview'), overtaken),
-        group(t('Not written, because refused'), refused),
-        group(t('Not written, because stopped before'), left),
+        h(
+            'p',
+            {},
+            t('Start again to preview the keys that still differ, and to write them.'),
+            ' ',
+            asFile([...unknown, ...left]),
+        ),
+        group(t('Result unknown'), unknown),
+        group(t('Not written (changed since the preview)'), overtaken),
+        group(t('Not written (rejected by the member)'), refused),
+        group(t('Not written (stopped early)'), left),
         group(t('Skipped'), skipped),
         group(t('Written'), written.filter((each) => !isDeletion(each)), plain, false),
         group(t('Deleted'), deleted, plain, false),
@@ -158,7 +169,7 @@ export async function preview(title, verb, prepare, afterWrites) {
 
     function onclose() {
         stop.abort();
-        // The outcome of the writes must be seen.
+        // The user must see the results of the writes, so the dialog stays open.
         if (isWriting) return box.showModal();
         unread = undefined;
         box.remove();

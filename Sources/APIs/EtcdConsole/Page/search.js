@@ -1,13 +1,14 @@
-// The search inside the names of the keys below a folder. No member can do that, so the page reads them.
+// The search for a text inside key names. The API has no such search, so the page reads all names below the
+// folder.
 
 import { toText } from './api.js';
 import { h, nameField, number, readable } from './dom.js';
 import { below, v3 } from './stores.js';
 import { t } from './texts.js';
 
-/** The names of one request, and the names and matches after which the search waits for the user. */
+/** The number of names in one request, and the numbers of names and of matches after which the search pauses. */
 const pageMax = 2000, stepMax = 100_000, matchesMax = 100;
-/** After so many matches, further ones take their place. */
+/** The most matches that are shown at once. */
 const shownMax = 2000;
 
 export function search({ prefix, linkTo, task }) {

@@ -1,4 +1,4 @@
-// The two key spaces in one form. `prefix` and `key` are strings of bytes (api.js).
+// One interface for the v3 keys and the v2 keys. `prefix` and `key` are strings of bytes (api.js).
 //
 // A list consists of keys, and of folders that end with a slash, in pairs of name and whether it is a
 // folder. A record is `{key, value, revision, created, version, lease, ttl}`, of which v2 keys lack some.
@@ -25,7 +25,10 @@ export function entryOf(prefix, key) {
 /** Whether the entry for `key` is a folder. A key that ends with a slash belongs to the folder of that name. */
 export const isInFolder = (prefix, key) => entryOf(prefix, key + '\0') !== key + '\0';
 
-/** The ranges that one request of a list explores, the names that it reads, and the parts of a range. */
+/**
+ * Limits of a listing: the gaps that one request explores, the names that it reads, and the parts into which
+ * a gap is split.
+ */
 const gapsMax = 64, namesMax = 1000, partsMax = 16;
 
 function itemOf(prefix, kv) {
@@ -49,14 +52,17 @@ function gapsBetween(low, high, parts) {
     );
 }
 
-/** What takes the place of a gap, given its first keys and its last one. */
+/**
+ * Returns the keys and smaller gaps that replace a gap, given the first keys and the last key that were found
+ * in it.
+ */
 function explored(prefix, { kvs = [], more }, last) {
     const items = kvs.map((kv) => itemOf(prefix, kv)).filter((each, index, all) =>
         each.entry !== all[index - 1]?.entry
     );
     const high = more && last.kvs && itemOf(prefix, last.kvs[0]);
     if (!high || high.entry <= items.at(-1).entry) return items;
-    // Where most keys are entries, reading on is as quick.
+    // If most keys are direct entries of the list, reading on is as fast as splitting the gap.
     return [...items, ...gapsBetween(items.at(-1), high, items.length < 50 ? partsMax : 1), high];
 }
 
@@ -70,7 +76,7 @@ export const record = (kv) =>
         lease: kv.lease ?? '0',
     };
 
-/** The result of a write. Its failure has `isUncertain` unless the member has refused it. */
+/** Returns the result of a write. A failure gets `isUncertain`, unless the member has rejected the write. */
 const written = (request) =>
     request.catch((failure) => {
         throw Object.assign(failure, { isUncertain: [0, 408].includes(failure.status) || failure.status >= 500 });

@@ -7,36 +7,37 @@ const chinese = {
     'Entry {0}: {1} Nothing was written.': '第 {0} 项：{1}未写入任何内容。',
     'Backups': '备份',
     'Save the rest as a file for import': '把其余的键保存为可导入的文件',
-    'Begin again': '重新开始',
-    'Begin again to see what still differs, and to write that.': '请重新操作一次，以查看仍有差异的键并写入它们。',
+    'Start again': '重新开始',
+    'Start again to preview the keys that still differ, and to write them.':
+        '请重新操作一次，以查看仍有差异的键并写入它们。',
     'Cancel': '取消',
     'Changed': '修改时间',
     'Changes': '变更',
     'Checking the cluster …': '正在检查集群…',
     'Changes since this value': '此值之后的变更',
     'Changes below {0}': '{0} 下的变更',
-    'Changes may be missing: without a WebSocket, the member cannot confirm that it has sent all.':
+    'Changes may be missing: without a WebSocket, the member cannot confirm that the list is complete.':
         '可能遗漏了部分变更：没有 WebSocket 时，成员无法确认已发送全部变更。',
     'Choose a key to see its value, or watch the changes of all keys here.':
         '选择一个键以查看其值，或监听此处所有键的变更。',
     'Close': '关闭',
     'Compared with revision {0}.': '已与修订号 {0} 比较。',
     'Continue': '继续',
-    'Damaged or missing': '损坏或缺失',
+    'Corrupted or missing': '损坏或缺失',
     'Database': '数据库',
     'Delete': '删除',
     'Delete this key?': '删除此键？',
     'Deleted': '已删除',
-    'Disk sync': '磁盘同步',
+    'WAL fsync latency': 'WAL fsync 延迟',
     'Edit': '编辑',
     'Expires after seconds (optional)': '过期秒数（可选）',
     'Expires in': '剩余时间',
     'Export': '导出',
-    'Failures in a row': '连续失败次数',
+    'Consecutive failures': '连续失败次数',
     'Findings': '诊断结果',
-    'Form': '格式',
+    'Format': '格式',
     'From revision': '起始修订号',
-    'From the status of all members and the metrics of this one. The command {0} also compares keys and examines the other members.':
+    'Based on the status of all members and the metrics of this member. The command {0} also compares the keys and reads the metrics of all members.':
         '依据所有成员的状态和本成员的指标。命令 {0} 还会比较键并检查其他成员。',
     'Hex': '十六进制',
     'If it was deleted after the last compaction, {0} lists its values, and {1} can restore it.':
@@ -44,14 +45,14 @@ const chinese = {
     'Import': '导入',
     'Import {0}': '导入 {0}',
     'Interval': '间隔',
-    'It had a lease.': '它曾带有租约。',
-    'It has a lease now, and becomes permanent.': '它现在带有租约，将变为永久键。',
-    'It has a lease.': '它带有租约。',
-    'It has changed again since.': '它此后又被修改过。',
-    'It is not known whether the change was made. Trying again is safe.': '无法确定修改是否已生效，可以安全地重试。',
+    'The key had a lease.': '它曾带有租约。',
+    'The key has a lease now. It will lose the lease, and no longer expire.': '它现在带有租约，将变为永久键。',
+    'The key has a lease.': '它带有租约。',
+    'The key has changed again since.': '它此后又被修改过。',
+    'It is not known whether the change was made. It is safe to retry.': '无法确定修改是否已生效，可以安全地重试。',
     'It is not known whether the revisions {0} to {1} have changes that are not listed.':
         '无法确定修订号 {0} 至 {1} 中是否还有未列出的变更。',
-    'It needs either {0} or {1}.': '必须有 {0} 或 {1}，且只能有其中之一。',
+    'The entry needs either {0} or {1}.': '必须有 {0} 或 {1}，且只能有其中之一。',
     'Key': '键',
     'Key or prefix': '键或前缀',
     'Keys': '键',
@@ -80,11 +81,11 @@ const chinese = {
     'No keys are listed here. The v2 API hides names that begin with _.':
         '此处没有列出任何键。v2 API 会隐藏以 _ 开头的名称。',
     'No problem was found.': '未发现问题。',
-    'Not known whether written': '不确定是否已写入',
-    'Not written, because changed since the preview': '未写入（预览后被修改）',
-    'Not written, because refused': '未写入（被拒绝）',
-    'Not written, because stopped before': '未写入（已提前停止）',
-    'Nothing was written: this needs {0}, and the database has room for {1}. Do not compact it yet, which destroys the older values. See {2} and the page {3} of the manual.':
+    'Result unknown': '不确定是否已写入',
+    'Not written (changed since the preview)': '未写入（预览后被修改）',
+    'Not written (rejected by the member)': '未写入（被拒绝）',
+    'Not written (stopped early)': '未写入（已提前停止）',
+    'Nothing was written: the keys need {0}, but the database has room for only {1}. Do not compact yet, because a compaction deletes the older values. See {2} and the page {3} of the manual.':
         '未写入任何内容：此操作需要 {0}，而数据库只剩 {1}。请先不要压缩，压缩会清除更早的值。请参阅 {2} 和手册中的 {3}。',
     'Older values': '更早的值',
     'Older values have been compacted.': '更早的值已被压缩清理。',
@@ -98,13 +99,14 @@ const chinese = {
     'Path': '路径',
     'Plots': '图表',
     'Read at {0}': '读取于 {0}',
-    'Reads and writes work, but not if another member is lost.': '读写正常，但若再失去一个成员，集群将无法工作。',
+    'Reads and writes work, but the cluster loses its quorum if another member fails.':
+        '读写正常，但若再失去一个成员，集群将无法工作。',
     'Reads and writes work. The cluster tolerates the loss of another member.':
         '读写正常，集群还能承受再失去一个成员。',
     'Recent changes': '最近变更',
     'Refresh': '刷新',
-    'Requests': '请求',
-    'Response time': '响应时间',
+    'Throughput': '吞吐量',
+    'Request latency': '请求延迟',
     'Restore': '恢复',
     'Restore the value before revision {0}': '恢复修订号 {0} 之前的值',
     'Review': '查看差异',
@@ -117,7 +119,7 @@ const chinese = {
     'Keys: {0}. Revision: {1}. Size: {2}.': '键：{0}。修订号：{1}。大小：{2}。',
     'Watchers: {0}': '监听者：{0}',
     'What you see is from {0} or earlier.': '当前显示的是 {0} 或更早的内容。',
-    'Writes and linearizable reads need a leader that is connected to a majority of the members.':
+    'Writes and linearizable reads need a leader and a quorum: more than half of the voting members.':
         '写入和线性一致读需要一个与多数成员保持连接的领导者。',
     'Writing: {0} of {1} …': '正在写入：{0} / {1}…',
     'Written': '已写入',
@@ -140,7 +142,7 @@ const chinese = {
     'The cluster is healthy': '集群运行正常',
     'The cluster needs attention': '集群需要关注',
     'The connection was closed.': '连接已关闭。',
-    'The data of {0} differ from those of the other members.': '{0} 的数据与其他成员不一致。',
+    'Data inconsistency: the keys of {0} differ from those of the other members.': '{0} 的数据与其他成员不一致。',
     'The database of {0} is over its quota. Until there is space again, v3 keys can be deleted, but not written.':
         '{0} 的数据库已超出配额。在腾出空间之前，v3 键只能删除，不能写入。',
     'The file has no list named {0}.': '文件中没有名为 {0} 的列表。',
@@ -149,7 +151,7 @@ const chinese = {
     'The first values appear in a moment.': '数据即将显示。',
     'The health check fails: {0}': '健康检查失败：{0}',
     'The history before revision {0} has been compacted.': '修订号 {0} 之前的历史已被压缩清理。',
-    'The key exists already.': '该键已存在。',
+    'The key already exists.': '该键已存在。',
     'The key has been deleted in the meantime. Saving now creates it again, and it does not expire.':
         '该键在此期间已被删除。现在保存将重新创建该键，且不会过期。',
     'The key has been deleted.': '该键已被删除。',
@@ -160,17 +162,17 @@ const chinese = {
     'The key has changed in the meantime.': '该键在此期间已被修改。',
     'The key was created in revision {0}. If it was deleted before that, {1} lists its values back to the last compaction.':
         '该键创建于修订号 {0}。如果它在此之前曾被删除，{1} 可列出上次压缩之后的历史值。',
-    'The login has expired.': '登录已过期。',
-    'The login has failed: {0}': '登录失败：{0}',
+    'The session has expired.': '登录已过期。',
+    'Authentication failed: {0}': '登录失败：{0}',
     'The member does not respond.': '该成员没有响应。',
-    'The name or the password is wrong.': '用户名或密码错误。',
+    'The user name or the password is wrong.': '用户名或密码错误。',
     'The newest revision is {0}.': '最新的修订号是 {0}。',
-    'The older values have been compacted. {0} takes them from a backup.':
+    'The older values have been compacted. {0} can restore them from a backup.':
         '更早的值已被压缩清理。{0} 可从备份中取回它们。',
     'The v2 keys are read-only': 'v2 键为只读',
     'The value was JSON, and no longer is.': '该值原本是 JSON，修改后不再是合法的 JSON。',
     'The values are equal.': '两个值相同。',
-    'The watch has begun again. Earlier changes may be missing.': '监听已重新开始，此前的变更可能有遗漏。',
+    'The watch was restarted. Earlier changes may be missing.': '监听已重新开始，此前的变更可能有遗漏。',
     'The watch is interrupted: {0}': '监听已中断：{0}',
     'The alarm {0} is active.': '告警 {0} 已触发。',
     'There are no keys here.': '此处没有键。',
@@ -211,18 +213,18 @@ const chinese = {
     'median': '中位数',
     'none yet': '暂无',
     'not known': '未知',
-    'not reachable': '无法连接',
+    'unreachable': '无法连接',
     'note': '提示',
     'problem': '问题',
     'reads': '读',
     'serves this page': '当前连接',
-    'slowest 1 %': '最慢的 1%',
-    'starts': '正在启动',
-    'stops': '正在停止',
+    '99th percentile': '第 99 百分位',
+    'is starting': '正在启动',
+    'is stopping': '正在停止',
     'time unknown': '时间未知',
     'v2 keys': 'v2 键',
-    'waits for its repair': '等待修复',
-    'waits to form the cluster': '等待组建集群',
+    'waits to be repaired': '等待修复',
+    'waits to bootstrap the cluster': '等待组建集群',
     'waits to join': '等待加入',
     'warning': '警告',
     'writes': '写',
@@ -234,7 +236,7 @@ const chinese = {
     '{0} keys written': '写入了 {0} 个键',
     '{0} keys, {1} of them deleted': '{0} 个键，其中 {1} 个被删除',
     '{0} of {1}': '{0} / {1}',
-    '{0} reaches no majority': '{0} 无法连接多数成员',
+    '{0} cannot reach a quorum': '{0} 无法连接多数成员',
     '{0}: {1}': '{0}：{1}',
 };
 
@@ -248,7 +250,7 @@ export function setLanguage(next) {
     localStorage.setItem('language', next);
 }
 
-/** A text in the language of the page. `{0}` stands for the first of `values`. */
+/** Translates a text into the language of the page. `{0}` stands for the first of `values`. */
 export const t = (text, ...values) =>
     ((language === 'zh' && chinese[text]) || text)
         .replace(/\{(\d)\}/g, (_, index) => values[index]);

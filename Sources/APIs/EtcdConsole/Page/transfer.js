@@ -34,7 +34,7 @@ async function exported(prefix, revision, signal, progress) {
 export function exportFolder({ prefix, task, signal }) {
     const state = h('p', { role: 'status' });
     const save = h('a', { class: 'button', hidden: true }, t('Save the file'));
-    const { controls, start } = task(t('Begin again'), async (stop) => {
+    const { controls, start } = task(t('Start again'), async (stop) => {
         const revision = await newestRevision(prefix);
         const { count, file } = await exported(prefix, revision, stop, (done, total) => {
             state.textContent = t('Keys read: {0} of {1}.', number(done), number(total));
@@ -54,7 +54,9 @@ export function exportFolder({ prefix, task, signal }) {
 /** The bytes of the key or the value of an entry. */
 function bytesIn(entry, name) {
     const names = [name, `${name}_base64`], [text, encoded] = names.map((each) => entry?.[each]);
-    if ((text === undefined) === (encoded === undefined)) throw new Error(t('It needs either {0} or {1}.', ...names));
+    if ((text === undefined) === (encoded === undefined)) {
+        throw new Error(t('The entry needs either {0} or {1}.', ...names));
+    }
     // Half of a surrogate pair has no bytes.
     if (typeof text === 'string' && !/\p{Surrogate}/u.test(text)) return toBytes(text);
     if (text !== undefined) throw new Error(t('{0} is not a valid string.', name));
@@ -82,7 +84,7 @@ async function parsed(file) {
             if (!key) throw new Error(t('The key is empty.'));
             if (seen.has(key)) throw new Error(t('The key occurs twice.'));
             seen.add(key);
-            return { key, value: bytesIn(entry, 'value'), skip: entry.leased === true && t('It had a lease.') };
+            return { key, value: bytesIn(entry, 'value'), skip: entry.leased === true && t('The key had a lease.') };
         } catch (failure) {
             const name = key ? `${index + 1} (${readable(key)})` : index + 1;
             throw new Error(t('Entry {0}: {1} Nothing was written.', name, failure.message));

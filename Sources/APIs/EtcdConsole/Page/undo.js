@@ -1,4 +1,4 @@
-// What takes past changes back, as items for `preview`.
+// Computes the writes that undo past changes, as items for `preview`.
 
 import { number } from './dom.js';
 import { changesOf, newestRevision, readChanges, unconfirmed } from './history.js';
@@ -8,8 +8,8 @@ import { records } from './writer.js';
 /** Returns the item that gives a key its `old` record, or deletes it if there was none. Keys of leases are skipped. */
 function itemOf(key, old, now) {
     const item = { key, value: old?.value, now };
-    if (old) return { ...item, skip: old.lease !== '0' && t('It had a lease.') };
-    return { ...item, skip: now && now.lease !== '0' && t('It has a lease.') };
+    if (old) return { ...item, skip: old.lease !== '0' && t('The key had a lease.') };
+    return { ...item, skip: now && now.lease !== '0' && t('The key has a lease.') };
 }
 
 /** Returns the items that give keys their state before revision `first`, and the `revision` of the present keys. */
@@ -26,7 +26,7 @@ const isOutdated = (change, now) => now ? now.revision !== change.revision : !ch
 /** Prepares the restoration of the value that one change has replaced, even if the key has changed again. */
 export async function restoration(prefix, change, signal) {
     const { items, revision } = await itemsBefore(prefix, [change.key], change.revision, signal);
-    return { items, revision, warning: isOutdated(change, items[0].now) && t('It has changed again since.') };
+    return { items, revision, warning: isOutdated(change, items[0].now) && t('The key has changed again since.') };
 }
 
 /**
@@ -49,7 +49,7 @@ export async function undo(prefix, from, to, signal) {
         await readChanges(prefix, to + 1, revision, take, signal);
     for (const item of items) {
         const change = last.get(item.key);
-        if (change.revision > to || isOutdated(change, item.now)) item.skip = t('It has changed again since.');
+        if (change.revision > to || isOutdated(change, item.now)) item.skip = t('The key has changed again since.');
     }
     return { items, revision, warning: !isCertain && unconfirmed() };
 }

@@ -4,12 +4,12 @@ import { toArray, toText } from './api.js';
 import { escapeOf, h, hex, number, readable, visible } from './dom.js';
 import { t } from './texts.js';
 
-/** Longer values are cut, so that the page stays fast. */
+/** The most bytes of a value that are shown. Longer values are cut, so that the page stays fast. */
 const mostOf = (form) => form === 'hex' ? 20_000 : 200_000;
 
 const excerptMax = 200;
 
-/** JSON with more parts has no colours, for the same reason. */
+/** JSON with more tokens than this is not coloured, so that the page stays fast. */
 const colouredMax = 20_000;
 
 /** Characters that could reorder or hide others in a text with several lines. */
@@ -26,14 +26,14 @@ export function isJSON(bytes) {
     }
 }
 
-/** The forms that fit a value, the best one first. */
+/** Returns the formats in which a value can be shown, the best one first. */
 export function forms(bytes) {
     const text = toText(bytes);
     if (text === undefined || text.includes('\0')) return ['hex'];
     return isJSON(bytes) ? ['json', 'text', 'hex'] : ['text', 'hex'];
 }
 
-/** An escaped letter that is not in ASCII, as many encoders write them, becomes readable. */
+/** Replaces the JSON escape of a non-ASCII character by the character itself, so that it is readable. */
 const letter = (escape, _, digits) => parseInt(digits, 16) > 0x9f ? String.fromCharCode(parseInt(digits, 16)) : escape;
 
 /**

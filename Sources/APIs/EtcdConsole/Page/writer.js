@@ -9,7 +9,7 @@ import { t } from './texts.js';
 /** The limits of one transaction, which are below the defaults of a member. */
 const operationsMax = 128, requestBytesMax = 512 << 10;
 
-/** The bytes of keys and values that the page holds for one task. */
+/** The most bytes of keys and values that the page keeps in memory for one undo, import or export. */
 export const heldBytesMax = 64 << 20;
 export const bytesOf = ({ key, value = '' }) => key.length + value.length + 64;
 const sum = (items, amount) => items.reduce((total, each) => total + amount(each), 0);
@@ -54,16 +54,19 @@ export const isDeletion = (item) => item.value === undefined;
 export const isUnchanged = (item) =>
     item.now ? item.now.value === item.value && item.now.lease === '0' : isDeletion(item);
 
-/** The share of a record in the pages of the database, of which each holds at least two records. */
+/** Estimates the bytes that a record occupies in the database, where each page holds at least two records. */
 function need(item) {
     const bytes = bytesOf(item), count = Math.max(2, Math.floor(3686 / bytes));
     return Math.ceil(count * bytes / 4096) * 4096 / count;
 }
 
-/** Fails unless all members that tell their size have room. A full database ends all writes of a cluster. */
+/**
+ * Throws unless the items fit into the quota of every member that reports its size. A full database stops all
+ * writes of the cluster.
+ */
 export async function checkRoom(items) {
     const { login, members, alarms } = await status();
-    if (login) throw new Error(t('The login has expired.'));
+    if (login) throw new Error(t('The session has expired.'));
     // A member that acts as etcd 3.5 has its quota only in the metrics.
     const usual = Number((await metrics()).match(/^etcd_server_quota_backend_bytes (.+)$/m)?.[1]);
     const rooms = members.filter((each) => each.status?.dbSizeInUse).map(({ status: own }) => {
@@ -75,7 +78,7 @@ export async function checkRoom(items) {
     if (needed <= room) return;
     throw new Error(
         t(
-            'Nothing was written: this needs {0}, and the database has room for {1}. Do not compact it yet, which destroys the older values. See {2} and the page {3} of the manual.',
+            'Nothing was written: the keys need {0}, but the database has room for only {1}. Do not compact yet, because a compaction deletes the older values. See {2} and the page {3} of the manual.',
             size(needed),
             size(room),
             'etcd-swift ctl undo',
@@ -138,7 +141,7 @@ export async function write(items, signal, progress) {
             }
         } catch (failure) {
             if (!isRefusal(failure)) {
-                // Only a missing login proves that nothing has happened.
+                // Only an authentication error proves that nothing was written.
                 if (failure.status === 401) queue.unshift(batch);
                 else result.unknown = batch;
                 result.failure = failure;
