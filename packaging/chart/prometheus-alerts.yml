@@ -16,15 +16,15 @@ groups:
         for: 3m
         labels: {severity: warning}
         annotations:
-          summary: "etcd member {{ $labels.instance }} runs, but serves no clients: {{ $labels.situation }}"
-          action: "Its log and etcd-swift diagnose name the next step."
+          summary: "etcd member {{ $labels.instance }} waits at startup and serves no clients: {{ $labels.situation }}"
+          action: "Run etcd-swift diagnose, and look up the situation in troubleshooting.md."
 
       - alert: EtcdMajorityAtRisk
         expr: count by (job) (up{job=~".*etcd.*"} == 0) >= floor((count by (job) (up{job=~".*etcd.*"}) - 1) / 2) > 0
         for: 3m
         labels: {severity: critical}
         annotations:
-          summary: "etcd cluster {{ $labels.job }} loses its majority with the next failure"
+          summary: "etcd cluster {{ $labels.job }} has lost its quorum, or will lose it with the next failure"
           action: "Start the missing members, or replace them."
 
       - alert: EtcdNoLeader
@@ -33,7 +33,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "etcd member {{ $labels.instance }} has no leader and rejects writes"
-          action: "Check how many members run, and the network between them."
+          action: "Check that a quorum of the members is running, and that they can reach each other."
 
       - alert: EtcdFrequentLeaderChanges
         expr: increase(etcd_server_leader_changes_seen_total{job=~".*etcd.*"}[15m]) >= 4
@@ -41,7 +41,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "etcd member {{ $labels.instance }} saw {{ $value | humanize }} leader changes in 15 minutes"
-          action: "Look for slow disks, a busy network or a busy CPU."
+          action: "Check the disks, CPUs and network; see troubleshooting.md#frequent-leader-elections."
 
       - alert: EtcdFailedProposals
         expr: rate(etcd_server_proposals_failed_total{job=~".*etcd.*"}[15m]) > 0.02
@@ -49,6 +49,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "writes through etcd member {{ $labels.instance }} fail"
+          action: "Run etcd-swift diagnose."
 
       - alert: EtcdSlowDiskSync
         expr: >-
@@ -57,16 +58,16 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "1 of 100 log syncs of {{ $labels.instance }} takes {{ $value | humanizeDuration }}"
-          action: "Move the log to a faster disk (--wal-dir), or other programs away from it."
+          summary: "the p99 WAL fsync latency of {{ $labels.instance }} is {{ $value | humanizeDuration }}"
+          action: "Move other programs off the disk, or use a faster one; see troubleshooting.md#slow-fdatasync."
 
       - alert: EtcdDiskStaysSlow
         expr: etcd_swift_slow_disk_seconds{job=~".*etcd.*"} > 0
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: "the disk of {{ $labels.instance }} is slow or hangs: a write takes {{ $value | humanizeDuration }}"
-          action: "Repair or relieve the disk of the log, or replace the member."
+          summary: "the disk of {{ $labels.instance }} is slow or hangs: a WAL write takes {{ $value | humanizeDuration }}"
+          action: "Check the disk that holds the WAL; see troubleshooting.md#slow-fdatasync."
 
       - alert: EtcdSlowCommits
         expr: >-
@@ -75,7 +76,7 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: "1 of 100 database commits of {{ $labels.instance }} takes {{ $value | humanizeDuration }}"
+          summary: "the p99 database commit latency of {{ $labels.instance }} is {{ $value | humanizeDuration }}"
 
       - alert: EtcdQuotaAlmostUsed
         expr: >-
@@ -85,7 +86,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "the database of {{ $labels.instance }} uses {{ $value | humanizePercentage }} of its quota"
-          action: "Compact the history, delete keys, or raise --quota-backend-bytes."
+          action: "Save a snapshot and compact the history, or raise --quota-backend-bytes; see space.md."
 
       - alert: EtcdFileDescriptorsAlmostUsed
         expr: process_open_fds{job=~".*etcd.*"} / process_max_fds > 0.9
@@ -93,6 +94,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has {{ $value | humanizePercentage }} of its file descriptors open"
+          action: "Look for clients that leak connections, or raise the limit of open files."
 
       - alert: EtcdSlowWatchers
         expr: etcd_debugging_mvcc_slow_watcher_total{job=~".*etcd.*"} > 0
@@ -107,6 +109,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} cannot write its audit log, and serves requests without records"
+          action: "Check the file system of the audit log; see audit.md."
 
       - alert: EtcdHashMismatch
         expr: max without (instance, pod) (etcd_swift_hash_mismatch{job=~".*etcd.*"}) > 0
@@ -114,13 +117,13 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "the keys of {{ $labels.member }} differ from those of other members"
-          action: "Nothing is repaired. etcd-swift diagnose has the command for each choice."
+          action: "This data inconsistency is not repaired automatically. Run etcd-swift diagnose."
 
       - alert: EtcdMemberRepaired
         expr: time() - (etcd_swift_repair_last_timestamp_seconds{job=~".*etcd.*"} > 0) < 86400
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} has replaced damaged files"
+          summary: "{{ $labels.instance }} has replaced corrupted files"
           action: "Check its disk, which may be failing."
 
       - alert: EtcdRepairStuck
@@ -128,8 +131,8 @@ groups:
         for: 10m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} is damaged, and its repair does not finish"
-          action: "Its log says what it waits for."
+          summary: "{{ $labels.instance }} has corrupted files, and its repair does not finish"
+          action: "Read the member's log, which says what the repair is waiting for."
 
       - alert: EtcdTLSFilesInvalid
         expr: etcd_swift_tls_reload_failing{job=~".*etcd.*"} > 0
@@ -137,6 +140,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} cannot load one of its {{ $labels.side }} TLS files"
+          action: "Correct the file that the member's log names; see tls.md."
 
       - alert: EtcdV2KeysReadOnly
         expr: etcd_swift_v2_keys_writable{job=~".*etcd.*"} == 0
@@ -144,7 +148,7 @@ groups:
         labels: {severity: info}
         annotations:
           summary: "the v2 keys of {{ $labels.instance }} are read-only"
-          action: "They become writable when no member of etcd 3.6 or later is left."
+          action: "The v2 keys become writable again when no member runs etcd 3.6 or later."
 
       - alert: EtcdBackupTooOld
         expr: >-
@@ -160,19 +164,19 @@ groups:
         expr: increase(etcd_swift_backup_lost_total{job=~".*etcd.*"}[1d]) > 0
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} found earlier backups damaged or missing"
-          action: "etcd-swift snapshot list URL --check names the damaged ones."
+          summary: "{{ $labels.instance }} found that earlier backups are corrupted or missing"
+          action: "Run etcd-swift snapshot list URL --check to find the corrupted backups."
 
       - alert: EtcdRevisionWentBack
         expr: max by (job) (etcd_swift_backup_revision_went_back{job=~".*etcd.*"}) > 0
         labels: {severity: critical}
         annotations:
           summary: "a backup has writes that etcd cluster {{ $labels.job }} lacks"
-          action: "Check the members' volumes; etcd-swift snapshot list URL shows both lines of history."
+          action: "Check that the right volumes are mounted; see troubleshooting.md#revision-went-back."
 
       - alert: EtcdBackupStoreFull
         expr: max by (job) (max_over_time(etcd_swift_backup_store_full{job=~".*etcd.*"}[3h])) > 0
         labels: {severity: warning}
         annotations:
-          summary: "backups of etcd cluster {{ $labels.job }} are removed before their time"
+          summary: "backups of etcd cluster {{ $labels.job }} are deleted early, because the backup store is full"
           action: "Add space, or lower --backup-retention."

@@ -23,7 +23,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, job: etcd}
             exp_annotations:
-              summary: etcd cluster etcd loses its majority with the next failure
+              summary: etcd cluster etcd has lost its quorum, or will lose it with the next failure
               action: Start the missing members, or replace them.
 
   - name: one of five members is down
@@ -48,8 +48,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: etcd, instance: c, situation: behind}
             exp_annotations:
-              summary: "etcd member c runs, but serves no clients: behind"
-              action: Its log and etcd-swift diagnose name the next step.
+              summary: "etcd member c waits at startup and serves no clients: behind"
+              action: Run etcd-swift diagnose, and look up the situation in troubleshooting.md.
 
   - name: no leader
     interval: 1m
@@ -63,7 +63,7 @@ tests:
           - exp_labels: {severity: critical, job: etcd, instance: a}
             exp_annotations:
               summary: etcd member a has no leader and rejects writes
-              action: Check how many members run, and the network between them.
+              action: Check that a quorum of the members is running, and that they can reach each other.
 
   - name: a slow disk
     interval: 1m
@@ -80,8 +80,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: etcd, instance: a}
             exp_annotations:
-              summary: 1 of 100 log syncs of a takes 972.8ms
-              action: Move the log to a faster disk (--wal-dir), or other programs away from it.
+              summary: the p99 WAL fsync latency of a is 972.8ms
+              action: Move other programs off the disk, or use a faster one; see troubleshooting.md#slow-fdatasync.
 
   - name: one disk stays slow, and another has a hiccup
     interval: 1m
@@ -95,8 +95,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: etcd, instance: a}
             exp_annotations:
-              summary: "the disk of a is slow or hangs: a write takes 200ms"
-              action: Repair or relieve the disk of the log, or replace the member.
+              summary: "the disk of a is slow or hangs: a WAL write takes 200ms"
+              action: Check the disk that holds the WAL; see troubleshooting.md#slow-fdatasync.
 
   - name: the quota
     interval: 1m
@@ -112,7 +112,7 @@ tests:
           - exp_labels: {severity: warning, job: etcd, instance: a}
             exp_annotations:
               summary: the database of a uses 90% of its quota
-              action: Compact the history, delete keys, or raise --quota-backend-bytes.
+              action: Save a snapshot and compact the history, or raise --quota-backend-bytes; see space.md.
 
   - name: backups
     interval: 1m
@@ -134,14 +134,14 @@ tests:
           - exp_labels: {severity: critical, job: etcd}
             exp_annotations:
               summary: a backup has writes that etcd cluster etcd lacks
-              action: Check the members' volumes; etcd-swift snapshot list URL shows both lines of history.
+              action: Check that the right volumes are mounted; see troubleshooting.md#revision-went-back.
       - {eval_time: 50m, alertname: EtcdBackupStoreFull}
       - eval_time: 3h
         alertname: EtcdBackupStoreFull
         exp_alerts:
           - exp_labels: {severity: warning, job: etcd}
             exp_annotations:
-              summary: backups of etcd cluster etcd are removed before their time
+              summary: backups of etcd cluster etcd are deleted early, because the backup store is full
               action: Add space, or lower --backup-retention.
       - {eval_time: 50m, alertname: EtcdBackupLost}
       - {eval_time: 3h, alertname: EtcdBackupTooOld}
@@ -157,8 +157,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: etcd, instance: b}
             exp_annotations:
-              summary: b found earlier backups damaged or missing
-              action: etcd-swift snapshot list URL --check names the damaged ones.
+              summary: b found that earlier backups are corrupted or missing
+              action: Run etcd-swift snapshot list URL --check to find the corrupted backups.
 
   - name: a repair begins and does not finish
     interval: 1m
@@ -173,15 +173,15 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: etcd, instance: a}
             exp_annotations:
-              summary: a has replaced damaged files
+              summary: a has replaced corrupted files
               action: Check its disk, which may be failing.
       - eval_time: 25m
         alertname: EtcdRepairStuck
         exp_alerts:
           - exp_labels: {severity: critical, job: etcd, instance: a}
             exp_annotations:
-              summary: a is damaged, and its repair does not finish
-              action: Its log says what it waits for.
+              summary: a has corrupted files, and its repair does not finish
+              action: Read the member's log, which says what the repair is waiting for.
       - {eval_time: 25h, alertname: EtcdMemberRepaired}
 
   - name: two members report that a third one has other keys
@@ -198,4 +198,4 @@ tests:
           - exp_labels: {severity: critical, job: etcd, member: c}
             exp_annotations:
               summary: the keys of c differ from those of other members
-              action: Nothing is repaired. etcd-swift diagnose has the command for each choice.
+              action: This data inconsistency is not repaired automatically. Run etcd-swift diagnose.
