@@ -2,7 +2,8 @@
 
 /// A bump allocator. Its allocations do not move until the arena is released.
 final class Arena {
-    /// Large enough that allocations are rare, small enough for the commit of a single key.
+    /// The size of a chunk: large enough that few chunks are needed, and small enough not to waste
+    /// memory on the commit of a single key.
     private static let chunkBytes = 64 << 10
     private var chunks: [UnsafeMutableRawPointer] = []
     private var next = UnsafeMutableRawPointer(bitPattern: 1)!

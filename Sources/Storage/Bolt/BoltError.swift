@@ -7,11 +7,11 @@ package enum BoltError: Error, Sendable, Equatable, CustomStringConvertible {
     /// An error of the file system. After a failed write (a full disk) the committed state is
     /// unchanged.
     case file(FileError)
-    /// Not a file of this format, or of an unknown version.
+    /// The file is not in bbolt's format, or has an unknown version of it.
     case notDatabase(path: String, reason: String)
-    /// A page violates the format; nothing was changed.
+    /// A page violates the format or does not match its checksum. Nothing was changed.
     case corrupted(path: String, page: UInt64, reason: String)
-    /// A sync failed earlier, so the content of the device is unknown and nothing more is written.
+    /// An earlier fsync has failed. The content of the disk is unknown, so nothing more is written.
     case abandoned(path: String)
 
     package var description: String {

@@ -8,7 +8,8 @@ enum BucketRoot: Sendable {
     /// A single leaf, stored in the bucket's entry itself.
     case inline(address: UInt, count: Int)
 
-    /// Parses the value of a bucket's entry; nil if it is too short.
+    /// Parses the value of a bucket's entry in the directory of buckets. Returns `nil` if it is too
+    /// short.
     init?(_ value: UnsafeRawBufferPointer, checksum: UInt32) {
         guard value.count >= Format.bucketHeaderBytes, let base = value.baseAddress
         else { return nil }
@@ -28,7 +29,8 @@ enum BucketRoot: Sendable {
     }
 }
 
-/// Where the last lookup has found its key. Use it with a single `BucketView` only.
+/// The position at which the last lookup has found its key, which makes a lookup of the next key
+/// faster. Use it with a single `BucketView` only.
 package struct LookupHint {
     fileprivate var leaf: Page?
     fileprivate var index = 0
@@ -52,7 +54,8 @@ package struct LookupHint {
 package struct BucketView: Sendable {
     package let transaction: ReadTransaction
     let root: BucketRoot
-    /// The page of the directory with the bucket's entry, whose checksum covers an inline bucket.
+    /// The page that contains the bucket's entry in the directory of buckets. Its checksum also
+    /// covers the content of an inline bucket.
     var entryPage = PageReference.unwritten
 
     /// Calls `body` with the value of `key` in place; the bytes are valid only inside it.
@@ -77,10 +80,12 @@ package struct BucketView: Sendable {
         return element.value
     }
 
-    /// The same, but faster, for a bucket in which no key ever gets another value.
+    /// Returns the value in place, like `value(of:)` but faster. Use it only for a bucket in which
+    /// the value of a key never changes.
     ///
-    /// Needs no search if `key` follows that of the previous lookup in its leaf. An intact record
-    /// of such a key is right however it was found, so the branches are verified only without one.
+    /// No search is needed if `key` directly follows the key of the previous lookup in the same
+    /// leaf. Since the value never changes, a record with a valid checksum is correct however it
+    /// was found. So the branch pages are verified only if no such record is found.
     package func value(of key: UnsafeRawBufferPointer, _ hint: inout LookupHint)
         -> UnsafeRawBufferPointer?
     {
@@ -90,7 +95,8 @@ package struct BucketView: Sendable {
         return element.value
     }
 
-    /// Verifies an element by its own checksum or, if bbolt has written it, by that of its leaf.
+    /// Verifies an element by its own checksum. Elements that bbolt has written have none, and are
+    /// verified by the checksum of their leaf.
     private func isIntact(_ element: Page.Element, _ hint: inout LookupHint) -> Bool {
         guard let leaf = hint.leaf else { return false }
         if leaf.hasElementChecksums { return element.storedChecksum == element.computedChecksum }
@@ -131,6 +137,9 @@ package struct BucketView: Sendable {
         }
     }
 
+    /// Searches the tree for `key`, and stores its position in `hint`. Returns `nil` if the key
+    /// does not exist, or after reporting a corrupted page.
+    ///
     /// - Parameter verifies: false to ignore the checksums of pages.
     func find(_ key: UnsafeRawBufferPointer, _ hint: inout LookupHint, verifies: Bool = true)
         -> Page.Element?

@@ -13,7 +13,7 @@ extension ReadTransaction {
 
 /// One run of the check. Reads pages with system calls; keeps one page per level of the tree.
 struct ConsistencyCheck {
-    /// Further problems are not reported.
+    /// The maximum number of problems that one check reports.
     private static let problemsMax = 100
     private let transaction: ReadTransaction
     private(set) var used: PageSet
@@ -74,9 +74,11 @@ struct ConsistencyCheck {
         checkPage(root, depth: 0, lower: nil, upper: nil, element)
     }
 
+    /// Checks a page and the subtree below it.
+    ///
     /// - Parameters:
-    ///   - lower: no key in the subtree is smaller.
-    ///   - upper: all keys in the subtree are smaller.
+    ///   - lower: no key in the subtree may be smaller.
+    ///   - upper: all keys in the subtree must be smaller.
     private mutating func checkPage(
         _ reference: PageReference, depth: Int, lower: [UInt8]?, upper: [UInt8]?,
         _ element: ElementCheck

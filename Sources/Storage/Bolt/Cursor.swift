@@ -2,25 +2,27 @@
 
 import RuntimeCore
 
-/// Iterates over the keys of a bucket in order. A copy moves independently.
+/// A position in a bucket, for iterating over its keys in order. A copy moves independently.
 ///
 /// `key` and `value` point into the file's pages and are valid while the read transaction exists,
-/// so the caller must retain it. A damaged page ends the iteration like the end of the bucket, and
-/// is reported in `ReadTransactions.corruption`.
+/// so the caller must retain that transaction. A corrupted page ends the iteration as if the bucket
+/// ended there, and is reported in `ReadTransactions.corruption`.
 package struct Cursor: Sendable {
-    /// A branch on the path to the leaf. Stores the page number, because a cursor is `Sendable`.
+    /// A branch page on the path to the leaf. It is stored by its number and not by a pointer,
+    /// because a cursor is `Sendable`.
     private struct Step {
         let page: UInt64
         var index: Int
-        /// The number of its elements when it was verified.
+        /// The number of elements that the branch had when it was verified.
         let count: Int
     }
 
-    /// The most pages that an iteration reads ahead, in total and for a single leaf. The lengths of
-    /// leaves are estimated, and the rest of a long value may not be needed.
+    /// The maximum number of pages that an iteration reads ahead: in total, and for a single leaf.
+    /// The second limit exists because the size of a leaf is only an estimate, and the rest of a
+    /// long value may not be needed.
     private static let readAheadPages = 256
     private static let readAheadLeafPages = 8
-    /// Iterations over fewer leaves do not read ahead.
+    /// An iteration begins to read ahead only after this many leaves.
     private static let shortScanLeaves = 8
 
     private let bucket: BucketView
@@ -134,7 +136,8 @@ package struct Cursor: Sendable {
             leaf: UnsafeRawPointer(bitPattern: leafAddress)!, extent: leafExtent,
             count: leafCount)
         while let step = steps.popLast() {
-            // If its element has been damaged since the descent, the child does not match it.
+            // The branch was verified during the descent. If it has been corrupted since then, the
+            // child does not match the checksum that the branch stores for it.
             guard let branch = bucket.transaction.space.unverifiedPage(step.page), !branch.isLeaf,
                 branch.count == step.count
             else {
@@ -148,8 +151,8 @@ package struct Cursor: Sendable {
                 return fail(number)
             }
             guard descend(from: page, number: number) else { return false }
-            // The first keys of leaves must ascend: without this check, a cycle of damaged pages
-            // would never end.
+            // The first keys of leaves must ascend. Without this check, the iteration would never
+            // end if corrupted pages formed a cycle.
             guard isAhead(of: left) else { return fail(number) }
             leavesUntilReadAhead -= 1
             if leavesUntilReadAhead == 0 { readAhead() }

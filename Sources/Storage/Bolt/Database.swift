@@ -11,25 +11,27 @@ package struct BoltOptions: Sendable {
     package var permissions: UInt32 = 0o600
     /// The file must exist and is not changed: `beginWrite` may not be called.
     package var isReadOnly = false
-    /// Whether opening reads the header of every page in use, so that it finds more damage.
+    /// Whether `open` reads the header of every page in use. That is slower, but detects more
+    /// corruption.
     package var readsAllHeaders = false
 
     package init() {}
 }
 
-/// A database file that can be changed.
+/// A database file in bbolt's format, opened by its only writer.
 ///
-/// Owned by one thread; readers on any thread use `readTransactions`. At most one write transaction
-/// is open at a time. The file is locked against other processes until `close`.
+/// One thread owns this object; readers on any thread use `readTransactions`. At most one write
+/// transaction is open at a time. The file is locked against other processes until `close`.
 package final class Database {
-    /// Longer keys are a programming error (the format's limit).
+    /// The maximum length of a key in the file format. Passing a longer key is a programming error.
     package static let keyBytesMax = Format.keyBytesMax
-    /// One commit truncates the file by at most this much, since the file system needs time for it.
+    /// The maximum number of bytes by which one commit truncates the file. A larger truncation
+    /// would take too long.
     private static let truncationBytesMax = 64 << 20
-    /// Large files are extended by this much; bbolt's step is 16 MiB.
+    /// The number of bytes by which a large file grows at a time. bbolt uses 16 MiB.
     private static let growthBytes = 4 << 20
 
-    /// Only for messages: the owner may have renamed the file.
+    /// The path of the file, used only in messages. The owner updates it after renaming the file.
     package var path: String
     package let readTransactions: ReadTransactions
 
@@ -40,21 +42,22 @@ package final class Database {
     private(set) var fileBytes: Int
     /// The pages that the next transaction may use.
     var free: FreePages
-    /// The pages of the free list in the opened file, which the first commit frees.
+    /// The pages in which bbolt has stored its free list, if any. The first commit frees them.
     private(set) var storedList: PageRun?
-    /// Pages that were freed while readers used older states, oldest first.
+    /// Freed pages that cannot be reused yet, because readers of older states may still need them.
+    /// The oldest are first.
     private var pending: [(transaction: UInt64, runs: [PageRun])] = []
     private var pendingCount = 0
-    /// After a failed sync, the content of the device is unknown.
+    /// Whether an fsync has failed. The content of the disk is then unknown, and all commits fail.
     private(set) var isAbandoned = false
     private(set) var isWriting = false
-    /// The sync of the latest state, until it is known to be durable.
+    /// The fsyncs of the latest commit, until `finish` has completed them.
     private var unfinished: PendingSync?
     /// The state whose meta page the latest commit writes.
     private var storing: Meta?
     private var isClosed = false
-    /// A read-only database does not need its free pages, and searching for them fails if the file
-    /// is damaged.
+    /// Whether the file was opened read-only. Its free pages are then not searched for, because
+    /// they are not needed, and the search would fail in a corrupted file.
     private let isReadOnly: Bool
 
     private init(
@@ -91,11 +94,12 @@ package final class Database {
         do throws(BoltError) {
             try withFileErrors { () throws(FileError) in
                 try file.lock()
-                // If a process was killed, its last meta page may exist only in the system's cache.
-                // Without a sync, pages that it has freed could be overwritten before that meta
-                // page is durable.
+                // If the previous process was killed, its last meta page may exist only in the page
+                // cache. Without an fsync, the pages that its commit has freed could be overwritten
+                // before that meta page is durable.
                 if !options.isReadOnly { try file.sync() }
-                // If the sync of that page has failed before, it will never be durable.
+                // If an earlier fsync of the meta page has failed, the cached copy will never
+                // become durable. So read the page from the disk.
                 file.discardCache(count: metaCacheBytes)
             }
             return try open(file, path: path, options: options)
@@ -105,8 +109,8 @@ package final class Database {
         }
     }
 
-    /// The start of the file that `open` drops from the system's cache. It includes both meta
-    /// pages, and the whole of the largest unit in which Linux caches them.
+    /// The number of bytes at the beginning of the file that `open` drops from the page cache. It
+    /// covers both meta pages, and the whole of the largest unit in which Linux may cache them.
     private static let metaCacheBytes = 2 << 20
 
     private static func open(_ file: any File, path: String, options: BoltOptions)
@@ -148,7 +152,8 @@ package final class Database {
         }
     }
 
-    /// Like bbolt: two meta pages, an empty free list and an empty root leaf.
+    /// Returns the content of an empty database, as bbolt creates it: two meta pages, an empty free
+    /// list and an empty root leaf.
     private static func emptyImage(pageSize: Int) -> [UInt8] {
         func emptyPage(_ page: UInt64, flags: UInt16) -> [UInt8] {
             var bytes = [UInt8](repeating: 0, count: pageSize)
@@ -168,8 +173,8 @@ package final class Database {
         return image + emptyPage(2, flags: Format.freeListFlag) + root
     }
 
-    /// Returns the valid meta page with the higher transaction id. The second one is at the offset
-    /// of the page size, which must be guessed if the first one is invalid.
+    /// Returns the valid meta page with the higher transaction ID. The offset of the second meta
+    /// page is the page size, so all page sizes are tried if the first meta page is invalid.
     static func newestMeta(of file: any File, path: String) throws(BoltError) -> Meta {
         let first = try readMeta(of: file, at: 0)
         if let first {
@@ -196,7 +201,8 @@ package final class Database {
         return bytes.withUnsafeBytes { Meta(page: $0) }
     }
 
-    /// Makes a closed file one without checksums, so that its content counts as right.
+    /// Marks a closed file as having no checksums, so that its present content is accepted as
+    /// correct.
     package static func removeChecksums(path: String, in fileSystem: any FileSystem)
         throws(BoltError)
     {
@@ -238,8 +244,8 @@ package final class Database {
         return WriteTransaction(self)
     }
 
-    /// Computes and commits the checksums if the file has none, for which it reads all pages. On a
-    /// full disk, leaves that to the next commit.
+    /// Computes and commits the checksums if the file has none, which reads all pages. If the disk
+    /// is full, it returns without an error, and the next commit adds the checksums.
     package func addChecksums() throws(BoltError) {
         if current.hasChecksums { return }
         let transaction = beginWrite()
@@ -251,16 +257,17 @@ package final class Database {
         }
     }
 
-    /// Completes a commit without syncs; runs the syncs if that has not happened yet.
+    /// Completes a commit that `WriteTransaction.commitUnsynced` has begun. Runs its fsyncs if they
+    /// have not run yet.
     ///
-    /// - Throws: if they failed. The database then rejects all further commits.
+    /// - Throws: if an fsync has failed. The database then rejects all further commits.
     package func finish(_ sync: PendingSync) throws(BoltError) {
         precondition(sync === unfinished)
         unfinished = nil
         try complete(sync)
     }
 
-    /// Closes the file and releases its lock. Read transactions stay readable. Pending syncs are
+    /// Closes the file and releases its lock. Read transactions stay readable. Pending fsyncs are
     /// not run.
     package func close() {
         unfinished?.cancel()
@@ -272,15 +279,16 @@ package final class Database {
     /// The size of all pages that are or were in use: etcd's database size.
     package var highWaterBytes: Int { current.imageBytes }
 
-    /// The size of the pages in it that are free, or will be when old read transactions are
+    /// The part of `highWaterBytes` that is free, or will be free when old read transactions are
     /// released.
     package var freeBytes: Int { (free.count + pendingCount) * current.meta.pageSize }
 
-    /// Whether the next commit truncates the file, unless it needs the end itself.
+    /// Whether the next commit will truncate the file, provided that it does not need the space at
+    /// the end itself.
     package var isTruncatable: Bool { excess(after: current.meta) != nil }
 
-    /// Whether a meta page has failed its checksum, so that the state may be that of the last
-    /// commit but one. Valid until the first commit.
+    /// Whether one of the two meta pages was invalid when the file was opened. The last commit may
+    /// then be lost. The value is meaningful only until the first commit.
     package var hasInvalidMeta: Bool {
         (0..<2).contains { readTransactions.live[storedMeta: $0] == nil }
     }
@@ -324,7 +332,8 @@ package final class Database {
 
     // MARK: For the transaction
 
-    /// A page freed by transaction t can only be read in states older than t.
+    /// Makes the freed pages reusable that no reader can need any more. A page that transaction t
+    /// has freed is only part of states older than t.
     private func releasePending() {
         let oldest = readTransactions.live.oldest ?? current.transactionID
         let released = pending.prefix { $0.transaction <= oldest }
@@ -359,10 +368,12 @@ package final class Database {
         }
     }
 
-    /// The size to which the file can be truncated when `meta` is durable; `nil` if it must stay.
+    /// Returns the size to which the file can be truncated once `meta` is durable, or `nil` if it
+    /// must keep its size.
     ///
-    /// No reader uses pages behind it, nor does the previous meta page, which takes effect if the
-    /// new one is damaged. Leaves room for the next commits, because new space is slower.
+    /// The size includes all pages that readers use. It also includes those of the previous meta
+    /// page, which takes effect if the new one is corrupted. It leaves room for the next commits,
+    /// because writing to newly allocated space is slower.
     func excess(after meta: Meta) -> Int? {
         let highWater = max(meta.highWater, readTransactions.live.highWater)
         let bytes = Int(highWater) * meta.pageSize
@@ -378,16 +389,17 @@ package final class Database {
         return size
     }
 
-    /// Keeps the scrub from the meta page of a commit until that is complete.
+    /// Notes that a commit is about to write `meta`. The scrub (the background check of checksums)
+    /// skips that meta page until the commit is complete.
     func willStore(_ meta: Meta) {
         storing = meta
         readTransactions.live[storedMeta: Int(meta.transactionID % 2)] = nil
     }
 
-    /// Runs the syncs of a commit if that has not happened yet.
+    /// Runs the fsyncs of a commit if they have not run yet.
     ///
-    /// - Throws: if they failed. The content of the device is unknown then: a meta page that may
-    ///   exist there must keep its pages unchanged, so nothing more is written.
+    /// - Throws: if an fsync has failed. The new meta page may or may not be on disk then. The
+    ///   pages that it refers to must stay unchanged, so nothing more is written.
     func complete(_ sync: PendingSync) throws(BoltError) {
         if case .failure(let error) = sync.outcome() {
             isAbandoned = true
@@ -401,9 +413,8 @@ package final class Database {
 
     func endTransaction() { isWriting = false }
 
-    /// Publishes a transaction whose meta page is durable, or will be once `unfinished` is: readers
-    /// see the new state from now on. Only later transactions may reuse the pages that it has
-    /// freed.
+    /// Makes a committed state visible to readers. Its meta page is durable, or will be when
+    /// `unfinished` has run. The pages in `freed` may be reused only by later transactions.
     func publish(_ meta: Meta, freed: [PageRun], unfinished: PendingSync? = nil) {
         self.unfinished = unfinished
         let transaction = ReadTransaction(

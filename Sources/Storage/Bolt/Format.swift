@@ -7,7 +7,8 @@ import RuntimeCore
 enum Format {
     static let pageHeaderBytes = 16
     static let elementBytes = 16
-    /// The checksum before the key of each element, where bbolt does not look.
+    /// The size of the checksum that we store before the key of each element. bbolt ignores those
+    /// bytes.
     static let checksumBytes = 4
     static let branchFlag: UInt16 = 0x01
     static let leafFlag: UInt16 = 0x02
@@ -17,22 +18,24 @@ enum Format {
     static let bucketFlag: UInt32 = 0x01
     static let bucketHeaderBytes = 16
     static let metaBytes = 64
-    /// The stamp follows the meta data: the transaction id, the checksum of the root page, and the
-    /// checksum of these two. bbolt overwrites it with zeros.
+    /// The offset of the stamp, our addition after bbolt's data in a meta page. The stamp holds the
+    /// transaction ID, the checksum of the root page, and a checksum of these two. bbolt overwrites
+    /// it with zeros.
     static let stampOffset = pageHeaderBytes + metaBytes
     static let stampBytes = 16
     static let magic: UInt32 = 0xED0C_DAED
     static let version: UInt32 = 2
     /// The free list page number in a file without a stored free list.
     static let noFreeList = UInt64.max
-    /// A meta page with a higher id is invalid.
+    /// The highest valid transaction ID of a meta page.
     static let transactionIDMax: UInt64 = 1 << 62 - 1
     static let keyBytesMax = 32_768
     static let valueBytesMax = Int(Int32.max) - 1
     /// Pages 0 and 1 are meta pages; trees do not use them.
     static let firstTreePage: UInt64 = 2
     static let pageSizes = 1_024...65_536
-    /// Valid trees are never this deep, but a damaged one may contain a cycle.
+    /// The maximum depth that a reader descends to. No valid tree is this deep, but a corrupted
+    /// tree may contain a cycle.
     static let depthMax = 64
     /// The reason in errors about a page that cannot be used.
     static let invalidPage = "invalid tree page, or wrong checksum"
@@ -46,13 +49,14 @@ struct PageRun: Sendable, Equatable {
     var end: UInt64 { first + UInt64(count) }
 }
 
-/// A page of a tree as its parent describes it (StorageEngine.md, "Checksums").
+/// A reference from a parent to a child page: the child's number and its expected checksum
+/// (StorageEngine.md, "Checksums").
 struct PageReference: Sendable {
-    /// Stands for a node that has no page.
+    /// The reference to a node that has no page in the file.
     static let unwritten = PageReference(number: 0, checksum: 0)
 
     let number: UInt64
-    /// Has no meaning in a state without checksums.
+    /// The checksum of the page's used bytes. It has no meaning in a state without checksums.
     let checksum: UInt32
 }
 
@@ -60,13 +64,14 @@ struct PageReference: Sendable {
 struct Meta: Sendable, Equatable {
     var pageSize: Int
     var rootPage: UInt64
-    /// The sequence of the bucket directory; unused, but preserved.
+    /// bbolt's sequence counter of the root bucket. We do not use it, but preserve it.
     var sequence: UInt64
     var freeListPage: UInt64
-    /// The first page number that is not part of the content.
+    /// The high-water mark: this page and all later ones are not part of the state.
     var highWater: UInt64
     var transactionID: UInt64
-    /// nil if a program without checksums has committed this state.
+    /// The checksum of the root page; `nil` if a program that writes no checksums, such as etcd,
+    /// has committed this state.
     var rootChecksum: UInt32?
 
     var root: PageReference { PageReference(number: rootPage, checksum: rootChecksum ?? 0) }

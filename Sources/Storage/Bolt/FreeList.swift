@@ -3,14 +3,15 @@
 
 import RuntimeCore
 
-/// Finds the free pages of a read transaction. Reads with system calls, so that opening a large
-/// file needs little memory, and of a large tree little more than the branches.
+/// Finds the free pages of a committed state. It reads by system calls, so that opening a large
+/// file needs little memory. In a large tree it reads the branches, and only few of the leaves.
 struct FreeListLoader {
-    /// If a level of a tree begins with this many leaves, its other pages are taken to be leaves,
-    /// too, because all leaves have the same depth. Fewer would not prove it: damaged references
+    /// The number of pages that are examined at the beginning of each level of a tree. If all of
+    /// them are leaves, the other pages of that level are assumed to be leaves, too, because all
+    /// leaves have the same depth. A few leaves would not prove that, because corrupted references
     /// might point to them.
     static let leavesRead = 1_024
-    /// Pages that the disk reads at the same time.
+    /// The number of pages that are requested from the disk at the same time.
     private static let batchPages = 256
 
     private let transaction: ReadTransaction
@@ -20,7 +21,8 @@ struct FreeListLoader {
     private var pageSize: Int { transaction.meta.pageSize }
     private var highWater: UInt64 { transaction.meta.highWater }
 
-    /// - Returns: the free pages, and the pages of a stored free list, which are in use.
+    /// Returns the free pages, and separately the pages that hold bbolt's stored free list, which
+    /// are still in use.
     static func load(_ transaction: ReadTransaction, readsAllHeaders: Bool) throws(BoltError) -> (
         FreePages, list: PageRun?
     ) {
@@ -36,9 +38,9 @@ struct FreeListLoader {
         used = PageSet(highWater: transaction.meta.highWater)
     }
 
-    /// Returns the pages of bbolt's stored free list. bbolt would read them until the first commit
-    /// here, so they must not be overwritten before. Their content is ignored: it has no checksum,
-    /// and a wrong number would make this program overwrite a tree page.
+    /// Returns the pages in which bbolt has stored its free list. They must not be overwritten
+    /// before our first commit, because bbolt would still read them. Their content is ignored: it
+    /// has no checksum, and a wrong page number in it would make us overwrite a page of a tree.
     private mutating func storedList() throws(BoltError) -> PageRun? {
         let number = transaction.meta.freeListPage
         guard number >= Format.firstTreePage, number < highWater else { return nil }
@@ -101,11 +103,11 @@ struct FreeListLoader {
         return buckets
     }
 
-    /// Marks the leaves that another leaf follows directly in the file. They must consist of a
-    /// single page, so their headers need not be read.
+    /// Marks as used each leaf that is directly followed by another leaf in the file. Such a leaf
+    /// must consist of a single page, so its header need not be read.
     ///
     /// - Parameter leaves: in ascending order.
-    /// - Returns: the others, whose length is only in their headers.
+    /// - Returns: the remaining leaves, whose length must be read from their headers.
     private mutating func markSinglePages(_ leaves: ArraySlice<PageReference>) throws(BoltError)
         -> ArraySlice<PageReference>
     {
@@ -137,7 +139,8 @@ struct FreeListLoader {
         guard used.insert(run) else { throw transaction.corrupted(run.first, "used twice") }
     }
 
-    /// - Returns: whether it is a leaf.
+    /// Checks the header of a tree page, and marks it and its overflow pages as used. Returns
+    /// whether it is a leaf.
     private mutating func mark(treePage number: UInt64) throws(BoltError) -> Bool {
         guard number >= Format.firstTreePage, number < highWater else {
             throw transaction.corrupted(number, "outside of the file")

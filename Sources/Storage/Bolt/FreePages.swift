@@ -1,15 +1,17 @@
 //  The free pages, as a bit map.
 
-/// The free pages of a file.
+/// The set of the free pages of a database file.
 ///
-/// The search for a transaction begins at the lowest page, so that the end of the file becomes
-/// free. It continues after the last result, so that pages written together are adjacent.
+/// Each transaction begins its search at the lowest page, so that the end of the file tends to
+/// become free. Each further search continues after the last result, so that pages which are
+/// written together are adjacent.
 struct FreePages {
     private var words: [UInt64] = []
     private(set) var count = 0
     /// The start of the next search.
     private var hint = 0
-    /// No range of this many pages is free; valid until a page is freed.
+    /// A length for which a search has found no adjacent free pages, so that searches for this
+    /// length or more can fail at once. It is reset when a page is freed.
     private var missingRun = Int.max
 
     /// Marks a range as free; some of its pages may be free already.
@@ -36,9 +38,10 @@ struct FreePages {
     /// Lets the next search begin at the lowest page.
     mutating func rewind() { hint = 0 }
 
-    /// Takes `number` adjacent pages; nil if there are none.
+    /// Allocates `number` adjacent pages, and returns the first one; `nil` if there are no such
+    /// pages.
     ///
-    /// - Parameter limit: a page in use. The result is before it.
+    /// - Parameter limit: the number of a page in use. Only pages before it are allocated.
     mutating func take(_ number: Int, before limit: UInt64 = .max) -> UInt64? {
         precondition(number > 0)
         guard count >= number, number < missingRun else { return nil }
@@ -110,7 +113,7 @@ struct PageSet {
         words = [UInt64](repeating: 0, count: Int(highWater >> 6) + 1)
     }
 
-    /// - Returns: false if one of them was already in the set.
+    /// Adds adjacent pages. Returns false if one of them was already in the set.
     mutating func insert(_ run: PageRun) -> Bool {
         var isNew = true
         for page in Int(run.first)..<Int(run.end) {

@@ -12,7 +12,7 @@ struct KeyReference: Sendable {
         self.count = count
     }
 
-    /// Keys of this format are not empty, so the buffer has an address.
+    /// Refers to `buffer`, which must not be empty. The file format has no empty keys.
     init(_ buffer: UnsafeRawBufferPointer) {
         address = UInt(bitPattern: buffer.baseAddress)
         count = buffer.count

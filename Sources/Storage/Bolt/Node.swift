@@ -3,14 +3,14 @@
 
 import RuntimeCore
 
-/// An element of a changed leaf: of the same size for any key and value.
+/// An element of a changed leaf. It only points to its key and value, so its size is fixed.
 struct LeafEntry {
     /// The address of the key; the value follows it.
     let address: UInt
     /// The highest bit marks a bucket; key lengths do not need it.
     private let keyCountAndKind: UInt32
     private let valueCount32: UInt32
-    /// Of key and value, or of a bucket's root page.
+    /// The checksum of the key and the value. For a bucket, it is the checksum of its root page.
     let checksum: UInt32
 
     init(_ element: Page.Element, checksum: UInt32) {
@@ -36,7 +36,8 @@ struct LeafEntry {
 
 /// An element of a changed branch.
 struct Child {
-    /// Not greater than any key below; for a written child, its first key.
+    /// A lower bound of the keys in the child's subtree. Once the child has a page, it is the
+    /// child's first key.
     var key: KeyReference
     /// The page of an unchanged child.
     var page: PageReference
@@ -55,14 +56,14 @@ final class Node {
     var children: ContiguousArray<Child> = []
     /// The pages that this node replaces.
     var origin: PageRun?
-    /// The new pages of a leaf that only moves.
+    /// The pages to write this leaf to, if it is only being moved to shrink the file.
     var destination: PageRun?
-    /// An element was removed, so the node may be too small for its own page.
+    /// Whether an element was removed, so that the node may be too small for a page of its own.
     var hasShrunk = false
 
     init(isLeaf: Bool) { self.isLeaf = isLeaf }
 
-    /// Parses a page; nil if it is damaged.
+    /// Parses a page. Returns `nil` if it is corrupted.
     init?(_ page: Page, number: UInt64, pageSize: Int) {
         isLeaf = page.isLeaf
         if number != 0 { origin = PageRun(first: number, count: page.extent / pageSize) }
@@ -104,8 +105,8 @@ final class Node {
         isLeaf ? entries[index].key : children[index].key
     }
 
-    /// What a page stores of an element after the headers: a checksum, then the key, and in a leaf
-    /// the value.
+    /// Returns the data of an element as a page stores it after the headers: the checksum, and then
+    /// the key followed, in a leaf, by the value.
     func content(at index: Int) -> (checksum: UInt32, bytes: UnsafeRawBufferPointer) {
         let key = key(at: index)
         let (checksum, valueCount) =

@@ -1,5 +1,6 @@
-//  A page of a tree in memory, and the space of all pages. Every number in a page is checked before
-//  its use: for a damaged page the result is nil, and no memory outside of it is accessed.
+//  A page of a tree in memory, and the set of all mapped pages. Every number in a page is checked
+//  before it is used. For a corrupted page the result is `nil`, and no memory outside the page is
+//  accessed.
 
 import RuntimeCore
 
@@ -8,13 +9,13 @@ struct Page {
     let base: UnsafeRawPointer
     /// The size of the page in bytes, including overflow pages.
     let extent: Int
-    /// Invariant: this many element headers fit into `extent`.
+    /// The number of elements. Their headers are known to fit into `extent`.
     let count: Int
     let isLeaf: Bool
 
     /// Parses and checks a page header.
-    /// - Parameter identity: the expected number in the header: that of the page, or 0 in a
-    ///   bucket's value.
+    /// - Parameter identity: the page number that the header must contain. It is 0 for an inline
+    ///   page, which is stored in the value of a bucket's entry.
     init?(_ base: UnsafeRawPointer, extent: Int, identity: UInt64) {
         guard extent >= Format.pageHeaderBytes, base.word64(0) == identity else { return nil }
         let flags = base.word16(8)
@@ -48,7 +49,8 @@ struct Page {
             UnsafeRawBufferPointer(start: address + keyCount, count: valueCount)
         }
 
-        /// In a leaf with checksums: that of key and value, or of a bucket's root page.
+        /// The checksum before the key, which is meaningful only if the leaf `hasElementChecksums`.
+        /// It covers the key and the value or, for a bucket, its root page.
         var storedChecksum: UInt32 { address.word32(-Format.checksumBytes) }
         var computedChecksum: UInt32 { address.checksum(count: keyCount + valueCount) }
     }
@@ -108,8 +110,9 @@ struct Page {
         return address - base + last.count
     }
 
-    /// Whether a leaf claims more pages than a writer allocates for its elements, which is at most
-    /// one beyond their end. Freeing it would free pages of other nodes.
+    /// Returns whether the header of a leaf claims more pages than any writer would allocate, which
+    /// is at most one page beyond the end of its elements. Freeing such a leaf would free pages of
+    /// other nodes.
     func isOversized(pageSize: Int) -> Bool { isLeaf && extent > (usedBytes ?? 0) + pageSize }
 
     /// Returns the first element of a leaf whose key is not less than `key`; `count` if there is
@@ -128,7 +131,8 @@ struct Page {
         return (low, false)
     }
 
-    /// Returns the branch element for `key`: the last one that is not greater, otherwise the first.
+    /// Returns the index of the branch element that leads to `key`: the last one whose key is not
+    /// greater, or else the first. Returns `nil` if the page is corrupted.
     func childIndex(_ key: UnsafeRawBufferPointer) -> Int? {
         guard count > 0 else { return nil }
         guard let wanted = key.baseAddress else { return 0 }
@@ -155,17 +159,20 @@ struct PageSpace: Sendable {
     let highWater: UInt64
     let hasChecksums: Bool
 
-    /// Whether a page has the content that its parent expects, as far as that is known.
+    /// Returns whether a page has the checksum that its parent expects. Always true in a state
+    /// without checksums.
     func matches(_ page: Page, _ reference: PageReference) -> Bool {
         !hasChecksums || page.checksum == reference.checksum
     }
 
-    /// Returns nil if the page is invalid or has a wrong checksum.
+    /// Returns the page that `reference` points to, or `nil` if it is invalid or has a wrong
+    /// checksum.
     func page(_ reference: PageReference) -> Page? {
         unverifiedPage(reference.number).flatMap { matches($0, reference) ? $0 : nil }
     }
 
-    /// Returns nil if there is no valid tree page with that number.
+    /// Returns a page without verifying its checksum, or `nil` if there is no valid tree page with
+    /// that number.
     func unverifiedPage(_ number: UInt64) -> Page? {
         guard number >= Format.firstTreePage, number < highWater else { return nil }
         let base = UnsafeRawPointer(bitPattern: address)! + Int(number) * pageSize

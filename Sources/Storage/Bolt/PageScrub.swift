@@ -1,21 +1,24 @@
-//  Verifies all pages as the device has them, in steps.
+//  The scrub of the database: verifies the checksums of all pages in small steps. It reads from the
+//  disk itself, not from the page cache.
 
 import RuntimeCore
 
-/// The position of one pass over a database. It is a key, so that each step can use the latest
-/// state, and the pass keeps no page from being reused.
+/// The progress of one pass that verifies all pages of a database. The position is a bucket and a
+/// key, not a page. So each step can use the latest state, and the pass does not prevent the reuse
+/// of pages.
 package struct PageScrub: Sendable {
     /// The bytes that all steps have read.
     package private(set) var bytes = 0
     package private(set) var isComplete = false
     private var bucket = Bytes.empty
-    /// The leaves of `bucket` before that of this key are verified.
+    /// The key at which the next step continues. The earlier leaves of `bucket` have been verified.
     private var key = Bytes.empty
 
     package init() {}
 
-    /// Verifies the meta pages, the directory, and about `count` bytes of the buckets. Waits for
-    /// the disk. Damage is also reported in `ReadTransactions.corruption`.
+    /// Verifies the meta pages, the directory of buckets, and about `count` bytes of the buckets.
+    /// Waits for the disk. Corruption is thrown, and also reported in
+    /// `ReadTransactions.corruption`.
     package mutating func advance(by count: Int, in state: ReadTransaction) throws(BoltError) {
         try verifyMetaPages(state)
         var roots: [(name: Bytes, page: PageReference)] = []
@@ -90,9 +93,9 @@ package struct PageScrub: Sendable {
         }
     }
 
-    /// Reads the first of `pages` together as far as they are adjacent in the file.
+    /// Verifies the leading elements of `pages` that are adjacent in the file, with a single read.
     ///
-    /// - Returns: how many of them, from the first on, are intact leaves.
+    /// - Returns: how many pages, counted from the first, were found to be intact leaves.
     private mutating func verifyAdjacentLeaves(
         _ pages: ArraySlice<PageReference>, _ state: ReadTransaction
     ) throws(BoltError) -> Int {

@@ -2,10 +2,10 @@
 
 import RuntimeCore
 
-/// What a pass needs of a page that it has verified.
+/// The facts about a verified page that a walk over a tree needs: its kind, size and children.
 struct PageSummary {
     let isLeaf: Bool
-    /// Including overflow pages.
+    /// The size of the page in bytes, including its overflow pages.
     let bytes: Int
     let checksum: UInt32
     /// The children of a branch, or the root pages of the buckets in a leaf.
@@ -13,7 +13,8 @@ struct PageSummary {
     /// The key of each child, if keys were requested.
     private(set) var keys: [Bytes] = []
 
-    /// Returns nil unless `buffer` begins with the whole page, and that is intact.
+    /// Parses and verifies the page at the beginning of `buffer`. Returns `nil` if the page is
+    /// incomplete or corrupted.
     init?(
         _ reference: PageReference, in buffer: Slice<UnsafeRawBufferPointer>, of space: PageSpace,
         withKeys: Bool = false
@@ -49,7 +50,8 @@ struct PageSummary {
 }
 
 extension ReadTransaction {
-    /// Reads a page with its overflow pages. Reports it and throws if it is damaged.
+    /// Reads and verifies a page with its overflow pages. If it is corrupted, reports that and
+    /// throws.
     func read(_ reference: PageReference, fromDevice: Bool = false, withKeys: Bool = false)
         throws(BoltError) -> PageSummary
     {

@@ -2,8 +2,8 @@
 
 import RuntimeCore
 
-/// Writes planned pages to the file. Can be repeated after an error, because the plan does not
-/// change.
+/// Writes the planned pages of a commit to the file. The write can be retried after an error,
+/// because it does not change the plan.
 struct PageWriter {
     /// The size of one write: large enough for low overhead, small enough for the cache of the
     /// processor.
@@ -11,7 +11,7 @@ struct PageWriter {
     let pageSize: Int
     let file: any File
 
-    /// - Parameter pages: in ascending order.
+    /// Writes the pages, which must be in ascending order.
     func write(_ pages: [PlannedPage]) throws(BoltError) {
         var start = 0
         while start < pages.count {
@@ -46,7 +46,7 @@ struct PageWriter {
         }
     }
 
-    /// - Returns: the number of bytes used.
+    /// Encodes a page at `base`, and returns the number of bytes used.
     static func encode(_ page: PlannedPage, _ base: UnsafeMutableRawPointer) -> Int {
         var used = storeHeaders(of: page, base)
         for index in page.elements {

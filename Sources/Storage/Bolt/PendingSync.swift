@@ -2,11 +2,11 @@
 
 import RuntimeCore
 
-/// The syncs of one commit, with the write of its meta page between them, and the end of the file
-/// that the commit no longer needs.
+/// The remaining work of a commit whose pages have been written: an fsync, the write of the meta
+/// page, a second fsync, and possibly a truncation of the file.
 ///
-/// Created by `WriteTransaction.commitUnsynced` and completed by `Database.finish`. The database
-/// writes nothing in between, so that only this object uses the file.
+/// `WriteTransaction.commitUnsynced` creates it, and `Database.finish` completes it. The database
+/// writes nothing in between, so only this object writes to the file.
 package final class PendingSync: Sendable {
     private enum Phase {
         case waiting
@@ -15,11 +15,11 @@ package final class PendingSync: Sendable {
     }
 
     private let phase = Locked(Phase.waiting)
-    /// Only used under the lock.
+    /// The database file. It is used only while `phase` is locked.
     nonisolated(unsafe) private let file: any File
     private let meta: [UInt8]
     private let offset: Int
-    /// The new size of the file; `nil` if it stays.
+    /// The size to which the file is truncated; `nil` if it keeps its size.
     let truncatedBytes: Int?
 
     init(_ file: any File, meta: [UInt8], at offset: Int, truncatingTo truncatedBytes: Int?) {
@@ -29,16 +29,16 @@ package final class PendingSync: Sendable {
         self.truncatedBytes = truncatedBytes
     }
 
-    /// Syncs the pages, writes the meta page and syncs it, then truncates the file. Can be called
-    /// on any thread. A second call only waits for the first one.
+    /// Fsyncs the pages, writes and fsyncs the meta page, and then truncates the file. Can be
+    /// called on any thread. A second call only waits for the first one.
     ///
-    /// - Parameter finished: called at the end of the first call, before any other returns.
+    /// - Parameter finished: called at the end of the first call, before any other call returns.
     package func run(finished: () -> Void = {}) {
         phase.withLock { phase in
             guard case .waiting = phase else { return }
             do throws(FileError) {
                 try file.sync()
-                // The commit point. The slot contains the state before the previous one.
+                // This write is the commit point. It overwrites the older of the two meta pages.
                 try file.write(meta, at: offset)
                 try file.sync()
                 phase = .done(.success(()))
@@ -52,15 +52,15 @@ package final class PendingSync: Sendable {
         }
     }
 
-    /// The content of the device is unknown now, so even an error for a full disk must not be
-    /// retried.
+    /// Turns an error for a full disk into an I/O error, so that the caller does not retry. After a
+    /// failed fsync the content of the disk is unknown.
     private static func final(_ error: FileError) -> FileError {
         FileError(
             kind: error.kind == .noSpace ? .inputOutput : error.kind, operation: error.operation,
             path: error.path, reason: error.reason)
     }
 
-    /// Returns the result of `run`, which is called if that has not happened yet.
+    /// Returns the result of `run`, and calls `run` first if necessary.
     func outcome() -> Result<Void, FileError> {
         run()
         return phase.withLock { phase in
@@ -68,7 +68,7 @@ package final class PendingSync: Sendable {
         }
     }
 
-    /// Called before the file is closed. Waits for a `run` in progress and prevents later ones.
+    /// Waits for a `run` in progress, and prevents later ones. Call it before the file is closed.
     func cancel() {
         phase.withLock { phase in
             if case .waiting = phase { phase = .cancelled }

@@ -2,14 +2,13 @@
 
 package import RuntimeCore
 
-/// One committed state of a database.
+/// One committed state of a database, which can be read on any thread.
 ///
-/// Can be used on any thread. It stays readable after later commits, after the database got a new
-/// mapping, and after the database was closed. While it exists, its pages are not reused, so the
-/// file may grow. Reads of a damaged page return no data and report the page in
-/// `ReadTransactions.corruption`.
+/// It stays readable after later commits, after the database gets a new memory mapping, and after
+/// the database is closed. Its pages are not reused while it exists, so the file may grow. A read
+/// of a corrupted page returns no data, and reports the page in `ReadTransactions.corruption`.
 package final class ReadTransaction: Sendable {
-    /// The id of the transaction that committed this state.
+    /// The ID of the transaction that committed this state.
     package let transactionID: UInt64
     let meta: Meta
     let space: PageSpace
@@ -32,10 +31,11 @@ package final class ReadTransaction: Sendable {
 
     deinit { live.remove(transactionID) }
 
-    /// False if another program has committed this state. The next commit then computes them.
+    /// Whether the pages have checksums. False if another program, such as etcd, has committed this
+    /// state. The next commit then computes the checksums.
     package var hasChecksums: Bool { space.hasChecksums }
 
-    /// Returns nil if there is no bucket with that name.
+    /// Returns the bucket with this name, or `nil` if there is none.
     package func bucket(_ name: Bytes) -> BucketView? {
         let directory = BucketView(transaction: self, root: .page(meta.root))
         return name.withUnsafeBytes { key in
@@ -45,7 +45,7 @@ package final class ReadTransaction: Sendable {
         }
     }
 
-    /// In ascending order.
+    /// The names of all buckets, in ascending order.
     package var bucketNames: [Bytes] {
         var names: [Bytes] = []
         var cursor = BucketView(transaction: self, root: .page(meta.root)).makeCursor()
@@ -69,7 +69,7 @@ package final class ReadTransaction: Sendable {
         live.report(.corrupted(path: path, page: page, reason: reason))
     }
 
-    /// Reports damage, and returns the error for it.
+    /// Reports a corrupted page, and returns the error for it.
     func corrupted(_ page: UInt64, _ reason: String) -> BoltError {
         report(page, reason)
         return .corrupted(path: path, page: page, reason: reason)
@@ -92,7 +92,7 @@ package final class ReadTransaction: Sendable {
         guard count > 0 else { return 0 }
         let target = UnsafeMutableRawBufferPointer(rebasing: buffer[..<count])
         try readFile(at: offset, into: target)
-        // Both meta pages describe this state, the second one with the previous transaction id, as
+        // Both meta pages describe this state, the second one with the previous transaction ID, as
         // in a copy by bbolt.
         for slot in 0..<2 where offset < (slot + 1) * meta.pageSize {
             let start = slot * meta.pageSize
@@ -141,7 +141,8 @@ package final class ReadTransaction: Sendable {
         return bytes
     }
 
-    /// Runs a read. A short file and an unreadable sector are damage.
+    /// Runs a read that must return `count` bytes. A file that is too short and an unreadable
+    /// sector both count as corruption.
     private func requireBytes(_ count: Int, at offset: Int, _ read: () throws(FileError) -> Int)
         throws(BoltError)
     {
@@ -181,7 +182,7 @@ package final class ReadTransaction: Sendable {
     package func preload(_ bytes: Range<Int>) {
         mapping.prefetch(at: bytes.lowerBound, count: bytes.count)
         withUnsafeTemporaryAllocation(byteCount: 1, alignment: 1) { last in
-            // The reader that needs the page reports an error.
+            // Ignore an error: the reader that needs the page will report it.
             _ = try? mapping.read(at: bytes.upperBound - 1, into: last)
         }
     }

@@ -2,13 +2,14 @@
 
 import RuntimeCore
 
-/// The committed states that are still in use, by transaction.
+/// The list of the committed states that read transactions still use.
 ///
-/// Shared by the writer, the registry and every read transaction. Separate from the registry, which
-/// retains the latest read transaction, to prevent a reference cycle.
+/// The writer, `ReadTransactions` and every read transaction share this object. It is separate from
+/// `ReadTransactions`, which retains the latest read transaction, to prevent a reference cycle.
 final class OpenReadTransactions: Sendable {
     private struct State {
-        /// Ascending; one entry per read transaction object. Always contains the latest state.
+        /// One element for each `ReadTransaction` object, by ascending ID. It always includes the
+        /// latest state.
         var transactions: [(id: UInt64, highWater: UInt64)] = []
         var corruption: BoltError?
         var storedMetas: [Meta?] = [nil, nil]
@@ -29,19 +30,21 @@ final class OpenReadTransactions: Sendable {
     }
 
     var count: Int { state.withLock { $0.transactions.count } }
-    /// Pages freed by later transactions may still be read.
+    /// The ID of the oldest state in use. Pages that later transactions have freed may still be
+    /// read.
     var oldest: UInt64? { state.withLock { $0.transactions.first?.id } }
     /// Readers may access the file up to this page.
     var highWater: UInt64 { state.withLock { $0.transactions.map(\.highWater).max() ?? 0 } }
 
-    /// What a meta page contains on the device; nil while it is being written, and if it was
-    /// invalid when the file was opened, as a power failure may leave it.
+    /// The expected content of meta page 0 or 1 on disk. It is `nil` while the page is being
+    /// written, and if the page was invalid when the file was opened, which a power failure can
+    /// cause.
     subscript(storedMeta slot: Int) -> Meta? {
         get { state.withLock { $0.storedMetas[slot] } }
         set { state.withLock { $0.storedMetas[slot] = newValue } }
     }
 
-    /// Records the first damage; ignores later ones.
+    /// Records the first corruption that is found, and ignores later reports.
     func report(_ error: BoltError) {
         state.withLock { if $0.corruption == nil { $0.corruption = error } }
     }
@@ -49,7 +52,7 @@ final class OpenReadTransactions: Sendable {
     var corruption: BoltError? { state.withLock { $0.corruption } }
 }
 
-/// Returns the latest committed state to readers on any thread.
+/// The source of read transactions for the latest committed state. Can be used on any thread.
 package final class ReadTransactions: Sendable {
     let live: OpenReadTransactions
     private let newest: Locked<ReadTransaction>
@@ -66,7 +69,8 @@ package final class ReadTransactions: Sendable {
     /// The number of older states in use.
     package var openCount: Int { max(0, live.count - 1) }
 
-    /// The first damaged page that a reader found; the reader got no data for it.
+    /// The error for the first corrupted page that a reader has met; `nil` if there was none. That
+    /// reader got no data.
     package var corruption: BoltError? { live.corruption }
 
     /// Called by the writer: from now on `pin` returns `transaction`.

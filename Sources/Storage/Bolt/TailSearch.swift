@@ -6,18 +6,19 @@ import RuntimeCore
 /// A page of a tree that `WriteTransaction.relocate` is to move.
 package struct TailPage: Sendable {
     let bucket: Bytes
-    /// Its first key.
+    /// The first key in the page, by which the page is found again.
     let key: Bytes
     let number: UInt64
 }
 
 extension ReadTransaction {
-    /// Returns the last pages of the file, highest first, and reads them from the disk, so that
-    /// moving them is fast. Slow for a large database. Can be called on any thread.
+    /// Returns the last tree pages of the file, highest first. It also reads them into the page
+    /// cache, so that moving them is fast. Slow for a large database. Can be called on any thread.
     ///
     /// - Parameters:
-    ///   - offset: pages that begin before it stay.
-    ///   - count: the number of pages, which only a single longer leaf exceeds.
+    ///   - offset: pages that begin before this byte offset are not returned.
+    ///   - count: the maximum number of pages, including overflow pages. Only a single leaf that is
+    ///     longer than that exceeds it.
     package func findTail(from offset: Int, count: Int) -> [TailPage] {
         var search = TailSearch(
             transaction: self, countMax: count,
@@ -26,11 +27,12 @@ extension ReadTransaction {
     }
 }
 
-/// Walks over the branches of all trees. They contain the numbers of the leaves.
+/// A search for the tree pages with the highest numbers. It walks over the branches of all trees,
+/// which contain the page numbers of the leaves.
 private struct TailSearch {
     let transaction: ReadTransaction
     let countMax: Int
-    /// Pages before this one stay. Rises when there are enough higher ones.
+    /// The lowest page number of interest. It rises once `countMax` higher pages have been found.
     var first: UInt64
     private var found: [(number: UInt64, bucket: Int)] = []
 

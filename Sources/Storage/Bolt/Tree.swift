@@ -7,7 +7,7 @@ final class Workspace {
     let space: PageSpace
     let arena = Arena()
     private let path: String
-    /// The first damaged page; the transaction cannot be committed any more.
+    /// The error for the first corrupted page. Once it is set, the transaction cannot be committed.
     private(set) var failure: BoltError?
     /// The pages that nodes refer to.
     private var parsed: [PageReference] = []
@@ -21,7 +21,7 @@ final class Workspace {
         if failure == nil { failure = .corrupted(path: path, page: page, reason: reason) }
     }
 
-    /// Parses a page of the file. Returns nil, and fails the transaction, if it is damaged.
+    /// Parses a page of the file. If it is corrupted, fails the transaction and returns `nil`.
     func node(_ reference: PageReference) -> Node? {
         guard let page = space.page(reference), !page.isOversized(pageSize: space.pageSize),
             let node = Node(page, number: reference.number, pageSize: space.pageSize)
@@ -33,8 +33,9 @@ final class Workspace {
         return node
     }
 
-    /// Verifies the parsed pages once more. Call it when the new pages have their checksums, which
-    /// would otherwise cover up damage that has happened during the transaction.
+    /// Verifies the parsed pages once more. Call it after the checksums of the new pages have been
+    /// computed. Otherwise data that was corrupted during the transaction would be written with a
+    /// valid checksum.
     func verifyParsedPages() {
         for page in parsed where space.page(page) == nil { fail(page.number, Format.invalidPage) }
     }
@@ -50,13 +51,14 @@ final class Tree {
     /// The root, as a child without a key.
     private(set) var root: Child
     var sequence: UInt64
-    /// Most keys arrive in order: fill pages to 90 % instead of 50 %.
+    /// Whether most keys arrive in order. Pages are then filled to 90 % instead of 50 %.
     var isSequential = false
     private(set) var isChanged = false
-    /// An element was removed, so pages may need merging.
+    /// Whether an element was removed, so that pages may need merging.
     private(set) var hasShrunk = false
 
-    /// The leaf of the last change with its key range. Bounds are nil at the ends.
+    /// The leaf of the last change, and below it the bounds of its keys. A bound is `nil` at either
+    /// end of the tree.
     private var recent: Node?
     private var recentLower: KeyReference?
     private var recentUpper: KeyReference?
@@ -137,7 +139,7 @@ final class Tree {
         }
     }
 
-    /// - Returns: false if the key did not exist.
+    /// Deletes a key. Returns false if it did not exist.
     func delete(_ key: UnsafeRawBufferPointer) -> Bool {
         // Search first, so that a page is not rewritten without a change.
         guard covers(key) || find(key) != nil, let leaf = leafForChange(key) else { return false }
@@ -221,7 +223,8 @@ final class Tree {
 
     // MARK: Moving
 
-    /// Returns the page with this number if the path to `key` contains it, and it is unchanged.
+    /// Returns the page with this number if it is on the path to `key`, and this transaction has
+    /// not changed it. Otherwise returns `nil`.
     func unchangedPage(_ number: UInt64, on key: UnsafeRawBufferPointer) -> Page? {
         var node = root.node
         var current = root.page.number
@@ -241,7 +244,8 @@ final class Tree {
         return nil
     }
 
-    /// Moves a page that `unchangedPage` has returned to `destination`, or anywhere if it is nil.
+    /// Makes the commit move a page that `unchangedPage` has returned. It moves to `destination`,
+    /// or to any free pages if that is `nil`.
     func relocate(
         _ number: UInt64, on key: UnsafeRawBufferPointer, to destination: PageRun?
     ) {
@@ -259,8 +263,9 @@ final class Tree {
 
     // MARK: Staging
 
-    /// Computes the checksums of the unchanged leaves of a state without checksums. They stay where
-    /// they are; all branches become nodes, so that the commit writes them with these checksums.
+    /// Computes the checksums for a tree that was written without them. Unchanged leaves are only
+    /// read, and stay where they are. All branches are loaded as nodes, so that the commit writes
+    /// them again, with the checksums of their children.
     func addChecksums(from base: ReadTransaction) throws(BoltError) {
         func visit(_ child: inout Child, depth: Int) throws(BoltError) {
             let number = child.page.number

@@ -12,11 +12,12 @@ struct PlannedPage {
 
 /// Allocates pages for the changed trees of one transaction. Writes nothing.
 struct TreeStaging {
-    /// The most siblings that are merged to save a page. With values of 1 KB that are overwritten
-    /// in random order, eight would save less than 1 % more of the file, and write a sixth more.
+    /// The maximum number of siblings that are merged to save a page. In a measurement with values
+    /// of 1 KB that were overwritten in random order, a limit of eight saved less than 1 % more of
+    /// the file, and wrote a sixth more.
     private static let siblingsMax = 6
-    /// The size from which a leaf is not written again for entries after its last one. The unused
-    /// rest of its last page is then at most 6 % of it.
+    /// A leaf of at least this many pages is not rewritten when entries are only appended to it.
+    /// They go into a new leaf. This wastes the rest of its last page, which is at most 6 % of it.
     private static let keptPagesMin = 16
 
     private let pageSize: Int
@@ -67,7 +68,7 @@ struct TreeStaging {
         return top[0].page
     }
 
-    /// The size up to which the pages of a split node are filled.
+    /// Returns the number of bytes to which each page is filled when a node is split.
     private func fill(of tree: Tree) -> Int { pageSize * (tree.isSequential ? 9 : 5) / 10 }
 
     // MARK: Merging
@@ -124,17 +125,18 @@ struct TreeStaging {
         children.removeLast()
     }
 
-    /// Whether a child has lost so much that it should be merged with a sibling: less than a
-    /// quarter of a page or, as in bbolt, a single element.
+    /// Returns whether a child has lost so many elements that it should be merged with a sibling.
+    /// That is so if it fills less than a quarter of a page or, as in bbolt, has a single element.
     private func isSmall(_ child: Child) -> Bool {
         guard let node = child.node, node.hasShrunk else { return false }
         if node.count < 2 { return true }
         return node.pageBytes < pageSize / 4
     }
 
-    /// Whether siblings, of which one has lost elements, need fewer pages together. bbolt keeps
-    /// them apart; the history of keys that are overwritten in random order then needs up to twice
-    /// the space after compactions.
+    /// Returns whether merging these siblings, of which one has lost elements, would save a page.
+    ///
+    /// bbolt does not merge in this case. If keys are overwritten in random order, its file
+    /// therefore needs up to twice the space after compactions.
     private func savePage(_ siblings: ArraySlice<Child>, fill: Int) -> Bool {
         // Unchanged siblings may have to be read from the disk, so this is tried only for a node
         // with much free space.
@@ -187,11 +189,11 @@ struct TreeStaging {
         return place(node, fill: fill)
     }
 
-    /// If a large leaf has only grown at its end, its pages stay as they are, and the node is left
-    /// with the new entries. bbolt instead rewrites up to four earlier values for each appended
-    /// one.
+    /// Keeps the pages of a large leaf if entries have only been appended to it, and leaves only
+    /// the new entries in `node`. bbolt instead rewrites up to four earlier values for each
+    /// appended one.
     ///
-    /// - Returns: the child for those pages.
+    /// - Returns: the child for the kept pages, or `nil` if the whole node must be written.
     private func keepLargePage(of node: Node) -> Child? {
         guard node.isLeaf, let origin = node.origin, origin.count >= Self.keptPagesMin,
             let page = workspace.space.unverifiedPage(origin.first),
@@ -226,11 +228,12 @@ struct TreeStaging {
         return children
     }
 
-    /// Divides the elements of a node into parts, each with the number of pages that it needs.
+    /// Divides the elements of a node into parts, and returns each with the number of pages it
+    /// needs.
     ///
-    /// Like bbolt, puts at least two elements into each, and never splits four or fewer. A branch
-    /// with long keys would otherwise get a single child, and a value of half a page would take a
-    /// whole one.
+    /// As in bbolt, each part has at least two elements, and four or fewer elements are never
+    /// split. Otherwise a branch with long keys would get a single child, and a value of half a
+    /// page would take a whole page.
     private func split(_ node: Node, fill: Int) -> [(elements: Range<Int>, pages: Int)] {
         let count = node.count
         var parts: [(elements: Range<Int>, pages: Int)] = []

@@ -2,17 +2,17 @@
 
 package import RuntimeCore
 
-/// A reader that takes no lock and copies pages instead of mapping them, so that a writer can
-/// neither be delayed by it nor crash it.
+/// A reader of a database file that another process may be writing. It takes no lock, so it cannot
+/// delay the writer. It copies pages instead of mapping them, so the writer cannot crash it.
 package struct UnlockedReader {
     private let file: any File
     private let meta: Meta
 
     /// Returns the keys and values of a bucket; none if it does not exist.
     ///
-    /// The writer may reuse the bucket's pages meanwhile if it changes the bucket. The caller must
-    /// therefore verify the result by checksums of its own, and repeat the call if that fails or
-    /// the call throws.
+    /// If the writer changes the bucket meanwhile, it may reuse the bucket's pages. The caller must
+    /// therefore verify the result by checksums of its own, and retry if they are wrong or the call
+    /// throws.
     package static func contents(
         ofBucket name: Bytes, path: String, in fileSystem: any FileSystem
     ) throws(BoltError) -> [Bytes: Bytes] {
@@ -27,7 +27,8 @@ package struct UnlockedReader {
             throw reader.invalid(root)
         }
         let buckets = try reader.contents(of: reader.page(root), number: root)
-        // The pages of the latest state are never overwritten.
+        // The pages of the latest state are never overwritten, so the list of buckets is valid if
+        // no commit has happened since.
         guard try Database.newestMeta(of: file, path: path) == reader.meta else {
             throw reader.invalid(root)
         }

@@ -2,7 +2,8 @@
 
 import RuntimeCore
 
-/// A file image whose reads fail instead of returning a damaged page. Usable on any thread.
+/// A committed state as a database file (an image), whose reads throw instead of returning a
+/// corrupted page. Can be used on any thread.
 package final class VerifiedImage: Sendable {
     private static let partBytes = 1 << 20
 
@@ -12,8 +13,8 @@ package final class VerifiedImage: Sendable {
 
     package init(_ state: ReadTransaction) { self.state = state }
 
-    /// Like `ReadTransaction.readImage`, and verifies the pages that begin in this part. The first
-    /// call also reads all branches.
+    /// Reads a part of the image like `ReadTransaction.readImage`, and verifies the pages that
+    /// begin in this part. The first call also reads all branches, to find the pages in use.
     package func read(at offset: Int, into buffer: UnsafeMutableRawBufferPointer) throws(BoltError)
         -> Int
     {
@@ -30,7 +31,7 @@ package final class VerifiedImage: Sendable {
         for page in all[low...].prefix(while: { start($0) < count }) {
             let rest = UnsafeRawBufferPointer(buffer)[start(page)..<count]
             if PageSummary(page, in: rest, of: state.space) != nil { continue }
-            // Unless the page continues in the next part, this copy of it is damaged.
+            // Unless the page continues in the next part, this copy of it is corrupted.
             guard try state.read(page).bytes > rest.count else {
                 throw state.corrupted(page.number, Format.invalidPage)
             }
@@ -38,7 +39,7 @@ package final class VerifiedImage: Sendable {
         return count
     }
 
-    /// Reads the whole image if it has checksums, and throws at the first damaged page.
+    /// Reads the whole image if it has checksums, and throws at the first corrupted page.
     package func verify() throws(BoltError) {
         guard state.hasChecksums else { return }
         let buffer = UnsafeMutableRawBufferPointer.allocate(byteCount: Self.partBytes, alignment: 8)

@@ -8,21 +8,22 @@ package enum CommitPart: Sendable {
     case merging
     /// Changed nodes get their pages in the file.
     case placing
-    /// Pages and meta page are written and synced.
+    /// The pages and the meta page are written and fsynced.
     case writing
 }
 
-/// The write transaction of a database: changes stay in memory until `commit`.
+/// The write transaction of a database. Its changes stay in memory until `commit`.
 ///
-/// Confined to the database's thread. It sees its own changes; readers see them after `commit`
+/// Use it on the database's thread only. It sees its own changes; readers see them after `commit`
 /// returns. If it is released without a commit, it is rolled back.
 ///
-/// A change that finds a damaged page has no effect, and the next `commit` fails.
+/// A change that meets a corrupted page has no effect, and the next `commit` fails.
 package final class WriteTransaction {
     private enum Phase { case open, staged, ended }
 
     private let database: Database
-    /// Retains the pages of unchanged parts; nil when the transaction has ended.
+    /// The state that this transaction changes, which keeps the unchanged pages valid; `nil` after
+    /// the transaction has ended.
     private var base: ReadTransaction?
     private let workspace: Workspace
     private let directory: Tree
@@ -31,7 +32,7 @@ package final class WriteTransaction {
     /// Pages to move towards the start of the file; nil without a call of `relocate`.
     private var tail: [TailPage]?
 
-    // Created by staging, kept to retry the write.
+    // The results of `stage`, which are kept so that a failed write can be retried.
     private var pages: [PlannedPage] = []
     private var freed: [PageRun] = []
     private var taken: [PageRun] = []
@@ -81,14 +82,14 @@ package final class WriteTransaction {
             tree.put(key, value)
         }
 
-        /// - Returns: false if the key did not exist.
+        /// Deletes a key. Returns false if it did not exist.
         package func delete(key: Bytes) -> Bool {
             precondition(transaction.phase == .open)
             return !key.isEmpty && key.withUnsafeBytes { tree.delete($0) }
         }
     }
 
-    /// The next `commit` fails if the bucket does not exist.
+    /// Returns a writer for a bucket. If the bucket does not exist, the next `commit` fails.
     package func writer(of bucket: Bytes) -> BucketWriter {
         precondition(phase == .open)
         return BucketWriter(transaction: self, tree: existing(bucket))
@@ -104,11 +105,11 @@ package final class WriteTransaction {
         }
     }
 
-    /// Moves pages that this transaction does not change towards the start of the file, as far as
-    /// there is room before them. Ignores pages that were changed since they were found.
+    /// Makes the commit move these pages towards the start of the file, as far as there are free
+    /// pages before them. Pages that have changed since they were found are ignored.
     ///
     /// The commit then writes a meta page even if there are no changes, so that free pages at the
-    /// end leave the file.
+    /// end of the file can be cut off.
     package func relocate(_ pages: [TailPage]) {
         precondition(phase == .open)
         tail = pages
@@ -116,14 +117,14 @@ package final class WriteTransaction {
 
     // MARK: Commit and rollback
 
-    /// Makes the changes durable and visible: writes and syncs the pages, then the meta page.
+    /// Makes the changes durable and visible: writes and fsyncs the pages, and then the meta page.
     ///
-    /// After an error, the committed state is the previous one. If a page could not be written (a
-    /// full disk), the transaction stays open: call `commit` again, without further changes, or
-    /// `rollback`. After a failed sync, the database rejects all further commits.
+    /// After an error, the previous state is still the committed one. If a page could not be
+    /// written (a full disk), the transaction stays open: call `commit` again without further
+    /// changes, or `rollback`. After a failed fsync, the database rejects all further commits.
     ///
     /// - Parameter finished: called at the end of each phase, to measure its duration. A commit
-    ///   without changes has no `writing`, and a retry has only that.
+    ///   without changes has no phase `writing`, and a retry has only that phase.
     package func commit(finished: (CommitPart) -> Void = { _ in }) throws(BoltError) {
         guard let sync = try write(finished) else { return }
         try database.complete(sync)
@@ -133,11 +134,12 @@ package final class WriteTransaction {
         discard()
     }
 
-    /// Makes the changes visible, and returns the syncs that make them durable. Until then, a crash
-    /// may undo changes that readers have seen. For callers that also store their writes elsewhere.
+    /// Makes the changes visible, and returns the fsyncs that make them durable. Until those have
+    /// run, a crash may undo changes that readers have seen. So use it only if the writes are also
+    /// stored elsewhere, such as in the WAL.
     ///
-    /// - Returns: the syncs, which must be passed to `Database.finish` before the next transaction;
-    ///   `nil` for a commit without changes.
+    /// - Returns: the fsyncs, which must be passed to `Database.finish` before the next
+    ///   transaction; `nil` for a commit without changes.
     package func commitUnsynced(finished: (CommitPart) -> Void = { _ in }) throws(BoltError)
         -> PendingSync?
     {
@@ -168,7 +170,8 @@ package final class WriteTransaction {
 
     private func existing(_ name: Bytes) -> Tree {
         if let tree = tree(name) { return tree }
-        // A search misses a bucket if the directory is damaged, also if it is only out of order.
+        // A search misses a bucket if the directory of buckets is corrupted, even if it is only out
+        // of order.
         workspace.fail(meta.rootPage, "bucket \(name.text) is missing")
         return Tree(workspace, root: Node(isLeaf: true), sequence: 0)
     }
@@ -197,7 +200,9 @@ package final class WriteTransaction {
         }
     }
 
-    /// - Parameter leaf: the content of an inline bucket.
+    /// Writes the entry of a bucket into the directory of buckets.
+    ///
+    /// - Parameter leaf: the content of an inline bucket, which has no page of its own.
     private func enter(_ name: Bytes, _ tree: Tree, root: PageReference, _ leaf: [UInt8] = []) {
         var value = [UInt8](repeating: 0, count: Format.bucketHeaderBytes) + leaf
         value.withUnsafeMutableBytes { buffer in
@@ -285,7 +290,8 @@ package final class WriteTransaction {
                 taken.append(run)
                 tree.relocate(page.number, on: key, to: run)
             } else {
-                // Its size may change with its children.
+                // A branch gets no fixed destination, because its size may change with its
+                // children.
                 database.free.insert(run)
                 tree.relocate(page.number, on: key, to: nil)
             }
@@ -302,8 +308,8 @@ package final class WriteTransaction {
         return first
     }
 
-    /// Writes the pages and returns the sync with the meta page that commits them. `nil` if nothing
-    /// has changed.
+    /// Writes the pages, and returns the remaining work of the commit: the fsyncs and the meta
+    /// page. Returns `nil` if nothing has changed.
     private func write(_ finished: (CommitPart) -> Void) throws(BoltError) -> PendingSync? {
         precondition(phase != .ended)
         if database.isAbandoned { throw .abandoned(path: database.path) }

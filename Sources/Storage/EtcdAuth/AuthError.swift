@@ -1,5 +1,6 @@
-//  Errors of the auth store.
+//  Errors of authentication and authorization.
 
+/// The reason why the auth store rejects a request.
 package enum AuthError: Error, Sendable, Hashable {
     case rootUserNotExist
     case rootRoleNotExist
@@ -10,7 +11,7 @@ package enum AuthError: Error, Sendable, Hashable {
     case roleNotFound
     case roleEmpty
     case authFailed
-    /// The user was created without a password and cannot log in with one.
+    /// The user was created without a password, and cannot authenticate with one.
     case noPasswordUser
     case permissionNotGiven
     case permissionDenied
@@ -25,7 +26,8 @@ package enum AuthError: Error, Sendable, Hashable {
     /// This member has no private key to sign tokens with.
     case verifyOnly
 
-    /// Identical to etcd's, because clients match it (Protocol/grpc-v3.md 12).
+    /// The message for clients. It is identical to etcd's where etcd has one, because clients match
+    /// on it (Protocol/grpc-v3.md 12).
     package var text: String {
         switch self {
         case .rootUserNotExist: "etcdserver: root user does not exist"

@@ -1,6 +1,6 @@
-//  Changes of users and roles by log entries. Each increments the auth revision, so that requests
-//  checked under an older revision are rejected. Only the apply role calls them. They write to the
-//  backend's current batch, and change nothing if they throw.
+//  Changes of users and roles by entries of the Raft log. Each increments the auth revision, so
+//  that requests which were checked at an older revision are rejected. Only the apply role calls
+//  these methods. They write to the backend's current batch, and change nothing if they throw.
 
 package import EtcdBackend
 package import EtcdProto
@@ -25,7 +25,7 @@ extension AuthStore {
         }
     }
 
-    /// Disables auth, unless it is disabled already, and revokes all logins.
+    /// Disables auth, unless it is disabled already, and revokes all tokens.
     package func disable(in backend: Backend) {
         state.write { state in
             guard state.isEnabled else { return }
@@ -39,6 +39,8 @@ extension AuthStore {
 
     // MARK: users
 
+    /// Adds a user without roles.
+    ///
     /// - Throws: `userEmpty`, `nameTooLong`, `userExists`, or an error for an invalid password
     ///   hash.
     package func addUser(_ request: AuthUserAddRequest, in backend: Backend) throws(AuthError) {
@@ -55,12 +57,12 @@ extension AuthStore {
                 name: Bytes(request.name), password: password, roles: [], options: options)
             AuthStore.set(user, Bytes(request.name), &state, backend)
             incrementRevision(&state, backend)
-            // A deleted user may have had the same name.
+            // Tokens of a deleted user with the same name must not become valid again.
             state.loginsOfUserValidFrom[Bytes(request.name)] = state.revision
         }
     }
 
-    /// Deletes a user and revokes its logins.
+    /// Deletes a user and revokes its tokens.
     ///
     /// - Throws: `userNotFound`; `invalidManagement` for root while auth is enabled.
     package func deleteUser(_ name: String, in backend: Backend) throws(AuthError) {
@@ -74,7 +76,8 @@ extension AuthStore {
         }
     }
 
-    /// Revokes the user's logins. A user that was created without a password does not get one.
+    /// Changes a user's password and revokes its tokens. A user that was created without a password
+    /// does not get one.
     package func changePassword(
         _ request: AuthUserChangePasswordRequest, in backend: Backend
     ) throws(AuthError) {
@@ -91,7 +94,8 @@ extension AuthStore {
         }
     }
 
-    /// Changes nothing if the user has the role. The root role can be granted before it exists.
+    /// Grants a role to a user, unless the user has it. The root role can be granted before it
+    /// exists.
     package func grantRole(_ request: AuthUserGrantRoleRequest, in backend: Backend)
         throws(AuthError)
     {
@@ -108,8 +112,10 @@ extension AuthStore {
         }
     }
 
-    /// - Throws: `userNotFound`, `roleNotGranted`; `invalidManagement` for the root role of root
-    ///   while auth is enabled.
+    /// Takes a role away from a user.
+    ///
+    /// - Throws: `userNotFound`, `roleNotGranted`; `invalidManagement` for the root role of the
+    ///   user root while auth is enabled.
     package func revokeRole(_ request: AuthUserRevokeRoleRequest, in backend: Backend)
         throws(AuthError)
     {
@@ -127,7 +133,7 @@ extension AuthStore {
         }
     }
 
-    /// Sorted.
+    /// Returns the names of a user's roles, sorted.
     package func roles(of name: String) throws(AuthError) -> [String] {
         try state.read { state throws(AuthError) in
             guard let user = state.users[Bytes(name)] else { throw .userNotFound }
@@ -219,7 +225,8 @@ extension AuthStore {
         }
     }
 
-    /// The root role has access to all keys, regardless of its stored permissions.
+    /// Returns the permissions of a role. For the root role that is access to all keys, regardless
+    /// of its stored permissions.
     package func permissions(of name: String) throws(AuthError) -> [Permission] {
         try state.read { state throws(AuthError) in
             guard let role = state.roles[Bytes(name)] else { throw .roleNotFound }
@@ -236,13 +243,14 @@ extension AuthStore {
 
     static func isRoot(_ name: String) -> Bool { name.isExactly(root) }
 
-    /// Names are keys of the database, which have a length limit.
+    /// Throws if a name is too long to be a key of the database.
     private static func checkLength(_ name: String) throws(AuthError) {
         if name.utf8.count > Backend.keyBytesMax { throw .nameTooLong }
     }
 
-    /// Returns the hash to store. Log entries of servers before 3.5 contain the password instead of
-    /// a hash. Without either, the hash is empty, and no password matches it.
+    /// Returns the password hash to store. Raft entries from etcd before 3.5 contain the password
+    /// instead of a hash, so it is hashed here. If the entry has neither, the hash is empty, and no
+    /// password matches it.
     private func hashToKeep(_ password: String, _ hashed: String, _ user: String)
         throws(AuthError) -> Bytes
     {
@@ -295,7 +303,7 @@ extension User {
 }
 
 extension String {
-    /// Compares bytes. `==` treats canonically equivalent strings as equal, but names must differ
-    /// then.
+    /// Returns whether two strings have the same bytes. `==` treats different Unicode encodings of
+    /// the same text as equal, but such names of users and roles are different.
     package func isExactly(_ other: String) -> Bool { utf8.elementsEqual(other.utf8) }
 }

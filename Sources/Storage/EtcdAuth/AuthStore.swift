@@ -7,8 +7,9 @@ import Protobuf
 package import RuntimeCore
 import Synchronization
 
-/// The authenticated user and the auth revision of a request. Stored in the log with the request,
-/// so that every member makes the same decision.
+/// The authenticated user of a request, and the auth revision (the count of changes to users and
+/// roles) at which it was checked. It is stored in the Raft entry with the request, so that every
+/// member makes the same decision.
 package struct AuthInfo: Sendable, Hashable {
     package var username: String
     package var revision: UInt64
@@ -52,15 +53,18 @@ package final class AuthStore: Sendable {
         var revision: UInt64 = 0
         var users: [Bytes: User] = [:]
         var roles: [Bytes: AuthRole] = [:]
-        /// Computed on first use; cleared by every change.
+        /// The merged permissions of each user. They are computed on first use, and cleared by
+        /// every change of users or roles.
         var permissions: [Bytes: RangePermissions] = [:]
         var tokens = SimpleTokens()
-        /// Logins at lower auth revisions are revoked: those of all users, and those of one user.
-        /// The database has no place for these values, so that apply must not depend on them.
+        /// Tokens from auth revisions below these values are revoked: the first applies to all
+        /// users, the second to single users. The database does not store the values, so they may
+        /// differ between members, and applying an entry must not depend on them.
         var loginsValidFrom: UInt64 = 0
         var loginsOfUserValidFrom: [Bytes: UInt64] = [:]
 
-        /// Returns `nil` if the user's permissions have not been computed since the last change.
+        /// Returns what a caller may access, or `nil` if the user's permissions have not been
+        /// computed since the last change.
         func knownGrant(to info: AuthInfo) -> Grant? {
             guard isEnabled else { return .everything }
             if info.revision == 0 { return .nothing(.userEmpty) }
@@ -124,7 +128,7 @@ package final class AuthStore: Sendable {
             found.revision = 1
             AuthStore.write(revision: 1, to: backend)
         }
-        // Any of the changes up to this revision may have revoked a login.
+        // Any of the changes up to this revision may have revoked a token.
         found.loginsValidFrom = found.revision
         let recovered = found
         state.write { state in
@@ -178,7 +182,8 @@ package final class AuthStore: Sendable {
     package var isEnabled: Bool { publishedEnabled.load(ordering: .acquiring) }
     package var revision: UInt64 { publishedRevision.load(ordering: .acquiring) }
 
-    /// Returns `nil` if the access is permitted, or if auth is disabled.
+    /// Checks the access to a key range. Returns the error if it is denied, and `nil` if it is
+    /// permitted or auth is disabled.
     package func rejection(_ info: AuthInfo, _ access: KeyAccess, _ key: Bytes, _ end: Bytes)
         -> AuthError?
     {
@@ -191,7 +196,8 @@ package final class AuthStore: Sendable {
         }
     }
 
-    /// Returns `nil` if auth is disabled or the user has the root role.
+    /// Checks the permission for administration. Returns `nil` if auth is disabled or the user has
+    /// the root role, and the error otherwise.
     package func adminPermissionError(_ info: AuthInfo) -> AuthError? {
         state.read { state in
             guard state.isEnabled else { return nil }
@@ -205,7 +211,7 @@ package final class AuthStore: Sendable {
         state.read { $0.users[Bytes(user)]?.holds(role) ?? false }
     }
 
-    // MARK: logging in
+    // MARK: authentication
 
     /// Returns the user of a token; `nil` if the token is not valid on this member. Using a simple
     /// token extends its lifetime and yields the current auth revision; a signed token contains its
@@ -225,11 +231,11 @@ package final class AuthStore: Sendable {
         }
     }
 
-    /// Whether a token with the auth revision of `info` is no longer valid: its password is
-    /// revoked, or auth was disabled since.
+    /// Returns whether a token from the auth revision of `info` is no longer valid. That is so if
+    /// the user was deleted, its password was changed, or auth was disabled since then.
     ///
-    /// After `recover`, this member does not know the earlier changes, and all tokens before the
-    /// last of them count as revoked.
+    /// After `recover`, this member does not know what the earlier changes were. All tokens from
+    /// before the last change then count as revoked.
     package func isRevoked(_ info: AuthInfo) -> Bool {
         guard info.revision != revision else { return false }
         return isPasswordRevoked(info) || state.read { info.revision < $0.loginsValidFrom }
@@ -244,13 +250,15 @@ package final class AuthStore: Sendable {
         }
     }
 
-    /// The index of the log entry that created a simple token; `nil` if the token has none.
+    /// Returns the index of the Raft entry that created a simple token; `nil` if the token has
+    /// none.
     package static func position(ofToken token: String) -> UInt64? {
         SimpleTokens.position(of: token)
     }
 
-    /// Returns the password hash for a login. Compare `revision` again once the login is applied:
-    /// if it has changed, the password may have changed as well.
+    /// Returns the password hash with which to authenticate a user, and the current auth revision.
+    /// Compare the revision again once the authentication is applied: if it has changed, the
+    /// password may have changed as well.
     package func credentials(of name: String) throws(AuthError) -> (
         hash: Bytes, revision: UInt64
     ) {
@@ -262,7 +270,8 @@ package final class AuthStore: Sendable {
         }
     }
 
-    /// Sixteen random letters, the first part of a new simple token; empty for other kinds.
+    /// Returns sixteen random letters, the first part of a new simple token. The result is empty if
+    /// this member uses another kind of token.
     package func makeTokenPrefix() -> String {
         if case .simple = tokens { SimpleTokens.makePrefix() } else { "" }
     }
@@ -270,10 +279,11 @@ package final class AuthStore: Sendable {
     /// Returns a random password, which no client knows.
     package static func makeUnknownPassword() -> String { SimpleTokens.makePrefix() }
 
-    /// The hash that is stored in the log instead of a password; `nil` if bcrypt cannot hash it.
+    /// Returns the hash that goes into the Raft log instead of a password; `nil` if bcrypt cannot
+    /// hash the password.
     ///
-    /// - Parameter present: is returned if it is a hash of this password, and of no lower cost than
-    ///   the configured one.
+    /// - Parameter present: the user's current hash. It is returned if it matches the password, and
+    ///   its cost is at least the configured one.
     package func hash(_ password: String, reusing present: Bytes = .empty) -> Bytes? {
         guard let hash = PasswordHash.make(password, cost: bcryptCost) else { return nil }
         let isStrong = PasswordHash.cost(of: present) ?? 0 >= bcryptCost
@@ -285,8 +295,9 @@ package final class AuthStore: Sendable {
         state.read { $0.users[Bytes(name)]?.password }
     }
 
-    /// Applies a login. A simple token is valid on every member from then on. A signed token is not
-    /// part of the replicated state; the member that serves the request creates it with `sign`.
+    /// Applies the Raft entry of an authentication, and returns the simple token, which is valid on
+    /// every member from then on. With signed tokens the result is empty: they are not part of the
+    /// replicated state, and the member that serves the request creates one with `sign`.
     package func authenticate(
         _ request: InternalAuthenticateRequest, index: UInt64, now: Instant
     ) throws(AuthError) -> String {
@@ -303,7 +314,7 @@ package final class AuthStore: Sendable {
         }
     }
 
-    /// Returns a signed token for a user who has just logged in at auth revision `revision`.
+    /// Returns a signed token for a user who has just authenticated at auth revision `revision`.
     package func sign(_ name: String, revision: UInt64, now: WallTime) throws(AuthError) -> String {
         switch tokens {
         case .signed(let keys):
@@ -313,12 +324,13 @@ package final class AuthStore: Sendable {
     }
 }
 
-/// The kind of token that a login returns.
+/// The kind of token that a client gets when it authenticates.
 package enum TokenKind: Sendable {
-    /// Kept in memory on every member; valid for this time after its last use.
+    /// Random tokens that every member keeps in memory. They are valid for this time after their
+    /// last use.
     case simple(seconds: UInt64)
     /// JSON Web Tokens, which every member can verify on its own.
     case signed(WebTokens)
-    /// Logins are rejected.
+    /// No tokens: requests to authenticate are rejected.
     case none
 }

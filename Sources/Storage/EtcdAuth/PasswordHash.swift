@@ -5,12 +5,15 @@ import CCrypt
 import Crypto
 package import RuntimeCore
 
+/// Functions that create and verify bcrypt hashes of passwords.
 package enum PasswordHash {
-    /// bcrypt ignores further bytes; Go's library rejects longer passwords.
+    /// The maximum length of a password. bcrypt ignores further bytes, and Go's library rejects
+    /// longer passwords.
     package static let passwordBytesMax = 72
     /// The default cost of Go's bcrypt library, and the cost of every hash of the v2 API.
     package static let standardCost = 10
-    /// The length of a hash. Go's library ignores further bytes, such as the line end of a tool.
+    /// The length of a hash. Go's library ignores further bytes, such as a newline that a tool has
+    /// appended.
     private static let hashBytes = 60
 
     /// Returns a bcrypt hash with a random salt; `nil` if the password is too long or libxcrypt
@@ -19,8 +22,8 @@ package enum PasswordHash {
         hash(password, setting: setting(cost: cost, salt: nil))
     }
 
-    /// Like `make`, but derives the salt from the user and the password. For log entries of old
-    /// servers, which contain the password itself and must give the same hash on every member.
+    /// Returns a bcrypt hash whose salt is derived from the user and the password. Raft entries of
+    /// old etcd releases contain the password itself, and must give the same hash on every member.
     package static func derive(_ password: String, user: String, cost: Int) -> Bytes? {
         let digest = SHA256.hash(data: Array((user + "\0" + password).utf8))
         return hash(password, setting: setting(cost: cost, salt: Array(digest.prefix(16))))
@@ -38,8 +41,8 @@ package enum PasswordHash {
             : "bcrypt: a password must not contain a zero byte"
     }
 
-    /// Compares only the first 72 bytes, because older servers stored the hash of those for longer
-    /// passwords.
+    /// Returns whether a password matches a hash. Only the first 72 bytes are compared, because
+    /// older etcd releases accepted longer passwords and hashed only that part.
     package static func matches(_ password: String, _ hash: Bytes) -> Bool {
         matches(Bytes(password), hash)
     }

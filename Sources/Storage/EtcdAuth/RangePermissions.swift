@@ -4,9 +4,9 @@
 import EtcdProto
 import RuntimeCore
 
-/// Disjoint ranges in ascending order.
+/// A set of keys, stored as disjoint ranges in ascending order.
 struct KeyCoverage: Sendable, Hashable {
-    /// `end` is exclusive; `nil` means no upper bound.
+    /// A range of keys. `end` is exclusive; `nil` means no upper bound.
     private struct Span: Sendable, Hashable {
         let start: Bytes
         let end: Bytes?
@@ -27,8 +27,9 @@ struct KeyCoverage: Sendable, Hashable {
         }
     }
 
-    /// Whether all keys of the request are covered. An inverted or empty range contains no key; its
-    /// start must be covered, as in etcd, since members must agree on this case as well.
+    /// Returns whether the set contains all keys of a request's range. For an inverted or empty
+    /// range, it must contain the start key. That is etcd's rule, and all members must decide
+    /// alike.
     func covers(_ key: Bytes, _ end: Bytes) -> Bool {
         guard !end.isEmpty, let wanted = KeyCoverage.span(key, end) else {
             return spans.contains { span in span.start <= key && span.end.map { key < $0 } ?? true }

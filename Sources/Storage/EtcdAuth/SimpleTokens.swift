@@ -1,14 +1,16 @@
-//  Tokens that members keep in memory. They are discarded at a restart, when unused for some time,
-//  and when their user changes.
+//  Simple tokens, which members keep in memory. A token is discarded at a restart, when it is
+//  unused for some time, and when its user is deleted or gets another password.
 
 import Crypto
 import RuntimeCore
 import Synchronization
 
+/// The valid simple tokens, with their users and times of expiry.
 struct SimpleTokens: Sendable {
     private final class Holder: Sendable {
         let user: Bytes
-        /// In nanoseconds of the monotonic clock. Atomic, because readers of the table advance it.
+        /// The time of expiry, in nanoseconds of the monotonic clock. It is atomic, because threads
+        /// that only read the table extend it.
         private let expires: Atomic<UInt64>
 
         init(user: Bytes, expires: Instant) {
@@ -23,8 +25,8 @@ struct SimpleTokens: Sendable {
     private static let firstSweep = 1_024
 
     private var holders: [String: Holder] = [:]
-    /// The number of tokens at which the expired ones are removed. Becomes twice the number of
-    /// those left, so that a login takes the same time on average, however many tokens there are.
+    /// The number of tokens at which the expired ones are next removed. It is then set to twice the
+    /// number that remain, so that an authentication takes constant time on average.
     private var nextSweep = firstSweep
 
     /// Returns 16 letters from the system's random number generator.
@@ -42,7 +44,7 @@ struct SimpleTokens: Sendable {
         return letters
     }
 
-    /// The part after the dot: the index of the log entry that created the token.
+    /// Returns the number after the dot in a token: the index of the Raft entry that created it.
     static func position(of token: String) -> UInt64? {
         let parts = token.utf8.split(separator: UInt8(ascii: "."), omittingEmptySubsequences: false)
         guard parts.count == 2, parts[1].allSatisfy({ (0x30...0x39).contains($0) }) else {
@@ -62,9 +64,11 @@ struct SimpleTokens: Sendable {
             user: user, expires: now.advanced(byMilliseconds: milliseconds))
     }
 
-    /// Returns the user of a valid token, and extends its life. Threads may call it at once.
+    /// Returns the user of a valid token, and extends the token's lifetime. Several threads may
+    /// call it at the same time.
     ///
-    /// Also accepts the form of etcd from 3.5.3 on, with the index of the entry before the login.
+    /// It also accepts tokens as etcd creates them from 3.5.3 on, whose number is one less than the
+    /// index of the entry that created them.
     func user(of given: String, now: Instant, milliseconds: UInt64) -> Bytes? {
         var token = given
         if holders[given] == nil, let position = Self.position(of: given) {

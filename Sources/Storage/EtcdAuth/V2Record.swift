@@ -8,7 +8,7 @@ import RuntimeCore
 package struct V2RecordError: Error, Sendable {}
 
 enum V2Record {
-    /// The fields of an object, with names in lower case; none for null.
+    /// Returns the fields of a JSON object, with their names in lower case; none for JSON `null`.
     static func fields(_ value: JSONValue) throws(V2RecordError)
         -> [(name: String, value: JSONValue)]
     {
@@ -19,7 +19,7 @@ enum V2Record {
         }
     }
 
-    /// Null leaves `text` unchanged.
+    /// Reads a JSON string into `text`. JSON `null` leaves `text` unchanged.
     static func read(_ value: JSONValue, into text: inout Bytes) throws(V2RecordError) {
         switch value {
         case .null: break
@@ -28,7 +28,7 @@ enum V2Record {
         }
     }
 
-    /// Null sets `list` to `nil`.
+    /// Reads a JSON array of strings into `list`. JSON `null` sets `list` to `nil`.
     static func read(_ value: JSONValue, into list: inout [Bytes]?) throws(V2RecordError) {
         switch value {
         case .null: list = nil

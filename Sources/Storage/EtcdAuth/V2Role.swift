@@ -29,8 +29,8 @@ package struct V2Permissions: Sendable, Hashable {
     }
 
     fileprivate func granting(_ more: V2Permissions) throws(V2AuthError) -> V2Permissions {
-        /// Returns this role with the permissions that `change` grants and without those it
-        /// revokes.
+        /// Returns the patterns in `held` and `added`, sorted. Throws if a pattern is added twice,
+        /// or is already held.
         func merged(_ held: [Bytes]?, _ added: [Bytes]?, _ kind: String) throws(V2AuthError)
             -> [Bytes]
         {
@@ -46,7 +46,8 @@ package struct V2Permissions: Sendable, Hashable {
         )
     }
 
-    /// Ignores patterns that are not granted.
+    /// Returns these permissions without the patterns in `less`. Ignores patterns that are not
+    /// granted.
     fileprivate func revoking(_ less: V2Permissions) -> V2Permissions {
         V2Permissions(
             read: Set(read ?? []).subtracting(less.read ?? []).sorted(),
@@ -62,14 +63,15 @@ package struct V2Permissions: Sendable, Hashable {
     }
 }
 
+/// A role of the v2 API, or a request to change one.
 package struct V2Role: Sendable, Hashable {
     package static let root = Bytes("root")
     package static let guest = Bytes("guest")
     private static let everything = V2Permissions(read: [Bytes("/*")], write: [Bytes("/*")])
-    /// Built in; not stored.
+    /// The role root, which is built in and not stored.
     package static let rootRole = V2Role(name: root, permissions: everything)
-    /// The permissions of unauthenticated clients from the first time auth is enabled, until
-    /// changed.
+    /// The initial role of unauthenticated clients, which may access all keys. It is created when
+    /// auth is first enabled, and can be changed afterwards.
     package static let guestRole = V2Role(name: guest, permissions: everything)
 
     package var name = Bytes.empty

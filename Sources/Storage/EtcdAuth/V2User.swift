@@ -3,6 +3,7 @@
 package import JSON
 package import RuntimeCore
 
+/// A user of the v2 API, or a request to change one.
 package struct V2User: Sendable, Hashable {
     package static let root = Bytes("root")
 
@@ -66,7 +67,8 @@ package struct V2User: Sendable, Hashable {
         return merged
     }
 
-    /// The JSON that etcd stores, or without the password the JSON for clients.
+    /// Returns the user as JSON: with the password hash as etcd stores it, or without it for
+    /// clients.
     package func json(withPassword: Bool) -> [UInt8] {
         var output: [UInt8] = Array("{\"user\":".utf8)
         JSONValue.writeString(name, into: &output)

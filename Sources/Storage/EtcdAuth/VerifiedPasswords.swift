@@ -1,11 +1,13 @@
-//  A cache of verified passwords. The v2 API sends a password with every request, many v3 clients
-//  of one user log in at once, and each comparison takes a good part of 0.1 s.
+//  A cache of verified passwords, because each bcrypt comparison takes up to about 0.1 s. The v2
+//  API sends a password with every request, and many v3 clients of one user may authenticate at the
+//  same time.
 
 import Crypto
 package import RuntimeCore
 
-/// Stores digests of a password and its stored hash, salted for this process. A changed password
-/// has a new hash, so that old digests no longer match. Failures are not stored.
+/// A set of pairs of a password and a hash that are known to match. It stores only a digest of each
+/// pair, salted for this process. A changed password has a new hash, so its old digest no longer
+/// matches. Failed attempts are not stored.
 package final class VerifiedPasswords: Sendable {
     private struct Content {
         var digests: Set<SHA256.Digest> = []

@@ -28,7 +28,7 @@ package enum WebTokenKeyError: Error, Sendable, Hashable, CustomStringConvertibl
     case invalidOptions
     case missingKey
     case keysDoNotMatch
-    /// The option's file contains no key for the algorithm.
+    /// The file that the option names contains no key for the algorithm.
     case unreadable(option: String, algorithm: String)
 
     package var description: String {
@@ -42,7 +42,7 @@ package enum WebTokenKeyError: Error, Sendable, Hashable, CustomStringConvertibl
     }
 }
 
-/// The functions of a key. Its material never leaves this module and is never logged.
+/// A key that signs and verifies tokens. Its secret never leaves this module, and is never logged.
 package struct WebTokenKey: Sendable {
     private typealias Functions = (
         sign: @Sendable (_ text: [UInt8]) -> [UInt8]?,
@@ -52,6 +52,8 @@ package struct WebTokenKey: Sendable {
     package let algorithm: WebTokenAlgorithm
     private let functions: Functions
 
+    /// Creates a key from the content of its files.
+    ///
     /// - Parameters:
     ///   - publicKey: the content of the `pub-key` file; `nil` or empty if there is none.
     ///   - privateKey: the content of the `priv-key` file; for HS algorithms the secret itself.
@@ -116,7 +118,7 @@ package struct WebTokenKey: Sendable {
             }
     }
 
-    /// Returns `nil` if this member has no private key.
+    /// Returns the signature of `text`, or `nil` if this member has no private key.
     func sign(_ text: [UInt8]) -> [UInt8]? { functions.sign(text) }
 
     func verifies(_ signature: [UInt8], of text: [UInt8]) -> Bool {
@@ -173,7 +175,8 @@ private struct KeyFiles {
     let publicKey: Bytes?
     let privateKey: Bytes?
 
-    /// Returns both keys. The public one may be missing if the private one exists, and the reverse.
+    /// Parses the two files, of which one may be missing, and returns the keys. A missing public
+    /// key is derived from the private key. Throws if the keys do not belong together.
     func pair<Public, Private>(
         open: (String) throws -> Public, secret: (String) throws -> Private,
         publicPart: (Private) -> Public, bytes: (Public) -> Data

@@ -6,15 +6,18 @@ import JSON
 import Protobuf
 package import RuntimeCore
 
+/// Creates and verifies JSON Web Tokens. Can be used on any thread.
 package final class WebTokens: Sendable {
-    /// Caches tokens with a verified signature, so that each is verified only once.
+    /// The maximum number of verified tokens that are cached, so that their signatures need not be
+    /// verified again.
     private static let knownMax = 1_024
-    /// Longer tokens are rejected unread: no member creates them, and verification would cost time.
+    /// The maximum length of a token. Longer ones are rejected unread: no member creates them, and
+    /// verifying them would cost time.
     private static let bytesMax = 64 << 10
 
     private struct Claims: Sendable {
         let info: AuthInfo
-        /// Unix seconds; the token is valid up to and including `expires`.
+        /// The end of the token's validity in Unix seconds, inclusive; `nil` if it never expires.
         let expires: Double?
         let notBefore: Double
     }
@@ -101,7 +104,7 @@ extension JSONValue {
     }
 }
 
-/// RFC 4648 section 5, without padding.
+/// The URL-safe Base64 encoding without padding (RFC 4648, section 5).
 private enum Base64URL {
     static func text(_ bytes: [UInt8]) -> String {
         var quoted: [UInt8] = []

@@ -5,11 +5,13 @@ import Bolt
 import RuntimeCore
 
 extension Backend {
-    /// Replaces the database file by the received one at `received`.
+    /// Replaces the database file by the file at the path `received`, which came from another
+    /// member.
     ///
-    /// Opens and prepares the new file first, so that an error changes nothing. Pending writes
-    /// belong to the old state and are dropped; its views stay readable until released. If another
-    /// file is renamed to `received` in the meantime, the last one is used.
+    /// The new file is opened and prepared first, so that an error in it changes nothing. Pending
+    /// writes belong to the old state and are dropped. Views of the old state stay readable until
+    /// they are released. If another file is renamed to `received` during the call, that file is
+    /// used.
     package func replaceFile(with received: String) throws(BackendError) {
         try checkFile(received)
         let next = try Backend.openDatabase(received, in: fileSystem, buckets: declared)
@@ -24,15 +26,15 @@ extension Backend {
         }
     }
 
-    /// Opens the database at `received`, so that it can be changed before `replaceFile`. Close it
-    /// before that.
+    /// Opens the database at `received`, so that the caller can change it. The caller must close it
+    /// before calling `replaceFile`.
     package func openReceived(_ received: String) throws(BackendError) -> Backend {
         try checkFile(received)
         return try Backend.open(
             path: received, in: fileSystem, buckets: declared, settings: settings)
     }
 
-    /// Throws unless there is a file with content, since opening another one would create an empty
+    /// Throws if the file is missing or empty, because opening it would then create an empty
     /// database.
     private func checkFile(_ received: String) throws(BackendError) {
         let info = try withFileErrors { () throws(FileError) in try fileSystem.info(received) }
@@ -41,8 +43,8 @@ extension Backend {
         }
     }
 
-    /// Switches to the file with the database's name if it is not the open one: writes to an
-    /// unlinked file would be lost at exit.
+    /// Opens the file at `path` and switches to it, if it is not the file that is already open.
+    /// Otherwise writes would go to an unlinked file, and be lost at exit.
     private func followName() throws(BackendError) {
         if try isOpen(path) { return }
         let named = try Backend.openDatabase(path, in: fileSystem, buckets: declared)
@@ -51,7 +53,7 @@ extension Backend {
         nameless.close()
     }
 
-    /// Whether the file at `path` is the open one, which is locked.
+    /// Returns whether the file at `path` is the open database, which is recognized by its lock.
     private func isOpen(_ path: String) throws(BackendError) -> Bool {
         try withFileErrors { () throws(FileError) in
             let file = try fileSystem.open(path, .read, permissions: 0o600)
@@ -68,8 +70,9 @@ extension Backend {
 
     // MARK: Defragmentation
 
-    /// Starts to record commits, and returns the job, whose `run` copies the current state into a
-    /// compact file on any thread. Only one job at a time.
+    /// Begins a defragmentation, and returns its job. The job's `run` copies the current state into
+    /// a compact file, on any thread. Later commits are recorded, so that they can be applied to
+    /// the copy. Throws if another defragmentation is in progress.
     package func beginDefragment() throws(BackendError) -> DefragmentJob {
         guard job == nil else { throw .defragmentationRunning }
         if let corruption = views.corruption { throw corruption }
@@ -86,11 +89,12 @@ extension Backend {
         return job
     }
 
-    /// Applies the recorded commits to the copy and replaces the current file by it. Pending writes
-    /// stay pending; views of the old file stay readable.
+    /// Applies the recorded commits to the copy, and replaces the current file by the copy. Pending
+    /// writes stay pending, and views of the old file stay readable.
     ///
-    /// Runs the job if that has not happened yet. An error ends the job and removes its file,
-    /// without effect on the database. If the job is still running, only an error is thrown.
+    /// Runs the job if it has not begun yet. An error ends the job and deletes the copy, without
+    /// effect on the database. If the job is still running on another thread, this throws and the
+    /// job continues.
     package func finishDefragment(_ job: DefragmentJob) throws(BackendError) {
         guard job === self.job else {
             throw .defragmentationAbandoned("the database was replaced or closed in the meantime")

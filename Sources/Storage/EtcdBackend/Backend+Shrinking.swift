@@ -11,19 +11,19 @@ package struct PageMoves: Sendable {
 }
 
 extension Backend {
-    /// Returns a search for the pages that should move, if the file has much free space: more than
-    /// `freeBytesMax` and a quarter of it. It also returns one if only the end of the file has to
-    /// be truncated.
+    /// Returns a function that searches for the pages that should move away from the end of the
+    /// file. It can run on any thread. Pass its result to `move`.
     ///
-    /// The search can run on any thread; pass its result to `move`. Returns `nil` if the file is
-    /// small enough, or while a defragmentation replaces it.
+    /// There is a search if the free space exceeds both `freeBytesMax` and a quarter of the file,
+    /// or if the end of the file only needs to be truncated. Otherwise, and during a
+    /// defragmentation, the result is `nil`.
     package func shrinkingStep() -> (@Sendable () -> PageMoves)? {
         guard job == nil else { return nil }
         let size = database.highWaterBytes
         let free = database.freeBytes
         let isSparse = free > size / 4 && free > settings.freeBytesMax
         guard isSparse || database.isTruncatable else { return nil }
-        // Some free pages remain between the others, so that the next commits need not extend the
+        // Aim for a size that leaves some free pages, so that the next commits need not extend the
         // file.
         let target = isSparse ? (size - free) * 9 / 8 : size
         let views = views
@@ -36,10 +36,12 @@ extension Backend {
         }
     }
 
-    /// Moves pages with the next commit, which happens even if nothing has been written.
+    /// Makes the next commit move these pages. That commit happens even if nothing has been
+    /// written.
     ///
-    /// - Returns: false if no commit can make the file smaller now. Views of older states may need
-    ///   its end, or the free pages may be too scattered for the last values.
+    /// - Returns: false if no commit can make the file smaller now. Views of older states may still
+    ///   need the end of the file, or the free pages may be too scattered to hold the large values
+    ///   that are stored there.
     package func move(_ moves: PageMoves) -> Bool {
         guard moves.count > 0 || database.canShrink else { return false }
         self.moves = moves

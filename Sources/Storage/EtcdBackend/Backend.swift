@@ -4,13 +4,14 @@
 import Bolt
 package import RuntimeCore
 
-/// The writer's interface, confined to one thread; other threads read through `views`.
+/// The database of a member: buckets of keys and values in one file. Use it on the writer's thread
+/// only; other threads read through `views`.
 ///
-/// A write is visible to its caller and to views at once, and durable after the next commit. The
-/// caller's log must contain what has to survive a crash before that. During the syncs of a commit
-/// (`beginCommitIfDue`), writes continue and are buffered for the next one.
+/// A write is visible to the writer and to views at once, but is durable only after the next
+/// commit. Whatever must survive a crash before that has to be in the caller's WAL. While the
+/// fsyncs of a commit run (see `beginCommitIfDue`), new writes are buffered for the next commit.
 package final class Backend {
-    /// The file format's limit; callers must reject longer keys of clients.
+    /// The maximum length of a key in the file format. Callers must reject longer keys of clients.
     package static let keyBytesMax = 32_768
 
     package let path: String
@@ -23,7 +24,7 @@ package final class Backend {
     /// The number of writes since the last commit, including overwritten ones.
     package private(set) var pendingOperations = 0
     package internal(set) var statistics = Statistics()
-    /// The last commit failed because the disk is full; its writes are still in memory.
+    /// Whether the last commit failed because the disk is full. Its writes are still in memory.
     package private(set) var isOutOfSpace = false
     /// True from `requestCommit` until that commit has begun.
     package private(set) var isCommitRequested = false
@@ -40,20 +41,21 @@ package final class Backend {
     private(set) var view: ReadView
     /// The defragmentation in progress.
     var job: DefragmentJob?
-    /// Numbers the copies, because a cancelled job may still use its file when the next one begins.
+    /// The number of defragmentations begun. It makes the name of each copy unique, because a
+    /// cancelled job may still use its file when the next job begins.
     var jobsBegun = 0
-    /// The file was renamed, but the directory could not be synced. Nothing is committed then,
-    /// because the new file might not exist after a crash.
+    /// Whether the file was renamed, but the fsync of its directory has not succeeded yet. Nothing
+    /// is committed until it succeeds, because the new file might not exist after a crash.
     private var directoryIsUnsynced = false
     /// The size of the pending keys and values.
     package private(set) var pendingBytes = 0
-    /// `nil` if the next commit has no pages to move.
+    /// The pages that the next commit moves to shrink the file; `nil` if there are none.
     var moves: PageMoves?
     /// When the pending writes must be committed; `nil` until `beginCommitIfDue` sets it.
     private var deadline: Instant?
-    /// After a failure: the earliest time of the next attempt.
+    /// The earliest time to retry a failed commit; `nil` if the last commit has not failed.
     private var retryAt: Instant?
-    /// The commit whose syncs are in progress.
+    /// The commit whose fsyncs are in progress.
     private var syncing: CommitSync?
 
     /// Opens the file, and creates it and the `buckets` in it if they are missing. Computes the
@@ -82,10 +84,11 @@ package final class Backend {
             database: database)
     }
 
-    /// See `Database.hasInvalidMeta`.
+    /// Whether one of the file's two meta pages was invalid when the file was opened.
     package var hasInvalidMeta: Bool { database.hasInvalidMeta }
 
-    /// Makes the content of a closed file count as right: `open` computes new checksums for it.
+    /// Discards the checksums of a closed file, so that its present content is accepted as correct.
+    /// The next `open` computes new checksums.
     package static func removeChecksums(path: String, in fileSystem: any FileSystem)
         throws(BackendError)
     {
@@ -119,7 +122,7 @@ package final class Backend {
 
     // MARK: Reading and writing
 
-    /// The key must have 1 to `keyBytesMax` bytes.
+    /// Sets the value of a key. The key must have 1 to `keyBytesMax` bytes.
     package func put(_ bucket: Bucket, key: Bytes, value: Bytes) {
         precondition(!key.isEmpty && key.count <= Backend.keyBytesMax)
         view.buffer.set(bucket.number, key: key, value: value)
@@ -146,8 +149,8 @@ package final class Backend {
         view.scan(bucket, from: from, to: to, body)
     }
 
-    /// Returns the errors in the file by page; empty if it is consistent. Reads the whole file.
-    /// Call only between commits.
+    /// Reads the whole file, and returns a description of each inconsistency in its pages. The
+    /// result is empty if the file is consistent. Call it only between commits.
     package func check() -> [String] { database.check() }
 
     // MARK: Commits
@@ -162,12 +165,13 @@ package final class Backend {
         }
     }
 
-    /// Begins a commit if the oldest pending write has waited for the batch interval or the batch
-    /// is full. Call it after every batch of writes.
+    /// Begins a commit if the oldest pending write has waited for the batch interval, or if the
+    /// batch is full. Call it after every batch of writes.
     ///
-    /// - Returns: the syncs to run on another thread and then pass to `finishCommit`; `nil` if no
-    ///   commit is due or one is in progress. Waits for the commit in progress only if the next
-    ///   batch uses too much memory.
+    /// It waits for a commit in progress only if the pending writes use too much memory.
+    ///
+    /// - Returns: the fsyncs of the commit, which the caller runs on another thread and then passes
+    ///   to `finishCommit`; `nil` if no commit is due or one is in progress.
     package func beginCommitIfDue(now: Instant) throws(BackendError) -> CommitSync? {
         guard hasChanges else { return nil }
         if let retryAt, now < retryAt { return nil }
@@ -191,8 +195,8 @@ package final class Backend {
         }
     }
 
-    /// Completes a commit; runs its syncs if that has not happened yet. Returns false if it was
-    /// already completed, by another commit or by a replacement of the file.
+    /// Completes a commit, and first runs its fsyncs if they have not run yet. Returns false if a
+    /// later commit or a replacement of the file has already completed it.
     package func finishCommit(_ sync: CommitSync) throws(BackendError) -> Bool {
         guard sync === syncing else { return false }
         try finishCommit()
@@ -240,7 +244,7 @@ package final class Backend {
         return retryAt ?? (isFull ? atOnce : deadline ?? atOnce)
     }
 
-    /// False if a call of `beginCommitIfDue` would have no effect.
+    /// Returns false if a call of `beginCommitIfDue` at this time would have no effect.
     package func mayBeDue(at now: Instant) -> Bool {
         hasChanges && (isFull || now >= deadline ?? now)
     }
@@ -263,7 +267,7 @@ package final class Backend {
     private func writeGeneration(
         _ end: (WriteTransaction, (CommitPart) -> Void) throws(BoltError) -> PendingSync?
     ) throws(BackendError) -> PendingSync? {
-        // A reader that found a damaged page got no data, and pending writes may depend on that.
+        // A reader that met a corrupted page got no data, so the pending writes may be wrong.
         if let corruption = views.corruption { throw corruption }
         if directoryIsUnsynced { try syncDirectory() }
         let buffer = view.buffer
@@ -294,8 +298,8 @@ package final class Backend {
         views.publish(view, of: database)
     }
 
-    /// Renames the file of `next` to the database's name and switches to it. An error before that
-    /// changes nothing. Writes in `buffer` stay visible and pending.
+    /// Renames the file of `next` from `source` to `path`, and makes it the current database. If
+    /// the rename fails, nothing changes. The writes in `buffer` stay visible and pending.
     func replace(with next: Database, at source: String, pending buffer: WriteBuffer)
         throws(BackendError)
     {

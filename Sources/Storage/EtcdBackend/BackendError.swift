@@ -3,17 +3,18 @@
 import Bolt
 package import RuntimeCore
 
+/// An error of the database of a member.
 package enum BackendError: Error, Sendable, Equatable, CustomStringConvertible {
     /// An error of the file system, such as a full disk.
     case file(FileError)
-    /// A file is not a valid database; the text contains the file and page.
+    /// The file is corrupted, or is no database. The text names the file and the page.
     case corrupt(String)
     /// Another defragmentation is in progress.
     case defragmentationRunning
     /// The defragmentation was cancelled; the database is unchanged.
     case defragmentationAbandoned(String)
 
-    /// The disk is full: the operation may be retried when there is space.
+    /// Whether the disk is full. The operation can then be retried when there is space.
     package var isNoSpace: Bool {
         if case .file(let error) = self { error.kind == .noSpace } else { false }
     }

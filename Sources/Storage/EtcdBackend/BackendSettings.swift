@@ -9,15 +9,17 @@ extension Backend {
         package var batchMilliseconds: UInt64
         /// The number of operations that triggers a commit (etcd's `backend-batch-limit`).
         package var batchLimit: Int
-        /// The size of keys and values that triggers a commit. Writes of the log wait while its
-        /// pages are written, and share the disk with its sync.
+        /// The size of pending keys and values that triggers a commit. It is small because WAL
+        /// writes wait while a commit writes its pages, and share the disk with its fsync.
         package var batchBytes = 512 << 10
-        /// The size of keys and values in memory at which writes wait for the commit in progress.
+        /// The size of pending keys and values at which the writer waits for the commit in
+        /// progress.
         package var batchBytesMax: Int
-        /// The size of commits during a defragmentation that cancels it: they stay in memory until
-        /// the copy is complete.
+        /// A defragmentation is cancelled if more than this many bytes are committed while it runs.
+        /// Those writes stay in memory until they have been applied to the copy.
         package var journalBytesMax: Int
-        /// Free space that the file may keep, however small it is.
+        /// The file is not shrunk while it has at most this much free space, even if that is most
+        /// of the file.
         package var freeBytesMax: Int
         /// The memory that this process and its part of the page cache may use.
         package var memoryBytes: Int

@@ -4,7 +4,7 @@ package import Bolt
 import RuntimeCore
 import Synchronization
 
-/// Returns views of the current state.
+/// The source of read views of the database's current state, for any thread.
 ///
 /// All views between two commits are the same object, so that taking one costs only a shared lock
 /// and a reference.
@@ -17,7 +17,8 @@ package final class BackendViews: Sendable {
         var inUseBytes: Int
     }
 
-    /// The part of the file that one step of `preload` reads. Syncs of the log may wait for it.
+    /// The number of bytes that one step of `preload` reads. It is small because an fsync of the
+    /// WAL may have to wait for the read.
     private static let preloadBytes = 2 << 20
 
     private let state: ReadWriteLocked<State>
@@ -53,7 +54,8 @@ package final class BackendViews: Sendable {
         return next < end ? next : nil
     }
 
-    /// Continues a scrub by about `bytes` in the current state. Call it on a background thread.
+    /// Verifies the checksums of about `bytes` more of the current state, as one step of the
+    /// background check `scrub`. Call it on a background thread.
     package func advance(_ scrub: inout PageScrub, by bytes: Int) throws(BackendError) {
         try withDatabaseErrors { () throws(BoltError) in
             try scrub.advance(by: bytes, in: view().snapshot)
@@ -63,20 +65,20 @@ package final class BackendViews: Sendable {
     /// Returns the current state. Release it soon: its pages cannot be reused while it exists.
     package func view() -> ReadView { state.read { $0.view } }
 
-    /// The size as etcd defines it: all pages that are or were in use.
+    /// The size of the database as etcd defines it: all pages that are or were in use.
     package var sizeBytes: Int { state.read { $0.sizeBytes } }
     package var inUseBytes: Int { state.read { $0.inUseBytes } }
 
     /// The number of older states in use by readers, snapshots or a defragmentation.
     package var openViews: Int { state.read { $0.registry }.openCount }
 
-    /// The first damaged page that a reader found and got no data for. All commits fail from then
-    /// on.
+    /// The error for the first corrupted page that a reader has met; `nil` if there was none. That
+    /// reader got no data, and all later commits fail.
     package var corruption: BackendError? {
         state.read { $0.registry }.corruption.map { BackendError($0) }
     }
 
-    /// Called by the writer: sets the result of `view`.
+    /// Makes `view` the state that readers get from now on. Only the writer calls it.
     func publish(_ view: ReadView, of database: Database) {
         let next = BackendViews.state(view, database)
         isLarge.store(next.inUseBytes > memoryBytes / 4 * 3, ordering: .relaxed)

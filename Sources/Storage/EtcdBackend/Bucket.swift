@@ -7,7 +7,8 @@ package struct Bucket: Sendable, Hashable {
     package let name: Bytes
     /// The index of the bucket in views: small, and unique within a backend.
     package let number: Int
-    /// Most keys are appended in order and not overwritten: fill pages to 90 %.
+    /// Whether most keys are appended in order and never overwritten. Pages are then filled to 90
+    /// %.
     package let isSequential: Bool
 
     package init(name: Bytes, number: Int, isSequential: Bool = false) {
@@ -20,6 +21,6 @@ package struct Bucket: Sendable, Hashable {
 }
 
 extension [Bucket] {
-    /// One more than the highest number.
+    /// One more than the highest bucket number, which is the size of an array indexed by them.
     var numberBound: Int { (map(\.number).max() ?? -1) + 1 }
 }

@@ -1,11 +1,11 @@
-//  The syncs of a commit.
+//  The fsyncs of a commit, which run outside the writer's thread.
 
 import Bolt
 import RuntimeCore
 import Synchronization
 
-/// The syncs of a commit that is already visible to readers. Created by `Backend.beginCommitIfDue`,
-/// run once on any thread, completed by `Backend.finishCommit`.
+/// The fsyncs of a commit that is already visible to readers. `Backend.beginCommitIfDue` creates
+/// this object, any thread runs it once, and `Backend.finishCommit` completes it.
 package final class CommitSync: Sendable {
     let pending: PendingSync
     private let clock: (any Clock)?
@@ -19,7 +19,8 @@ package final class CommitSync: Sendable {
     /// The duration of `run`.
     var nanoseconds: UInt64 { tookNanoseconds.load(ordering: .acquiring) }
 
-    /// Blocks until the device has finished. `finishCommit` reports errors.
+    /// Runs the fsyncs, and blocks until the disk has finished. `Backend.finishCommit` reports
+    /// errors.
     package func run() {
         guard let clock else { return pending.run() }
         let start = clock.monotonic()

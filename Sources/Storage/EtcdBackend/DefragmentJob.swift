@@ -9,8 +9,9 @@ import RuntimeCore
 package final class DefragmentJob: Sendable {
     /// The number of bytes per transaction, which limits its memory use.
     private static let transactionBytes = 16 << 20
-    /// After this many transactions, resident memory of the old file is released: often enough to
-    /// limit it, rarely enough not to slow down other readers by page faults.
+    /// After this many transactions, the pages of the old file are released from resident memory.
+    /// That is often enough to limit the memory use, and rarely enough not to slow down other
+    /// readers by page faults.
     private static let transactionsBetweenReleases = 8
     /// The maximum number of passes over new commits before the owner applies the rest.
     private static let roundsMax = 8
@@ -22,7 +23,7 @@ package final class DefragmentJob: Sendable {
     }
 
     private enum Phase {
-        /// Contains the state to copy.
+        /// The job has not begun. The value is the state to copy.
         case waiting(ReadTransaction)
         case running
         case copied(DatabaseBox)
@@ -50,7 +51,8 @@ package final class DefragmentJob: Sendable {
         phase = Locked(.waiting(snapshot))
     }
 
-    /// Creates the copy; slow. A second call has no effect. `finishDefragment` reports errors.
+    /// Creates the compact copy, which takes long. A second call has no effect. `finishDefragment`
+    /// reports errors.
     package func run() {
         let source = phase.withLock { phase -> ReadTransaction? in
             guard case .waiting(let snapshot) = phase else { return nil }
@@ -70,7 +72,8 @@ package final class DefragmentJob: Sendable {
 
     // MARK: Called by the owner
 
-    /// Returns the result of `run`; transfers the copy to the caller once.
+    /// Returns the result of `run`. The first call after a successful run hands the copy to the
+    /// caller, and ends the job.
     func takeOutcome() -> Outcome {
         phase.withLock { phase in
             switch phase {
@@ -84,7 +87,7 @@ package final class DefragmentJob: Sendable {
         }
     }
 
-    /// Cancels the job. If it is running, it ends early and removes its file.
+    /// Cancels the job. If it is running, it ends early and deletes its file.
     func abandon() {
         journal.close()
         let box = phase.withLock { phase -> DatabaseBox? in
@@ -98,10 +101,10 @@ package final class DefragmentJob: Sendable {
         }
     }
 
-    /// Applies the commits since the copied state or since the last call.
+    /// Applies to `copy` the commits that the journal has recorded since the last call.
     func catchUp(_ copy: Database) throws(BackendError) {
-        // Reading a damaged page looks like the end of the bucket, so the copy may be incomplete
-        // and may lack buckets that are written to now.
+        // To a reader, a corrupted page looks like the end of the bucket. So the copy may be
+        // incomplete, and may lack buckets that the recorded commits write to.
         if let corruption = registry.corruption { throw BackendError(corruption) }
         var rest = try journal.take()[...]
         while !rest.isEmpty {
@@ -117,7 +120,7 @@ package final class DefragmentJob: Sendable {
         }
     }
 
-    /// Removes the file if possible; otherwise the next start does.
+    /// Deletes the copy's file if possible. Otherwise the next startup deletes it.
     func removeFile() {
         try? fileSystem.remove(temporaryPath)
     }
@@ -148,7 +151,7 @@ package final class DefragmentJob: Sendable {
         do throws(BackendError) {
             for name in source.bucketNames { try copyBucket(name, of: source, into: copy) }
             for _ in 0..<DefragmentJob.roundsMax where !journal.isEmpty { try catchUp(copy) }
-            // Call this even without new commits, because it also checks for damage.
+            // Call this even without new commits, because it also checks for corruption.
             try catchUp(copy)
         } catch {
             copy.close()

@@ -2,8 +2,8 @@
 
 import RuntimeCore
 
-/// The committed writes in order. The owner adds them; the thread that updates the copy removes
-/// them.
+/// A queue of the writes that were committed during a defragmentation. The writer of the database
+/// adds them, and the thread that updates the copy takes them out.
 final class DefragmentJournal: Sendable {
     /// The writes of one commit.
     struct Entry: Sendable {
@@ -24,7 +24,8 @@ final class DefragmentJournal: Sendable {
 
     init(bytesMax: Int) { self.bytesMax = bytesMax }
 
-    /// Adds the writes of a commit. Above the limit, drops all entries and makes `take` fail.
+    /// Adds the writes of a commit. If the queue then exceeds `bytesMax`, all entries are dropped
+    /// and `take` fails from now on.
     func append(_ buffer: WriteBuffer, bytes: Int) {
         state.withLock { state in
             if state.isClosed || state.isOverfull { return }

@@ -14,8 +14,8 @@ struct Write: Sendable {
 
 /// A sorted map from keys to their last writes.
 ///
-/// A value type with copy-on-write blocks: a scan copies it at no cost, while the writer copies at
-/// most one block more per change.
+/// It is a value type whose blocks are copied on write. So a scan can take a copy of the map
+/// cheaply, and each later change makes the writer copy at most one block.
 struct OrderedWrites: Sendable {
     /// The position of a write; the end is one block after the last.
     struct Position {
@@ -150,7 +150,8 @@ struct OrderedWrites: Sendable {
     }
 }
 
-/// Always inlined for the reason given in KeyOrder.swift; the optimizer does not do it by itself.
+/// Comparisons of writes with keys. They are always inlined, because they are on the hot path and
+/// the optimizer does not inline them by itself (see KeyOrder.swift).
 extension KeyOrder {
     @inline(__always)
     static func compare(_ write: Write, _ key: UnsafeRawBufferPointer, prefix: UInt64) -> Int {

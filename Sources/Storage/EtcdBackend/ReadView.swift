@@ -4,16 +4,16 @@
 import Bolt
 package import RuntimeCore
 
-/// The buckets when the view was taken, possibly with later writes.
+/// A read-only view of all buckets: one committed state, plus the writes that are pending on top of
+/// it. Can be used on any thread.
 ///
-/// Data committed before that does not change or disappear by commits, defragmentations or a
-/// replacement of the file. Writes and deletions become visible in the view until they are
-/// committed, so a key that is read twice may have changed. Pages of old states cannot be reused
-/// while a view of them exists, so release it soon. Can be used on any thread.
+/// Later commits, defragmentations and replacements of the file do not affect the view. But writes
+/// and deletions up to the next commit do appear in it, so a key that is read twice may have
+/// changed. Release a view soon: the pages of its state cannot be reused while it exists.
 package final class ReadView: Sendable {
     let snapshot: ReadTransaction
     let buffer: WriteBuffer
-    /// By bucket number; `nil` for undeclared numbers.
+    /// The committed buckets, indexed by bucket number; `nil` for undeclared numbers.
     private let buckets: [BucketView?]
     private let declared: [Bucket]
 
@@ -33,8 +33,10 @@ package final class ReadView: Sendable {
         case pending(Bytes)
     }
 
-    /// Finds values in one bucket, fastest in the order of their keys. Only for a bucket in which
-    /// no key ever gets another value: it does not notice an outdated page.
+    /// Finds values in one bucket, and is fastest if the keys are requested in order.
+    ///
+    /// Use it only for a bucket in which the value of a key never changes. It verifies only the
+    /// checksum of the record, so it would not notice an outdated page after a lost disk write.
     package struct Lookup {
         fileprivate let bucket: Int
         fileprivate let buffer: WriteBuffer
@@ -55,7 +57,7 @@ package final class ReadView: Sendable {
         Lookup(bucket: bucket.number, buffer: buffer, committed: buckets[bucket.number])
     }
 
-    /// The committed pages, without the pending writes.
+    /// The object that keeps the committed pages valid. It does not retain the pending writes.
     package var pages: any AnyObject & Sendable { snapshot }
 
     package func get(_ bucket: Bucket, key: Bytes) -> Bytes? {
@@ -111,7 +113,8 @@ package final class ReadView: Sendable {
     /// the content. Slows down other readers of the file a little.
     package func releaseResidentPages() { snapshot.releaseResidentPages() }
 
-    /// Merges both layers in key order; a pending write hides the committed value of its key.
+    /// Calls `body` for the committed keys and the pending writes together, in key order. A pending
+    /// write hides the committed value of its key.
     private func merge(
         _ committed: BucketView?, _ writes: OrderedWrites, from: UnsafeRawBufferPointer,
         to: UnsafeRawBufferPointer?,

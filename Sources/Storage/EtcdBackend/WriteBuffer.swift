@@ -12,18 +12,18 @@ enum BufferedValue {
     case value(Bytes)
 }
 
-/// The writes between two commits, by bucket. Only the owner writes, any thread reads.
+/// The writes between two commits, by bucket. Only the owner writes; any thread may read.
 ///
-/// Immutable once committed. Then it is still used by views of the older snapshot, and by the
-/// journal of a defragmentation in progress.
+/// The buffer does not change after its commit. Views from before that commit still use it, and so
+/// does the journal of a defragmentation in progress.
 final class WriteBuffer: Sendable {
-    /// Indexed by bucket number.
+    /// The writes of each bucket, indexed by bucket number.
     private let parts: [Part]
 
     /// The writes to one bucket.
     private final class Part: Sendable {
-        /// No written key has a smaller prefix, so lookups of smaller keys, the usual ones, need no
-        /// lock.
+        /// The lowest numeric prefix (first eight bytes) of any written key. Most lookups are for
+        /// smaller keys, and can skip the lock.
         let lowestPrefix = Atomic<UInt64>(UInt64.max)
         let writes = ReadWriteLocked(OrderedWrites())
     }
@@ -32,7 +32,7 @@ final class WriteBuffer: Sendable {
         parts = (0..<declared.numberBound).map { _ in Part() }
     }
 
-    /// Called by the owner only.
+    /// Records a write, or a deletion if `value` is `nil`. Only the owner calls it.
     func set(_ bucket: Int, key: Bytes, value: Bytes?) {
         let part = parts[bucket]
         let prefix = key.withUnsafeBytes { KeyOrder.prefix($0) }

@@ -5,10 +5,10 @@ import RuntimeCore
 
 /// A priority queue of (time, lease) entries, earliest first.
 ///
-/// An entry only says when to check the lease. A renewal leaves it in place, and therefore costs
-/// nothing here: when the entry is due, it is inserted again with the lease's new deadline. Entries
-/// of removed leases, and entries replaced by an earlier one, are stale; `purge` bounds their
-/// number.
+/// An entry only says when to check the lease. A keep-alive leaves the entry in place, and
+/// therefore costs nothing here: when the entry is due, it is inserted again with the lease's new
+/// deadline. An entry is stale if its lease was removed, or has got an earlier entry. `purge`
+/// bounds the number of stale entries.
 struct DeadlineQueue {
     struct Entry: Comparable {
         let due: Instant

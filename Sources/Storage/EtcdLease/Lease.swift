@@ -2,31 +2,37 @@
 
 import RuntimeCore
 
-/// A lease: its TTL, its keys, and on the primary its deadline.
+/// A lease: its TTL, its keys, and its deadline. Only the primary knows the deadline; that is the
+/// lessor of the leader.
 struct Lease {
-    /// Seconds, as granted.
+    /// The granted TTL in seconds.
     let ttl: Int64
     /// Seconds left at the last checkpoint; 0 if the full TTL applies.
     var remainingTTL: Int64
-    /// The index of the entry that has granted the lease, or a later one.
+    /// The index of the Raft entry that granted the lease. For a lease that was read from the
+    /// database, it is the applied index of the database, which may be higher.
     let grantIndex: UInt64
     var keys: Set<Bytes> = []
 
-    // The properties below are meaningful on the primary, and on a former one for its successor.
+    // The properties below are meaningful only on the primary. A former primary keeps them, so that
+    // it can hand the remaining times to its successor.
 
-    /// When the lease expires unless it is renewed.
+    /// When the lease expires unless a keep-alive renews it.
     var deadline = Instant.never
     var renewedAt = Instant.never
-    /// When to propose the revocation again. `nil` until it has been proposed; from then on the
-    /// lease cannot be renewed.
+    /// When to propose the revocation again; `nil` until it has been proposed. Once it has been
+    /// proposed, the lease cannot be renewed.
     var revocationRetry: Instant?
-    /// A checkpoint has been proposed but not applied yet.
+    /// Whether a checkpoint of the remaining TTL has been proposed but not applied yet.
     var hasProposedCheckpoint = false
-    /// Whether the deadline is a guess: a promotion has restarted the TTL, and no client knows it.
+    /// Whether the deadline comes from a restart of the TTL at a change of leader, and no client
+    /// has been told of it. Only such a deadline may be shortened by the previous leader's times.
     var isRestarted = false
-    /// The part of the time until the deadline that a transfer has added, and nobody was promised.
+    /// The grace period that a leadership transfer has added to the deadline. No client was
+    /// promised this time, so it is not handed to the next leader.
     var graceMilliseconds: UInt32 = 0
-    /// The times of this lease's valid entries in the two queues; its other entries are stale.
+    /// The times of this lease's valid entries in the lessor's expiry and checkpoint queues.
+    /// Entries with other times are stale.
     var expiryEntry = Instant.never
     var checkpointEntry = Instant.never
 
@@ -36,7 +42,7 @@ struct Lease {
     /// Whether a checkpoint with less than the full TTL has been applied or proposed.
     var isCheckpointed: Bool { remainingTTL > 0 || hasProposedCheckpoint }
 
-    /// The seconds that a new primary grants.
+    /// The TTL in seconds with which the lease continues after a change of leader.
     var startingTTL: Int64 { remainingTTL > 0 ? remainingTTL : ttl }
 }
 
@@ -44,7 +50,8 @@ extension Instant {
     /// Later than any deadline.
     static let never = Instant(nanoseconds: .max)
 
-    /// Returns `never` instead of overflowing, since TTLs in a database may have any value.
+    /// Returns this instant plus `seconds`. Returns `never` instead of overflowing, since TTLs in a
+    /// database may have any value.
     func advanced(bySeconds seconds: Int64) -> Instant {
         let (interval, isHuge) = UInt64(max(0, seconds)).multipliedReportingOverflow(
             by: 1_000_000_000)

@@ -5,7 +5,7 @@ package enum LeaseError: Error, Sendable, Hashable, CustomStringConvertible {
     case notFound
     case exists
     case ttlTooLarge
-    /// Only the primary can process the request.
+    /// Only the primary, which is the lessor of the leader, can process the request.
     case notPrimary
     /// The database contains data that no etcd release writes; the text says what and where.
     case corrupt(String)

@@ -5,8 +5,8 @@ package import RuntimeCore
 
 /// The status of one lease.
 package struct LeaseView: Sendable, Hashable {
-    /// Whole seconds left; 0 if the lease has expired but is not revoked yet. Members other than
-    /// the primary do not know the deadline and report the granted TTL.
+    /// The whole seconds left; 0 if the lease has expired but is not revoked yet. Only the leader
+    /// knows the deadline, so other members report the granted TTL.
     package let ttl: Int64
     package let grantedTTL: Int64
     /// The attached keys, sorted; empty unless requested.
@@ -17,9 +17,10 @@ package struct LeaseView: Sendable, Hashable {
 package enum KeepAliveOutcome: Sendable, Hashable {
     /// The lease has its full TTL again.
     case renewed(ttl: Int64)
-    /// The same, but the log may contain a checkpoint with less time. The caller must propose this
-    /// one, which clears it, and try again once that is applied. Otherwise a new leader could
-    /// expire the lease before the TTL that the client received has passed.
+    /// The lease has its full TTL again, but the Raft log may contain a checkpoint with less time.
+    /// The caller must propose the given checkpoint, which clears that one, and retry once it is
+    /// applied. Otherwise a new leader could expire the lease before the TTL that the client
+    /// received has passed.
     case needsCheckpoint(ttl: Int64, LeaseCheckpoint)
     /// The lease cannot be renewed any more, but is not revoked yet.
     case expired(at: Instant)

@@ -1,4 +1,4 @@
-//  Leases on the leader: renewal, expiry and checkpoints.
+//  What only the primary, the lessor of the leader, does: keep-alives, expiry and checkpoints.
 
 package import EtcdProto
 package import RuntimeCore
@@ -24,10 +24,12 @@ extension Lessor {
         }
     }
 
-    /// Ends the primary role after another member became leader. No lease expires here any more.
+    /// Ends the role of primary because this member is no longer the leader. No lease expires here
+    /// any more.
     package func demote() { state.withLock { $0.demote() } }
 
-    /// Returns the deadlines sorted, at most `expiriesPerSecondMax` of them in any second.
+    /// Returns the deadlines in order, and delays some so that at most `expiriesPerSecondMax` fall
+    /// into any second.
     private static func spread(_ deadlines: [DeadlineQueue.Entry]) -> [DeadlineQueue.Entry] {
         var spread = deadlines.sorted()
         for index in spread.indices.dropFirst(expiriesPerSecondMax) {
@@ -39,9 +41,10 @@ extension Lessor {
         return spread
     }
 
-    /// Renews a lease for its full TTL.
+    /// Handles a keep-alive: renews a lease for its full TTL.
     ///
-    /// - Parameter term: the term that this member leads. The lessor may lag behind it.
+    /// - Parameter term: the Raft term that this member leads. If the lessor has not been promoted
+    ///   for that term yet, the result is `notPrimary`.
     package func renew(_ id: Int64, term: UInt64, now: Instant) -> KeepAliveOutcome {
         state.withLock { state in
             guard state.isPrimary, state.promotion?.term == term else { return .notPrimary }
@@ -55,8 +58,9 @@ extension Lessor {
         }
     }
 
-    /// Returns at most `max` expired leases, earliest deadline first. A lease that still exists
-    /// `retrySeconds` later is returned again. Empty unless primary.
+    /// Returns at most `max` expired leases, earliest deadline first, whose revocation the caller
+    /// should propose. A lease that still exists `retrySeconds` later is returned again. The result
+    /// is empty unless this member is the primary.
     package func takeExpired(now: Instant, max: Int) -> [Int64] {
         state.withLock { state in
             if state.isPrimary { state.lastCheck = now }
@@ -69,7 +73,7 @@ extension Lessor {
                 state.expiries.removeNext()
                 guard let lease = state.leases[entry.lease], lease.expiryEntry == entry.due
                 else { continue }
-                // After a renewal the entry is inserted again first, even if the new deadline has
+                // After a keep-alive the entry is only inserted again, even if the new deadline has
                 // also passed.
                 if lease.expiryDue == entry.due {
                     precondition(state.isPrimary, "Only the primary may let a lease expire.")
@@ -117,7 +121,7 @@ extension Lessor {
 }
 
 extension Lease {
-    /// Gives the lease the deadline of a promotion.
+    /// Restarts the TTL with this deadline, because this member has become the primary.
     fileprivate mutating func restart(until deadline: Instant, now: Instant) {
         self.deadline = deadline
         expiryEntry = deadline
@@ -129,12 +133,12 @@ extension Lease {
         checkpointEntry = .never
     }
 
-    /// Returns false if the lease has expired.
+    /// Gives the lease its full TTL again. Returns false if it has already expired.
     fileprivate mutating func renew(now: Instant) -> Bool {
         // A lease whose revocation has been proposed cannot be renewed.
         guard revocationRetry == nil, deadline > now else { return false }
-        // Callers read the clock before they take the lock: an older reading must not shorten a
-        // renewal.
+        // Callers read the clock before they take the lock, so `now` may be older than that of the
+        // previous keep-alive. It must not shorten the lease.
         deadline = max(deadline, now.advanced(bySeconds: ttl))
         renewedAt = max(renewedAt, now)
         isRestarted = false
@@ -142,7 +146,8 @@ extension Lease {
         return true
     }
 
-    /// Rounded up, so that no checkpoint shortens a lease; `nil` if it has expired.
+    /// Returns the seconds until the deadline, or `nil` if the lease has expired. They are rounded
+    /// up, so that no checkpoint shortens a lease.
     fileprivate func secondsLeft(now: Instant) -> Int64? {
         let left = deadline.nanoseconds(since: now)
         return left == 0 ? nil : Int64((left - 1) / 1_000_000_000) + 1
@@ -168,7 +173,7 @@ extension Lessor.State {
         var checkpointed: [DeadlineQueue.Entry] = []
         for entry in deadlines {
             leases[entry.lease]!.restart(until: entry.due, now: now)
-            // Queued even if little of the TTL is left now: a renewal may come before the
+            // Queued even if little of the TTL is left now: a keep-alive may come before the
             // checkpoint is due.
             if checkpoints, leases[entry.lease]!.ttl > Lessor.checkpointSeconds {
                 leases[entry.lease]!.checkpointEntry = checkpoint
@@ -179,7 +184,8 @@ extension Lessor.State {
         self.checkpoints.replaceAll(by: checkpointed)
     }
 
-    /// Keeps the deadlines, because the successor may ask for them.
+    /// Ends the role of primary. The leases keep their deadlines, because the next leader may ask
+    /// for them.
     mutating func demote() {
         isPrimary = false
         expiries.removeAll()

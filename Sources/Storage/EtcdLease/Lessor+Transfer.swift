@@ -1,20 +1,25 @@
-//  The times of leases in a leadership transfer (MVCCAndWatch.md, "Leases across leaders").
+//  Hands the remaining times of leases from the old leader to the new one in a leadership transfer
+//  (MVCCAndWatch.md, "Leases across leaders"). The lessor of the leader is called the primary.
 
 package import EtcdProto
 package import RuntimeCore
 
 extension Lessor {
-    /// How long after its last check for expired leases a primary is taken to have served.
+    /// A former primary counts as having accepted keep-alives for this long after its last check
+    /// for expired leases.
     private static let serviceMilliseconds: UInt64 = 200
 
-    /// When this member was last the primary, if it has leases and has not handed their times over.
+    /// The time at which this member last acted as the primary. It is `nil` if there are no leases,
+    /// or if their remaining times have been handed to the next leader.
     package var timesUnclaimedSince: Instant? {
         state.withLock { $0.leases.isEmpty || $0.isHandedOver ? nil : $0.lastCheck }
     }
 
-    /// Returns the times that the leases had left when this member ceased to be the primary of
-    /// `term`, or none if that was not its last term as primary. It renews no lease in that term
-    /// afterwards. Call it only once a later term has begun, from any thread.
+    /// Returns the times that the leases had left when this member stopped being the primary of
+    /// `term`. The result is empty if that was not its last term as primary. Afterwards this member
+    /// renews no lease in that term.
+    ///
+    /// Call it only once a later term has begun. Can be called on any thread.
     package func handOver(term: UInt64, now: Instant) -> [LeaseTimes.Remaining] {
         state.withLock { state in
             guard state.promotion?.term == term, let lastCheck = state.lastCheck else { return [] }
@@ -30,19 +35,21 @@ extension Lessor {
         }
     }
 
-    /// Shortens the TTLs that the promotion for `term` has restarted. Leaves those alone that this
-    /// member has granted, renewed, reported or shortened since. From any thread.
+    /// Shortens the TTLs that were restarted when this member became the primary of `term`, to the
+    /// times that its predecessor reports. Skips leases that this member has granted, renewed,
+    /// reported to a client or shortened since. Can be called on any thread.
     ///
     /// - Parameters:
-    ///   - times: from the primary of the term before. They count from `now`, so that their delay
-    ///     can only lengthen a lease.
-    ///   - graceMilliseconds: the time that is left to a lease that is about to end. A lease gets
-    ///     it once between two renewals, however many transfers there are.
+    ///   - times: the remaining times from the primary of the previous term. They count from `now`,
+    ///     so a delay in their arrival can only lengthen a lease.
+    ///   - graceMilliseconds: the minimum time left to a lease that is about to expire. A lease
+    ///     gets it only once between two keep-alives, however many transfers there are.
     package func inherit(
         _ times: LeaseTimes, term: UInt64, graceMilliseconds: UInt32, now: Instant
     ) {
         state.withLock { state in
-            // A member that has passed the leadership on already may yet pass these times on, too.
+            // Do this even if this member is no longer the primary, because its own successor may
+            // still ask it for the times.
             guard state.promotion?.term == term else { return }
             for time in times.leases {
                 guard let index = state.leases.index(forKey: time.lease),
@@ -57,7 +64,8 @@ extension Lessor {
 }
 
 extension Lease {
-    /// Returns whether the deadline has changed.
+    /// Shortens a restarted TTL to the `milliseconds` that the previous leader reports, but not
+    /// below the grace period `full`. Returns whether the deadline has changed.
     fileprivate mutating func shorten(to milliseconds: Int64, grace full: Int64, now: Instant)
         -> Bool
     {
@@ -73,7 +81,8 @@ extension Lease {
 }
 
 extension Instant {
-    /// Negative if `other` is later. Rounded up, so that no lease becomes shorter.
+    /// Returns the milliseconds from `other` to this instant, which are negative if `other` is
+    /// later. They are rounded up, so that no lease becomes shorter.
     fileprivate func milliseconds(since other: Instant) -> Int64 {
         self > other
             ? Int64((nanoseconds(since: other) - 1) / 1_000_000) + 1

@@ -1,25 +1,27 @@
-//  Leases: the log grants and revokes them, the primary renews and expires them.
+//  Leases: entries of the Raft log grant and revoke them, and the leader renews and expires them.
 
 package import EtcdBackend
 import EtcdProto
 package import RuntimeCore
 
-/// All leases of this member.
+/// The owner of all leases of this member.
 ///
-/// `grant`, `remove`, `checkpoint` and the attachments follow the log and have the same result on
-/// every member; the apply thread calls them, and they do not depend on time. Expiry is decided on
-/// the *primary*, which is the leader between `promote` and `demote`: any thread may renew a lease,
-/// and `takeExpired` returns the leases whose revocation the caller should propose. All instants
-/// are of one monotonic clock.
+/// `grant`, `remove`, `checkpoint`, `attach` and `detach` apply entries of the Raft log. The apply
+/// thread calls them, and their results are the same on every member and do not depend on time.
 ///
-/// A lease never expires before its TTL has passed since it was granted or last renewed on any
-/// primary. Renewals are in memory only, so a new primary restarts all TTLs, unless its predecessor
-/// hands their times over (`Lessor+Transfer`). An expired lease is returned by `takeExpired` until
-/// it is revoked.
+/// Only the *primary* decides about expiry. That is the lessor of the leader, between `promote` and
+/// `demote`. There, any thread may renew a lease, and `takeExpired` returns the leases whose
+/// revocation the caller should propose, until they are revoked. All instants are of one monotonic
+/// clock.
+///
+/// A lease never expires before its TTL has passed since its grant or its last keep-alive on any
+/// primary. Keep-alives change only memory, so a new primary restarts all TTLs, unless its
+/// predecessor hands the remaining times over (`Lessor+Transfer`).
 package final class Lessor: Sendable {
     /// Settings that differ between clusters.
     package struct Settings: Sendable {
-        /// Shorter TTLs are raised to this value: a lease must outlive an election.
+        /// The minimum TTL. Shorter TTLs are raised to it, because a lease must outlive an
+        /// election.
         package var minimumTTLSeconds: Int64
         /// Whether the primary proposes checkpoints of long leases, so that a new primary continues
         /// with the remaining TTL instead of the full one.
@@ -35,12 +37,14 @@ package final class Lessor: Sendable {
     package static let ttlSecondsMax: Int64 = 9_000_000_000
     /// Time after which an unfinished revocation is proposed again (etcd's value).
     static let retrySeconds: Int64 = 3
-    /// The interval of checkpoints; shorter leases have none (etcd's value).
+    /// The interval between checkpoints of a lease's remaining TTL (etcd's value). Leases with a
+    /// shorter TTL get no checkpoints.
     static let checkpointSeconds: Int64 = 300
     /// Leases that may expire in one second after a change of leader (etcd's value), so that their
     /// revocations leave room for other proposals.
     static let expiriesPerSecondMax = 750
-    /// Queue entries inspected per call, which bounds how long the lock is held.
+    /// The maximum number of queue entries that one call inspects, which bounds how long the lock
+    /// is held.
     static let entriesPerCallMax = 8_192
 
     package static let bucket = Bucket(name: Bytes("lease"), number: 2)
@@ -52,11 +56,12 @@ package final class Lessor: Sendable {
     struct State {
         var leases: [Int64: Lease] = [:]
         var isPrimary = false
-        /// The last promotion, to which the deadlines belong.
+        /// The term and the time at which this member last became the primary. The deadlines of the
+        /// leases belong to that term.
         var promotion: (term: UInt64, at: Instant)?
-        /// When the primary of that term has last looked for expired leases.
+        /// When this member last looked for expired leases as the primary.
         var lastCheck: Instant?
-        /// Whether its successor has asked for the deadlines.
+        /// Whether the next leader has asked for the remaining times of the leases.
         var isHandedOver = false
         /// On the primary: one valid entry for each lease, not later than its `expiryDue`.
         var expiries = DeadlineQueue()
@@ -74,7 +79,8 @@ package final class Lessor: Sendable {
 
     package var isPrimary: Bool { state.withLock { $0.isPrimary } }
 
-    /// The last promotion; `nil` if there has been none since the recovery.
+    /// The term and the time at which this member last became the primary; `nil` if that has not
+    /// happened since `recover`.
     package var promotion: (term: UInt64, at: Instant)? { state.withLock { $0.promotion } }
 
     /// The keys attached to a lease, sorted.
@@ -88,7 +94,8 @@ package final class Lessor: Sendable {
         state.withLock { $0.leases[id]?.keys } ?? []
     }
 
-    /// `nil` if the lease does not exist. It lasts for the time that the primary reports.
+    /// Returns the status of a lease, or `nil` if it does not exist. Once the primary has reported
+    /// a remaining TTL, a leadership transfer no longer shortens it.
     package func timeToLive(_ id: Int64, withKeys: Bool, now: Instant) -> LeaseView? {
         let found = state.withLock { state in
             if state.isPrimary { state.leases[id]?.isRestarted = false }
@@ -101,7 +108,7 @@ package final class Lessor: Sendable {
             keys: withKeys ? lease.keys.sorted() : [])
     }
 
-    /// All leases; on the primary by deadline, earliest first.
+    /// Returns the IDs of all leases. On the primary they are sorted by deadline, earliest first.
     package func leases() -> [Int64] {
         let all = state.withLock { state in
             state.leases.map { (state.isPrimary ? $0.value.deadline : .never, $0.key) }
@@ -109,11 +116,12 @@ package final class Lessor: Sendable {
         return all.sorted { $0 < $1 }.map(\.1)
     }
 
-    // MARK: changes by log entries, on the apply thread
+    // MARK: changes by Raft entries, on the apply thread
 
-    /// Creates a lease and returns its TTL. The caller must have replaced an id of 0.
+    /// Creates a lease and returns its TTL. If the client has requested the ID 0, the caller must
+    /// have chosen another ID.
     ///
-    /// - Parameter index: that of the entry.
+    /// - Parameter index: the index of the Raft entry that grants the lease.
     package func grant(
         id: Int64, ttl: Int64, index: UInt64, to backend: Backend, now: Instant
     ) throws(LeaseError) -> Int64 {

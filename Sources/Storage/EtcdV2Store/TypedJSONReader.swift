@@ -13,7 +13,7 @@ struct TypedJSONReader {
         V2FormatError(offset: reader.position, reason: reason)
     }
 
-    /// - Parameter expected: for the error if no value follows.
+    /// Returns the next token. `expected` describes it for the error message if there is none.
     mutating func next(expecting expected: String) throws(V2FormatError) -> JSONReader.Token {
         do { return try reader.next() } catch { throw V2FormatError(error, expecting: expected) }
     }
@@ -26,7 +26,7 @@ struct TypedJSONReader {
         do { try reader.end() } catch { throw self.error("text after the end") }
     }
 
-    /// Returns false for `null`.
+    /// Reads the `{` of an object. Returns false if the value is `null` instead.
     mutating func beginObject() throws(V2FormatError) -> Bool {
         switch try next(expecting: "{") {
         case .beginObject: return true
@@ -35,7 +35,7 @@ struct TypedJSONReader {
         }
     }
 
-    /// Returns false for `null`.
+    /// Reads the `[` of an array. Returns false if the value is `null` instead.
     mutating func beginArray() throws(V2FormatError) -> Bool {
         switch try next(expecting: "[") {
         case .beginArray: return true
@@ -50,7 +50,7 @@ struct TypedJSONReader {
         return name
     }
 
-    /// The result may retain the whole input; copy what the store keeps.
+    /// Reads a string. The result may keep the whole input in memory, so copy it before storing it.
     mutating func string() throws(V2FormatError) -> Bytes {
         guard case .string(let text) = try next(expecting: "\"") else { throw error("no \"") }
         return text
@@ -61,7 +61,7 @@ struct TypedJSONReader {
         return value
     }
 
-    /// Rejects fractions and exponents, and negative numbers unless `isSigned`.
+    /// Reads an integer. Rejects fractions and exponents, and negative numbers unless `isSigned`.
     mutating func integer<Number: FixedWidthInteger>(isSigned: Bool = false) throws(V2FormatError)
         -> Number
     {

@@ -1,5 +1,6 @@
 //  The numbered errors of the v2 API (Protocol/http-v2.md 3.1).
 
+/// An error of the v2 API.
 package struct V2Error: Error, Sendable, Hashable {
     package enum Code: Int, Sendable, CaseIterable {
         case keyNotFound = 100
@@ -24,9 +25,11 @@ package struct V2Error: Error, Sendable, Hashable {
     }
 
     package let code: Code
-    /// Omitted from the body if empty. Paths still contain the store's first component.
+    /// The detail of the error, often a path. It is omitted from the response if it is empty. A
+    /// path still begins with the store's namespace, such as `/1`.
     package let cause: String
-    /// The store index at that time; 0 for errors of request validation and consensus.
+    /// The store index (the count of changes) at the time of the error; 0 for an invalid request
+    /// and for an error of Raft.
     package let index: UInt64
 
     package init(_ code: Code, cause: String, index: UInt64 = 0) {

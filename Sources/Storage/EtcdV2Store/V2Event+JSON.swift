@@ -87,7 +87,7 @@ extension V2NodeView {
         writeIndexes(into: &bytes)
     }
 
-    /// Begins the object.
+    /// Appends the opening brace of the node's JSON object, and its key.
     func writeKey(into bytes: inout [UInt8], strippingPrefixLength: Int) {
         bytes.append(UInt8(ascii: "{"))
         let shownKey =
@@ -114,7 +114,7 @@ extension V2NodeView {
         }
     }
 
-    /// Ends the object.
+    /// Appends the node's indexes, and the closing brace of its JSON object.
     func writeIndexes(into bytes: inout [UInt8]) {
         if modifiedIndex != 0 {
             bytes.append("\"modifiedIndex\":")

@@ -2,9 +2,9 @@
 
 package import RuntimeCore
 
-/// A node in responses. The order and omission of its JSON members: Protocol/http-v2.md 3.
+/// A file or directory as it appears in responses. Protocol/http-v2.md 3 describes its JSON.
 ///
-/// Keys and values are bytes, not text: keys that differ only in Unicode normalisation are
+/// Keys and values are bytes, not text: keys that differ only in Unicode normalization are
 /// different.
 package struct V2NodeView: Sendable, Hashable {
     /// The full path in the store, such as `/1/message`; the HTTP handler removes the first
@@ -14,7 +14,7 @@ package struct V2NodeView: Sendable, Hashable {
     package var value: Bytes?
     package var isDirectory: Bool
     package var expiration: WallTime?
-    /// In seconds, rounded up, at the time of the event; 0 without expiration.
+    /// The remaining seconds at the time of the event, rounded up; 0 if the node does not expire.
     package var ttl: Int64
     /// The visible children of a listed directory.
     package var nodes: [V2NodeView]
@@ -36,6 +36,7 @@ package struct V2NodeView: Sendable, Hashable {
     }
 }
 
+/// The result of an operation on the v2 store, which watchers also receive if it is a change.
 package struct V2Event: Sendable, Hashable {
     package enum Action: String, Sendable {
         case get, set, create, update, delete, expire
@@ -47,7 +48,8 @@ package struct V2Event: Sendable, Hashable {
     package var previous: V2NodeView?
     /// The store index after the operation, for the X-Etcd-Index header.
     package var storeIndex: UInt64
-    /// A TTL refresh: increases the index and is part of the history, but does not notify watchers.
+    /// Whether the event only refreshes a TTL. Such an event increases the store index and is part
+    /// of the history, but watchers do not receive it.
     package var isRefresh: Bool
 
     package init(

@@ -4,7 +4,8 @@
 import JSON
 import RuntimeCore
 
-/// The parts of the text that `V2Event.writeJSON` appends.
+/// An encoder that returns the JSON of an event in parts. Together they equal the output of
+/// `V2Event.writeJSON`.
 package struct V2EventParts {
     /// A part ends at the first opportunity after this size.
     private static let partBytes = 256 << 10
@@ -25,7 +26,7 @@ package struct V2EventParts {
     /// What remains to be written, the next step last.
     private var steps: [Step] = []
 
-    /// The parameters are those of `V2Event.writeJSON`.
+    /// Prepares to encode `event`. The other parameters are those of `V2Event.writeJSON`.
     package init(_ event: V2Event, noValueOnSuccess: Bool, strippingPrefixLength: Int) {
         prefixLength = strippingPrefixLength
         let isShort = Self.isShort(event.node) && event.previous.map(Self.isShort) ?? true
@@ -93,7 +94,8 @@ package struct V2EventParts {
         }
     }
 
-    /// Never divides a character, which has up to three continuation bytes.
+    /// Returns the length of the next slice of `value` to escape. It never divides a UTF-8
+    /// character, which has up to three continuation bytes.
     private static func endOfSlice(of value: Bytes) -> Int {
         var end = min(sliceBytes, value.count)
         while end < min(sliceBytes + 3, value.count), value[end] & 0xC0 == 0x80 { end += 1 }

@@ -2,13 +2,14 @@
 
 import RuntimeCore
 
-/// A ring buffer with the layout of etcd's saved format: `slots` grows up to the capacity, then
-/// wraps.
+/// The latest events of the v2 store, in a ring buffer with the layout that etcd saves. `slots`
+/// grows up to the capacity, and then wraps around.
 struct V2History {
     static let capacity = Limits.v2EventHistoryMax
-    /// Beyond this size the oldest events are removed: overwritten values are outside the quota.
+    /// The total size beyond which the oldest events are removed. Events keep overwritten values in
+    /// memory, and the quota does not limit those.
     static let bytesMax = 64 << 20
-    /// The size up to which a refresh is kept as it is, as in etcd.
+    /// The size up to which the event of a TTL refresh keeps its values, as in etcd.
     private static let refreshBytesMax = 2 << 10
 
     private(set) var slots: [V2Event?] = []
@@ -19,7 +20,8 @@ struct V2History {
     private(set) var count = 0
     /// The approximate size of the saved events.
     private(set) var bytes = 0
-    /// The index of the oldest event. Without one, that of the next event, or 0 before the first.
+    /// The store index of the oldest event. If there is none, it is the index of the next event, or
+    /// 0 if there has never been one.
     private(set) var startIndex: UInt64 = 0
     /// The index of the latest event; 0 if there is none.
     private(set) var lastIndex: UInt64 = 0
@@ -46,7 +48,8 @@ struct V2History {
         bytes = events.suffix(self.count).reduce(0) { $0 + $1.savedBytes }
     }
 
-    /// Restores the start of a saved history whose events were all too large to be saved.
+    /// Restores `startIndex` for a saved history that is empty because all its events were too
+    /// large to be saved.
     mutating func noteRemoved(before index: UInt64) {
         if count == 0, index > 0 {
             startIndex = index
@@ -118,9 +121,10 @@ struct V2History {
 }
 
 extension V2Event {
-    /// Whether a watch that starts in the past receives this event. As in etcd, it also receives
-    /// the removal of a directory whose path is only a string prefix of its own, unlike a live
-    /// watch.
+    /// Returns whether a watch that starts in the past receives this event.
+    ///
+    /// As in etcd, such a watch also receives the deletion of a directory whose path is merely a
+    /// string prefix of `path`: a watch of `/ab` gets the deletion of `/a`. A live watch does not.
     fileprivate func concerns(_ path: Bytes, recursive: Bool) -> Bool {
         if isRefresh { return false }
         if node.key.hasSameContent(path) { return true }
@@ -132,7 +136,7 @@ extension V2Event {
 }
 
 extension Bytes {
-    /// For clean paths: whether this one is inside the directory `path`.
+    /// Returns whether this path is inside the directory `path`. Both must be clean paths.
     fileprivate func isBelow(_ path: Bytes) -> Bool {
         if path.count == 1 { return count > 1 }
         return count > path.count && self[path.count] == V2Path.slash

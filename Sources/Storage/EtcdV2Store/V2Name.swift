@@ -9,15 +9,15 @@ struct V2Name: Hashable, Comparable {
 
     init(_ bytes: Bytes) { self.bytes = bytes }
 
-    /// Nodes with such names are omitted from listings and from recursive watches of parent
-    /// directories.
+    /// Whether the name begins with `_`. Such nodes are omitted from listings, and from recursive
+    /// watches of parent directories.
     var isHidden: Bool {
         bytes.start < bytes.end && bytes.storage[bytes.start] == UInt8(ascii: "_")
     }
 
     static func == (left: V2Name, right: V2Name) -> Bool { left.bytes.hasSameContent(right.bytes) }
 
-    /// Bytewise.
+    /// Compares two names byte by byte.
     static func < (left: V2Name, right: V2Name) -> Bool { left.bytes.precedes(right.bytes) }
 
     func hash(into hasher: inout Hasher) {
@@ -26,7 +26,7 @@ struct V2Name: Hashable, Comparable {
 }
 
 extension Bytes {
-    /// A copy in its own storage, which does not retain the whole message.
+    /// These bytes in storage of their own, so that they do not keep a larger buffer in memory.
     var compacted: Bytes { start == 0 && end == storage.count ? self : Bytes(array) }
 
     func withBuffer<Result>(_ body: (UnsafeBufferPointer<UInt8>) -> Result) -> Result {

@@ -2,18 +2,18 @@
 
 import RuntimeCore
 
-/// Has no reference to its name or parent, which are known from the path. Without parent references
-/// there are no reference cycles.
+/// A file or directory of the v2 store. It stores neither its name nor its parent, which are known
+/// from the path. Without parent references there are no reference cycles.
 final class V2Node {
-    /// Empty for directories.
+    /// The value of a file; empty for a directory.
     var value: Bytes
-    /// By name; `nil` for files.
+    /// The children of a directory by name; `nil` for a file.
     var children: [V2Name: V2Node]?
     var createdIndex: UInt64
     var modifiedIndex: UInt64
-    /// `nil` for a permanent node. Only `V2ExpiryHeap` sets it.
+    /// When the node expires; `nil` for a permanent node. Only `V2ExpiryHeap` sets it.
     fileprivate(set) var expiration: WallTime?
-    /// Place in the heap while `expiration` is set.
+    /// The node's position in the `V2ExpiryHeap`, while `expiration` is set.
     fileprivate var heapSlot = 0
 
     init(value: Bytes, index: UInt64) {

@@ -4,13 +4,13 @@ import RuntimeCore
 
 /// An absolute path without empty, `.` or `..` components and without a trailing slash.
 struct V2Path: Equatable {
-    /// `/`, or `/` and components joined by `/`.
+    /// The text of the path, such as `/` or `/1/message`.
     let bytes: Bytes
 
     static let slash = UInt8(ascii: "/")
     private static let dot = UInt8(ascii: ".")
 
-    /// Cleans `raw` as an absolute path: `..` never leads above the root.
+    /// Creates a clean absolute path from `raw`. A `..` never leads above the root.
     init(_ raw: Bytes) {
         bytes = Self.isClean(raw) ? raw : Self.cleaned(raw)
     }
@@ -95,7 +95,8 @@ struct V2PathComponents: Sequence, IteratorProtocol {
         self.init(path, from: path.count == 1 ? 1 : 0)
     }
 
-    /// Starts after the first `end` bytes, which must be a complete path.
+    /// Creates an iterator that skips the first `end` bytes of `path`, which must end with a
+    /// complete component.
     init(_ path: Bytes, from end: Int) {
         self.path = path
         self.end = end

@@ -23,7 +23,7 @@ package struct V2Statistics: Sendable, Hashable {
     /// The number of watches at the last request of the statistics.
     package internal(set) var watchers: UInt64 = 0
 
-    // Since the start of the process; not saved.
+    // The counters below begin at 0 with each start of the process, and are not saved.
 
     /// Recursive reads, which are also part of the counts of all reads.
     package internal(set) var recursiveGetsSuccess: UInt64 = 0

@@ -42,7 +42,7 @@ extension V2Store {
 /// Builds the store while parsing the text, because a `JSONValue` would need many times the memory
 /// of the store. Skips unknown members; missing ones keep their zero values, as in Go.
 private struct SavedStoreReader {
-    /// The maximum index, which leaves room for changes; larger ones are invalid.
+    /// The highest valid store index in a saved store. It leaves room for future changes.
     private static let indexMax = UInt64(Int64.max)
     private static let noTime = Bytes("\(V2Store.noTime)")
 
@@ -70,7 +70,8 @@ private struct SavedStoreReader {
         try json.end()
     }
 
-    /// Reads an object, whose values `member` consumes. `null` is an empty object.
+    /// Reads a JSON object, and calls `member` with each name to read its value. `null` counts as
+    /// an empty object.
     private mutating func object(
         _ member: (inout SavedStoreReader, String) throws(V2FormatError) -> Void
     ) throws(V2FormatError) {
@@ -90,7 +91,7 @@ private struct SavedStoreReader {
         return index
     }
 
-    /// Returns `nil` for Go's zero time.
+    /// Reads a time. Returns `nil` for Go's zero time, which means that there is none.
     private mutating func time() throws(V2FormatError) -> WallTime? {
         let text = try json.string()
         if text == Self.noTime { return nil }

@@ -5,16 +5,18 @@ import JSON
 package import RuntimeCore
 
 extension V2Store {
-    /// The members of a saved node or event other than its path, name and value.
+    /// The approximate size of a saved node or event, without its path, name and value.
     static let nodeBytes = 128
-    /// The bytes that the directories created by one request may take, beyond twice the size of its
-    /// path: about 130 levels with short names, or 60 with names of twelve letters.
+    /// The maximum saved size of the parent directories that one request creates, in addition to
+    /// twice the size of its path. It allows about 130 levels with short names, or 60 with names of
+    /// twelve letters.
     private static let parentsBytesMax = 32 << 10
 
     /// The approximate size of the result of `save`.
     package var savedBytes: Int { treeBytes + min(history.bytes, savedHistoryBytesMax) }
 
-    /// Older events are not saved, so that deleting keys frees their space.
+    /// The maximum size of the events that `save` includes. Older events are left out, so that
+    /// deleting keys really frees their space.
     var savedHistoryBytesMax: Int { max(1 << 20, treeBytes / 4) }
 
     /// Returns what a new file and its event add to `savedBytes`.
@@ -22,10 +24,11 @@ extension V2Store {
         2 * (nodeBytes + path.escapedCount + value.escapedCount)
     }
 
-    /// Whether the missing parent directories of `path` would cost out of proportion to it.
+    /// Returns whether creating the missing parent directories of `path` would take far more space
+    /// than the path itself. Each saved directory repeats its whole path.
     ///
-    /// The member that receives a request checks this before it proposes. The store itself accepts
-    /// such paths, as etcd does.
+    /// The member that receives a request checks this before it proposes the request. The store
+    /// itself accepts such paths, as etcd does.
     package func hasCostlyParents(_ path: Bytes) -> Bool {
         let path = V2Path(path)
         let end = lookUp(path).end
@@ -45,7 +48,8 @@ extension V2Store {
         return nodeBytes + nameBytes + pathBytes
     }
 
-    /// Returns the size of the value or all descendants of a node with a path of `pathBytes`.
+    /// Returns the saved size of a file's value, or of all descendants of a directory. `pathBytes`
+    /// is the length of the node's escaped path.
     static func size(ofContentOf node: V2Node, pathBytes: Int) -> Int {
         var total = node.value.escapedCount
         for (name, child) in node.children ?? [:] {

@@ -7,11 +7,11 @@
 package import RuntimeCore
 
 extension V2Store {
-    /// Creates or replaces the node at `path`; a replaced file gets a new created index.
+    /// Creates or replaces the node at `path`. A replaced file gets a new created index.
     ///
-    /// `refresh` keeps the value of an existing file and notifies no watcher.
-    /// - Throws: 107 for the root, 104, 102 for an existing directory, 100 with `refresh` if there
-    ///   is no node.
+    /// `refresh` keeps the value of an existing file, and notifies no watcher.
+    /// - Throws: `rootIsReadOnly`; `notADirectory` if a parent is a file; `notAFile` if the node is
+    ///   a directory; `keyNotFound` with `refresh` if there is no node.
     package func set(
         _ path: Bytes, isDirectory: Bool, value: Bytes, expiration: WallTime?, refresh: Bool,
         now: WallTime
@@ -28,9 +28,10 @@ extension V2Store {
         }
     }
 
-    /// Creates a node that must not exist; with `unique`, a child of `path` named by its index.
+    /// Creates a node that must not exist yet. With `unique`, it creates a child of `path` whose
+    /// name is the new store index.
     ///
-    /// - Throws: 107 for the root, 104, 105 for an existing node.
+    /// - Throws: `rootIsReadOnly`; `notADirectory` if a parent is a file; `keyExists`.
     package func create(
         _ path: Bytes, isDirectory: Bool, value: Bytes, unique: Bool, expiration: WallTime?,
         now: WallTime
@@ -54,7 +55,8 @@ extension V2Store {
     /// Sets the value and TTL of an existing file, or the TTL of an existing directory.
     ///
     /// The modified index of a directory is unchanged, although the event contains the new one.
-    /// - Throws: 107 for the root, 100, 104, 102 for a value on a directory.
+    /// - Throws: `rootIsReadOnly`; `keyNotFound`; `notADirectory` if a parent is a file; `notAFile`
+    ///   for a value on a directory.
     package func update(
         _ path: Bytes, value: Bytes, expiration: WallTime?, refresh: Bool, now: WallTime
     ) throws(V2Error) -> V2Event {
@@ -80,7 +82,8 @@ extension V2Store {
     /// Overwrites a file if its value is `previousValue` (unless empty) and its modified index is
     /// `previousIndex` (unless 0).
     ///
-    /// - Throws: 107 for the root, 100, 104, 102 for a directory, 101 with the difference.
+    /// - Throws: `rootIsReadOnly`; `keyNotFound`; `notADirectory` if a parent is a file; `notAFile`
+    ///   for a directory; `compareFailed` with the difference.
     package func compareAndSwap(
         _ path: Bytes, previousValue: Bytes, previousIndex: UInt64, value: Bytes,
         expiration: WallTime?, refresh: Bool, now: WallTime
@@ -105,10 +108,10 @@ extension V2Store {
         }
     }
 
-    /// Removes the node at `path`; `recursive` implies `isDirectory`.
+    /// Deletes the node at `path`; `recursive` implies `isDirectory`.
     ///
-    /// - Throws: 107 for the root, 100, 104, 102 for a directory without `isDirectory`, 108 for a
-    ///   non-empty one without `recursive`.
+    /// - Throws: `rootIsReadOnly`; `keyNotFound`; `notADirectory` if a parent is a file; `notAFile`
+    ///   for a directory without `isDirectory`; `directoryNotEmpty` without `recursive`.
     package func delete(_ path: Bytes, isDirectory: Bool, recursive: Bool, now: WallTime)
         throws(V2Error) -> V2Event
     {
@@ -132,9 +135,10 @@ extension V2Store {
         }
     }
 
-    /// Removes a file under the conditions of `compareAndSwap`.
+    /// Deletes a file under the conditions of `compareAndSwap`.
     ///
-    /// - Throws: 100, 104, 102 for a directory (including the root), 101 with the difference.
+    /// - Throws: `keyNotFound`; `notADirectory` if a parent is a file; `notAFile` for a directory,
+    ///   including the root; `compareFailed` with the difference.
     package func compareAndDelete(
         _ path: Bytes, previousValue: Bytes, previousIndex: UInt64, now: WallTime
     ) throws(V2Error) -> V2Event {
@@ -154,8 +158,8 @@ extension V2Store {
         }
     }
 
-    /// Removes all nodes that expire at `time` or earlier, with one event each; a directory is
-    /// removed with its content.
+    /// Deletes all nodes that expire at `time` or earlier, with one event each. A directory is
+    /// deleted with its content.
     package func deleteExpired(upTo time: WallTime) {
         while let next = expiries.first, next.expiration <= time {
             statistics.expireCount += 1
@@ -191,7 +195,7 @@ extension V2Store {
         return commit(.set, path, node, previous: previous, refresh: refresh, now)
     }
 
-    /// Adds a new node after an incomplete `lookup`.
+    /// Adds a new node at `path`, with any missing parents. `lookup` is the failed search for it.
     private func add(
         _ path: V2Path, _ lookup: Lookup, _ isDirectory: Bool, _ value: Bytes,
         _ expiration: WallTime?
@@ -210,7 +214,8 @@ extension V2Store {
         return node
     }
 
-    /// `value` is `nil` for a refresh, which keeps the current value.
+    /// Sets the value and the expiration of an existing node, and records the event. `value` is
+    /// `nil` for a refresh, which keeps the current value.
     private func overwrite(
         _ action: V2Event.Action, _ path: V2Path, _ node: V2Node, value: Bytes?,
         _ expiration: WallTime?, _ refresh: Bool, _ now: WallTime
@@ -302,8 +307,8 @@ extension V2Store {
         Bytes(Array("[".utf8) + expected.array + Array(" != ".utf8) + actual.array + [0x5D])
     }
 
-    /// The index of the next change with twenty digits, so that names sort in the order of
-    /// creation.
+    /// The name for a new in-order key: the store index of the next change with twenty digits, so
+    /// that names sort in the order of creation.
     private var nextInOrderName: V2Name {
         var name: [UInt8] = []
         name.appendDecimal(currentIndex + 1, width: 20)

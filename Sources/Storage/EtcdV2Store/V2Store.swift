@@ -3,15 +3,15 @@
 import JSON
 package import RuntimeCore
 
-/// A tree of directories and files with a store index, a history of the latest events, and watches.
-/// Semantics: Protocol/http-v2.md 2 to 4.
+/// The store of the v2 API: a tree of directories and files, with a history of the latest events,
+/// and watches. Protocol/http-v2.md 2 to 4 describes its behavior.
 ///
-/// A deterministic state machine: equal stores that apply equal operations with equal times stay
-/// equal, including errors and the order of events. Paths are absolute, such as `/1/message`, and
-/// are cleaned here. Expired nodes stay visible until `deleteExpired`.
+/// It is a deterministic state machine: equal stores that apply equal operations with equal times
+/// stay equal, including errors and the order of events. Paths are absolute, such as `/1/message`,
+/// and are cleaned here. Expired nodes stay visible until `deleteExpired`.
 ///
-/// Several threads may call `save` and the methods under "Reads" at once. All others need the store
-/// for themselves.
+/// Several threads may call `save` and the methods under "Reads" at the same time. All other
+/// methods need exclusive access.
 package final class V2Store {
     /// The maximum number of components in a path. etcd has no such limit, but stores every prefix
     /// of every path and runs out of memory first; this implementation would run out of stack.
@@ -24,7 +24,7 @@ package final class V2Store {
     let readOnlyPaths: [V2Path]
     /// The store index: the number of changes so far.
     package internal(set) var currentIndex: UInt64 = 0
-    /// With a lock, because reads are counted, too.
+    /// The statistics. They need a lock, because concurrent reads update them, too.
     private let counts = Locked(V2Statistics())
     var history = V2History()
     var hub = V2WatchHub()
@@ -52,7 +52,7 @@ package final class V2Store {
     /// Returns the node at `path`. Children of directories are always sorted, regardless of
     /// `sorted`.
     ///
-    /// - Throws: 100 with the first missing path, 104 with the file in the path.
+    /// - Throws: `keyNotFound` with the first missing path; `notADirectory` if a parent is a file.
     package func get(_ path: Bytes, recursive: Bool, sorted: Bool, now: WallTime) throws(V2Error)
         -> V2Event
     {
@@ -76,8 +76,8 @@ package final class V2Store {
         }
     }
 
-    /// Returns the value of a file for the server itself, without counting it, with its modified
-    /// index.
+    /// Returns the value and the modified index of a file, or `nil` if there is no such file. It is
+    /// for the server's own use, and is not counted in the statistics.
     package func peek(_ path: Bytes) -> (value: Bytes, modifiedIndex: UInt64)? {
         let lookup = lookUp(V2Path(path))
         guard lookup.isComplete, !lookup.node.isDirectory else { return nil }
@@ -104,10 +104,10 @@ package final class V2Store {
 
     /// Starts a watch for events with index `since` or later; 0 means from now on.
     ///
-    /// If the history contains an event for a watch that is not a stream, returns that event at
-    /// once. A stream that starts in the past gets the missed events as backlog and stays
+    /// If the watch is not a stream and the history has a matching event, returns that event at
+    /// once. A stream that starts in the past gets the missed events as its backlog, and stays
     /// registered (etcd would end it after one event).
-    /// - Throws: 401 if events of that age are no longer stored.
+    /// - Throws: `eventIndexCleared` if the history no longer reaches back to `since`.
     package func watch(_ path: Bytes, recursive: Bool, stream: Bool, since: UInt64)
         throws(V2Error) -> V2WatchStart
     {
@@ -227,7 +227,8 @@ package final class V2Store {
         return view
     }
 
-    /// Rounded up; zero or negative for an expired node that still exists.
+    /// Returns the seconds until `expiration`, rounded up. The result is zero or negative for an
+    /// expired node that still exists.
     static func secondsLeft(until expiration: WallTime, from now: WallTime) -> Int64 {
         let (difference, overflow) = expiration.unixNanoseconds.subtractingReportingOverflow(
             now.unixNanoseconds)

@@ -3,6 +3,7 @@
 
 import RuntimeCore
 
+/// The registered watches of the v2 store, and their pending notifications.
 struct V2WatchHub {
     private struct Watcher {
         let isRecursive: Bool
@@ -10,7 +11,7 @@ struct V2WatchHub {
         let since: UInt64
     }
 
-    /// A watched path or a parent of one.
+    /// A node in the tree of watched paths: a watched path, or a parent of one.
     private final class Place {
         var watchers: [V2WatchID: Watcher] = [:]
         var places: [V2Name: Place] = [:]
@@ -53,7 +54,7 @@ struct V2WatchHub {
         return id
     }
 
-    /// Ignores unknown ids, because the watch may have ended in the meantime.
+    /// Removes a watch. Ignores an unknown ID, because the watch may have ended in the meantime.
     mutating func remove(_ id: V2WatchID) {
         guard let path = paths.removeValue(forKey: id) else { return }
         var way: [(place: Place, name: V2Name)] = []
@@ -128,7 +129,7 @@ struct V2WatchHub {
         }
     }
 
-    /// Collects the watchers of nodes that existed in `removed`.
+    /// Adds to `hits` the watchers of the nodes inside the deleted directory `removed`.
     private static func collectInside(
         _ place: Place, _ removed: V2Node, _ event: V2Event,
         _ hits: inout [(id: V2WatchID, isStream: Bool)]

@@ -1,6 +1,6 @@
-//  The types for users of watches: id, start result and notifications.
+//  The types that users of v2 watches need: the ID, the result of starting one, and notifications.
 
-/// Identifies a watch during the life of the store; ids ascend.
+/// The ID of a watch. It is unique during the life of the store, and later watches have higher IDs.
 package struct V2WatchID: Hashable, Comparable, Sendable {
     package let rawValue: UInt64
 
@@ -22,8 +22,8 @@ package enum V2WatchStart: Sendable {
 /// A notification of a watch.
 package struct V2Delivery: Sendable {
     package let watch: V2WatchID
-    /// `nil` if the store ended the watch.
+    /// The event for the watch; `nil` if the store has ended the watch without one.
     package let event: V2Event?
-    /// The watch is no longer registered.
+    /// Whether this is the last notification, after which the watch is no longer registered.
     package let isLast: Bool
 }

@@ -1,10 +1,11 @@
-//  Encodes records: their frames, padding, and the checksum chain.
+//  Encodes WAL records: their frames, their padding, and the checksum chain.
 
 import EtcdProto
 import Raft
 import RuntimeCore
 
-/// The frame of a record: a length word, the record, and zeros up to the next word.
+/// The layout of a record in a WAL file: an 8-byte length word, the record, and zeros up to the
+/// next multiple of 8 bytes.
 ///
 /// A frame starts at a multiple of 8 bytes, so that its length word never spans two sectors.
 enum Frame {
@@ -40,7 +41,8 @@ enum Frame {
 extension Bytes {
     var isAllZero: Bool { firstNonZeroWord == nil }
 
-    /// The offset of the first 8 bytes, or of the shorter rest, that are not all zero.
+    /// The offset of the first 8-byte word that is not all zero, or `nil` if all bytes are zero.
+    /// The last word may be shorter than 8 bytes.
     var firstNonZeroWord: Int? {
         withUnsafeBytes { buffer -> Int? in
             var offset = 0
@@ -55,14 +57,15 @@ extension Bytes {
     }
 }
 
-/// Encodes the frames of one write.
+/// A buffer that collects the encoded frames for one write to the WAL.
 struct FrameEncoder {
     /// Buffers up to this size are reused, so that one huge batch does not keep its memory
     /// indefinitely.
     private static let keptBytesMax = 4 << 20
 
     private(set) var bytes: [UInt8] = []
-    /// The checksum chain after the last record.
+    /// The running checksum after the last record. The checksum of each record continues that of
+    /// the record before it, so the checksums form a chain.
     private(set) var checksum: UInt32 = 0
     /// The size of the largest record; the caller rejects records that readers would not accept.
     private(set) var largestRecord = 0
@@ -74,7 +77,8 @@ struct FrameEncoder {
         largestRecord = 0
     }
 
-    /// Appends the record at the start of every segment, which allows readers to start there.
+    /// Appends a record with the running checksum. Every segment begins with such a record, so that
+    /// a reader can verify the segment without reading the earlier ones.
     mutating func appendChecksum() {
         frame(WALRecord(kind: .crc, crc: checksum))
     }
@@ -89,7 +93,8 @@ struct FrameEncoder {
 
     mutating func append(_ record: WALSnapshot) { append(.snapshot) { record.encode(into: &$0) } }
 
-    /// - Parameter rest: the end of the record's data, which is copied only into the frame.
+    /// Appends a record whose data is the output of `encode`, followed by `rest`. `rest` is passed
+    /// separately so that a large payload is copied only once.
     private mutating func append(
         _ kind: WALRecord.Kind, followedBy rest: Bytes = .empty, encode: (inout [UInt8]) -> Void
     ) {

@@ -1,10 +1,12 @@
-//  Prepares the next segment: allocates it, writes zeros and syncs them, in small steps that do not
-//  delay the log.
+//  Prepares the file for the next WAL segment: allocates it, fills it with zeros and fsyncs it. The
+//  steps are small, so that they do not delay appends to the WAL.
 
 import RuntimeCore
 
-/// Uses at most two files: the next segment (`0.tmp` or `1.tmp`), and under the other name an old
-/// segment to be reused after it. Neither is used after a restart.
+/// The files that will become the next WAL segments.
+///
+/// There are at most two, `0.tmp` and `1.tmp`. One becomes the next segment. The other is an old
+/// segment that waits to be reused after that. Neither file is used after a restart.
 struct SegmentPreparation {
     /// The number of bytes that a step allocates, or fills with zeros: large enough to finish in
     /// time, small enough not to delay a concurrent append. On tmpfs, an allocation takes as long
@@ -15,11 +17,12 @@ struct SegmentPreparation {
     struct Candidate {
         let path: String
         let file: any File
-        /// The space that a new file has so far. An old segment keeps the space that it has.
+        /// The number of bytes allocated so far for a new file. A reused segment needs no
+        /// allocation.
         var allocatedBytes = 0
-        /// The number of bytes with zeros.
+        /// The number of bytes, from the beginning of the file, that have been filled with zeros.
         var zeroedBytes = 0
-        /// An old segment, which still contains records after `zeroedBytes`.
+        /// Whether the file is an old segment, which still contains records after `zeroedBytes`.
         let isReused: Bool
     }
 
@@ -49,13 +52,14 @@ struct SegmentPreparation {
     /// Whether there is a prepared file, complete or not.
     var hasFile: Bool { current != nil || spare != nil }
 
-    /// Runs one step of the allocation, unless that is complete. After an error, nothing is
-    /// prepared.
+    /// Allocates up to `stepBytes` more for the next segment, unless it is fully allocated. An
+    /// error discards the prepared files.
     mutating func allocate(in directory: WALDirectory, segmentBytes: Int) throws(FileError) {
         if current == nil { try begin(in: directory) }
         guard var candidate = current, !isAllocated(to: segmentBytes) else { return }
         do throws(FileError) {
-            // Steps that cannot be completed would take the last free space from the database.
+            // Do not begin an allocation that cannot be completed: it would take the last free
+            // space away from the database.
             let free = directory.fileSystem.availableBytes(at: directory.path) ?? .max
             guard free >= segmentBytes - candidate.allocatedBytes else {
                 throw FileError(
@@ -71,8 +75,8 @@ struct SegmentPreparation {
         current = candidate
     }
 
-    /// Runs one step of the preparation: the zeros follow the allocation. After an error, nothing
-    /// is prepared.
+    /// Runs one step of the preparation. The file is first allocated completely, and then filled
+    /// with zeros. An error discards the prepared files.
     mutating func advance(in directory: WALDirectory, segmentBytes: Int) throws(FileError) {
         try allocate(in: directory, segmentBytes: segmentBytes)
         guard isAllocated(to: segmentBytes), var candidate = current,
@@ -111,8 +115,8 @@ struct SegmentPreparation {
         }
     }
 
-    /// Returns the prepared file, even if it is incomplete: the rest is then allocated, and reads
-    /// as zeros, too. The caller owns the file from now on.
+    /// Returns the file for the next segment, which the caller owns from now on. If the preparation
+    /// is incomplete, the rest of the file is only allocated, which also reads as zeros.
     mutating func take(in directory: WALDirectory, segmentBytes: Int) throws(FileError)
         -> Candidate
     {
@@ -133,11 +137,11 @@ struct SegmentPreparation {
         return candidate
     }
 
-    /// Keeps an old segment's file for reuse instead of removing it.
+    /// Keeps the file of an old segment for reuse, instead of deleting it.
     ///
-    /// The rename is durable before the content is overwritten: a crash must not leave a segment of
-    /// zeros.
-    /// - Returns: false if the file is not needed; it is unchanged then.
+    /// The file is renamed durably before it is overwritten, because a crash must not leave a
+    /// segment that contains only zeros.
+    /// - Returns: false if no further file is needed. The file is then unchanged.
     mutating func recycle(_ path: String, in directory: WALDirectory) throws(FileError) -> Bool {
         guard spare == nil else { return false }
         let isNext = current == nil
@@ -157,7 +161,7 @@ struct SegmentPreparation {
         return true
     }
 
-    /// Removes the prepared files. If that fails, the next start does it.
+    /// Deletes the prepared files. If that fails, they are deleted when the WAL is next opened.
     mutating func discard(in directory: WALDirectory) {
         close()
         for candidate in [current, spare] {

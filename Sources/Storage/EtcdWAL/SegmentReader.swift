@@ -1,5 +1,5 @@
-//  Reads the frames of one segment in chunks, so that opening a log keeps its entries in memory
-//  only once, and no skipped data.
+//  Reads the frames of one WAL segment in chunks. Opening a WAL therefore keeps only one copy of
+//  its entries in memory, and none of the data that it skips.
 
 import EtcdProto
 import RuntimeCore
@@ -7,7 +7,7 @@ import RuntimeCore
 /// Iterates over the frames of a segment. Lengths are checked against the file before anything is
 /// read or allocated.
 struct SegmentReader {
-    /// The content at `offset`.
+    /// What the reader has found at `offset`.
     enum Step {
         /// A record with its padding; the record is the first `size` bytes.
         case frame(Bytes, size: Int)
@@ -19,7 +19,8 @@ struct SegmentReader {
         case invalid(String)
     }
 
-    /// The size of one read. Entries retain the chunk that contains them, so it is not larger.
+    /// The size of one read. It is kept small because a decoded entry keeps its whole chunk in
+    /// memory.
     private static let chunkBytes = 1 << 20
 
     let path: String
@@ -54,12 +55,12 @@ struct SegmentReader {
         }
         if word == 0 { return .end }
         let size = Int(word & 0x00FF_FFFF_FFFF_FFFF)
-        // Logs of etcd before 2.3 have no padding and a plain length.
+        // etcd before 2.3 writes no padding, and its length word contains only the length.
         let top = UInt8(truncatingIfNeeded: word >> 56)
         let padding = top & 0x80 == 0 ? 0 : Int(top & 7)
         let room = left - Frame.headerBytes
-        // Check this before the file's size: a torn record contains zeros instead of data, so an
-        // incomplete write never increases a length.
+        // Check the size limit before the size of the file. An interrupted write leaves zeros in
+        // place of data, so it can never make a length larger.
         if size > Limits.walRecordBytesMax {
             return .invalid("a record of \(size) bytes is larger than any record can be")
         }
@@ -101,8 +102,8 @@ struct SegmentReader {
     /// Returns the record at `offset` with its frame, without advancing or verifying its checksum;
     /// `nil` for other content.
     mutating func record() throws(FileError) -> (record: WALRecord, frame: Bytes)? {
-        // Most words of a damaged part are not lengths. Checking the tags of kind and checksum
-        // first avoids reading a whole frame for each of them.
+        // In a corrupted part of the file, most words are not lengths. Checking the protobuf tags
+        // of the record's kind and checksum first avoids reading a whole frame for each word.
         guard let tags = try bytes(offset + Frame.headerBytes, 3), tags[0] == 0x08,
             tags[2] == 0x10, case .frame(let frame, let size) = try step(),
             let record = try? WALRecord(decoding: frame[0..<size]), !record.data.isEmpty
@@ -110,7 +111,8 @@ struct SegmentReader {
         return (record, frame)
     }
 
-    /// Returns `nil` if the file has been truncated in the meantime.
+    /// Returns `count` bytes of the file from `start` on, or `nil` if the file has been truncated
+    /// since it was opened.
     private mutating func bytes(_ start: Int, _ count: Int) throws(FileError) -> Bytes? {
         if start < chunkStart || start + count > chunkStart + chunk.count {
             let length = max(count, SegmentReader.chunkBytes)

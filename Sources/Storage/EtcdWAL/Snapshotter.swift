@@ -7,16 +7,16 @@ package import RuntimeCore
 /// The snapshot files of one member. Confined to one owner and thread.
 package final class Snapshotter {
     private static let suffix = ".snap"
-    /// Databases received from the leader, named by index only.
+    /// The suffix of a database that was received from the leader. Its name is only the index.
     private static let databaseSuffix = ".snap.db"
     /// The prefix of incomplete files, which etcd also removes.
     private static let temporaryPrefix = "tmp"
 
     private let fileSystem: any FileSystem
     let directory: String
-    /// Whether the directory's own entry is durable.
+    /// Whether the entry of `directory` in its parent directory has been made durable.
     private var isDirectoryDurable = false
-    /// The latest file that is recorded in the log, which a start would use.
+    /// The name of the latest snapshot file that the WAL records. The next startup would use it.
     private(set) var newestInLog: String?
     /// The files that `loadNewest` could not decode.
     private var corrupted: Set<String> = []
@@ -28,8 +28,8 @@ package final class Snapshotter {
         self.directory = place.path
     }
 
-    /// Writes a snapshot, which is durable on return. Replaces a file of the same term and index.
-    /// Record the snapshot in the log before the next `purge`.
+    /// Writes a snapshot file, which is durable on return. Replaces a file with the same term and
+    /// index. The caller must record the snapshot in the WAL before the next `purge`.
     package func save(_ snapshot: Snapshot) throws(WALError) {
         try save(Snapshotter.encode(snapshot), of: snapshot.metadata)
     }
@@ -46,7 +46,7 @@ package final class Snapshotter {
         return file
     }
 
-    /// Writes a snapshot from encoded content.
+    /// Writes a snapshot file whose content `encode` has already produced.
     package func save(_ file: [UInt8], of metadata: SnapshotMetadata) throws(WALError) {
         let name = HexPair.text(
             metadata.term.rawValue, metadata.index.rawValue, suffix: Snapshotter.suffix)
@@ -66,9 +66,10 @@ package final class Snapshotter {
         }
     }
 
-    /// Returns the latest snapshot that the log in `logDirectory` records, and the latest one that
-    /// has a usable file. Reads the segments before the latest file only if that is not usable.
-    /// Changes nothing.
+    /// Returns the latest snapshot that the WAL in `logDirectory` records, and the latest recorded
+    /// snapshot that has a usable file. Changes nothing.
+    ///
+    /// The WAL segments before the latest snapshot file are read only if that file is not usable.
     package func loadNewest(recordedIn logDirectory: String) throws(WALError) -> (
         record: WALSnapshot?, file: Snapshot?
     ) {
@@ -93,8 +94,8 @@ package final class Snapshotter {
         try fileSystem.info(directory) == nil ? [] : fileSystem.list(directory)
     }
 
-    /// Renames the damaged files that `loadNewest` has met to `*.broken`, and removes the files of
-    /// an incomplete `save`.
+    /// Renames the corrupted files that `loadNewest` has found to `*.broken`, and deletes the
+    /// temporary files that an interrupted write has left.
     package func removeLeftOvers() throws(WALError) {
         try withFileErrors { () throws(FileError) in
             for name in try list() {
@@ -109,11 +110,11 @@ package final class Snapshotter {
         corrupted = []
     }
 
-    /// Returns the latest usable snapshot that is among the records of the log, or `nil`. Changes
-    /// nothing.
+    /// Returns the latest usable snapshot that is among `records`, the snapshot records of the WAL.
+    /// Returns `nil` if there is none. Changes nothing.
     ///
-    /// Skips damaged files, and those without data, as a leader of etcd 3.8 sends them. A file that
-    /// cannot be read is an error, because its content may be valid.
+    /// Skips corrupted files, and snapshots without data, which a leader that runs etcd 3.8 sends.
+    /// A file that cannot be read is an error, because its content may be valid.
     package func loadNewest(matching records: [WALSnapshot]) throws(WALError) -> Snapshot? {
         try withFileErrors { () throws(FileError) in
             let names = try list()
@@ -199,7 +200,7 @@ package final class Snapshotter {
         return .success(snapshot)
     }
 
-    /// Returns `nil` if the file is damaged.
+    /// Decodes the content of a snapshot file. Returns `nil` if it is corrupted.
     static func decode(_ content: Bytes) -> Snapshot? {
         guard let envelope = try? SnapshotEnvelope(decoding: content), envelope.crc != 0,
             !envelope.data.isEmpty, CRC32C.checksum(envelope.data) == envelope.crc
@@ -207,14 +208,15 @@ package final class Snapshotter {
         return try? Snapshot(decoding: envelope.data)
     }
 
-    /// Removes all but the latest `number` snapshot files, and databases older than the latest; 0
-    /// keeps all, as in etcd. Always keeps the latest one that is recorded in the log: if a member
-    /// crashed before it could record a newer one, it would have no snapshot to start from.
+    /// Deletes all but the latest `number` snapshot files, and the received databases that are
+    /// older than the latest snapshot. A `number` of 0 keeps all files, as in etcd.
     ///
-    /// - Returns: the paths of the removed files.
+    /// The latest snapshot that the WAL records is always kept. Otherwise a member that crashes
+    /// before it has recorded a newer one would have no snapshot to start from.
     ///
-    /// - Parameter applied: received databases after this index stay, because the apply role may
+    /// - Parameter applied: received databases with a higher index are kept, because the member may
     ///   still have to install them.
+    /// - Returns: the paths of the deleted files.
     package func purge(keeping number: Int, applied: LogIndex = LogIndex(.max)) throws(WALError)
         -> [String]
     {

@@ -1,12 +1,12 @@
-//  Creates a log.
+//  Creates a new WAL.
 
 import EtcdProto
 package import Raft
 package import RuntimeCore
 
 extension WAL {
-    /// Whether the directory contains a log. Throws if this is unknown, because a new log would
-    /// take the place of an existing one.
+    /// Returns whether the directory contains a WAL. Throws if the directory cannot be listed,
+    /// because the caller might otherwise create a new WAL over an existing one.
     package static func exists(fileSystem: any FileSystem, directory: String) throws(WALError)
         -> Bool
     {
@@ -18,11 +18,11 @@ extension WAL {
         }
     }
 
-    /// Creates a log. On return it is durable, including its parent directories.
+    /// Creates a WAL. On return the WAL and its parent directories are durable.
     ///
-    /// The first segment is renamed when it is complete, so that a crash leaves either no log or a
-    /// complete one. An existing directory is used as it is: it may be a symbolic link or the mount
-    /// point of a disk for the log.
+    /// The first segment gets its name only when it is complete, so a crash leaves either no WAL or
+    /// a complete one. An existing directory is not replaced, because it may be a symbolic link or
+    /// the mount point of a separate disk.
     ///
     /// - Parameters:
     ///   - metadata: identifies the member and cluster; repeated in every segment.

@@ -1,32 +1,33 @@
-//  Opens an existing log: reads it, repairs a torn tail, and prepares it for writing.
+//  Opens an existing WAL: reads it, discards a torn write at its end, and prepares it for writing.
+//  A torn write is one of which only a part has reached the disk, as after a power failure.
 
 package import EtcdProto
 package import Raft
 package import RuntimeCore
 
-/// The content of a log from a snapshot on.
+/// The content of a WAL from a snapshot on.
 package struct WALContents: Sendable {
-    /// The value passed to `create`.
+    /// The metadata that was passed to `WAL.create`. It identifies the member and the cluster.
     package var metadata: Bytes
     /// The last hard state, or the initial one.
     package var hardState: HardState
     /// All entries after the snapshot, without gaps, and without those that a received snapshot has
     /// replaced.
     package var entries: [Entry]
-    /// Set if invalid bytes follow the last record, or in an examined log a blank segment. Opening
-    /// the log removes them like a torn write.
+    /// An error that describes invalid bytes after the last record, or a blank last segment that
+    /// `WAL.examine` has found; otherwise `nil`. `WAL.open` discards both like a torn write.
     package var invalidEnd: WALError?
 }
 
-/// A log that has been locked and read, but not changed. Confined to one thread.
+/// A WAL that has been locked and read, but not changed. Use it on one thread only.
 package final class ExaminedWAL {
     package let contents: WALContents
     fileprivate let place: WALDirectory
     fileprivate let reader: WALReader
     fileprivate let lastIndex: LogIndex
-    /// Empty after they have been closed, or passed to a `WAL`.
+    /// The locked segments. Empty after they have been closed, or passed to a `WAL`.
     fileprivate var held: [HeldSegment]
-    /// The path of a further segment without any data.
+    /// The path of the last segment if it is empty or has only zeros. It is not part of `held`.
     fileprivate let blank: String?
 
     fileprivate init(
@@ -41,7 +42,8 @@ package final class ExaminedWAL {
         self.blank = blank
     }
 
-    /// The incomplete write at the end, which `WAL.open` removes.
+    /// The position of the incomplete write at the end of the WAL, which `WAL.open` discards; `nil`
+    /// if there is none.
     package var tear: (path: String, offset: Int)? {
         guard let tear = reader.tear, let last = held.last else { return blank.map { ($0, 0) } }
         return (last.path, tear.offset)
@@ -58,11 +60,11 @@ package final class ExaminedWAL {
 extension ExaminedWAL: Sendable {}
 
 extension WAL {
-    /// Returns the snapshots that a member may start from: recorded in the log, and not after its
-    /// last known commit index. Oldest first. Changes nothing.
+    /// Returns the snapshots that a member may start from, oldest first. These are the snapshots
+    /// that the WAL records and whose index it knows to be committed. Changes nothing.
     ///
-    /// - Parameter index: segments that end before it are not read, so that older snapshots may be
-    ///   missing.
+    /// - Parameter index: segments that end before this index are not read, so older snapshots may
+    ///   be missing from the result.
     package static func validSnapshots(
         fileSystem: any FileSystem, directory: String, from index: LogIndex = 0
     ) throws(WALError) -> [WALSnapshot] {
@@ -93,10 +95,10 @@ extension WAL {
         return snapshots.filter { $0.index <= commit }
     }
 
-    /// Returns the content of a log from a snapshot on. Changes nothing; ignores a torn record at
-    /// the end.
+    /// Returns the content of a WAL from a snapshot on. Changes nothing, and ignores a torn record
+    /// at the end.
     ///
-    /// - Parameter start: must be recorded in the log; index 0 for the beginning of the log.
+    /// - Parameter start: a snapshot that the WAL records. Index 0 reads from the beginning.
     package static func read(fileSystem: any FileSystem, directory: String, at start: WALSnapshot)
         throws(WALError) -> WALContents
     {
@@ -129,10 +131,10 @@ extension WAL {
         return try body(&reader)
     }
 
-    /// Locks the log and reads it from a snapshot on. Changes nothing. Damage that a power failure
-    /// cannot have caused is an error with file and offset.
+    /// Locks the WAL and reads it from a snapshot on. Changes nothing. If the WAL is corrupted in a
+    /// way that a power failure cannot explain, throws an error with the file and the offset.
     ///
-    /// - Parameter start: must be recorded in the log; index 0 for the beginning of the log.
+    /// - Parameter start: a snapshot that the WAL records. Index 0 reads from the beginning.
     package static func examine(
         fileSystem: any FileSystem, directory: String, at start: WALSnapshot
     ) throws(WALError) -> ExaminedWAL {
@@ -156,11 +158,11 @@ extension WAL {
         }
     }
 
-    /// Opens an examined log for writing. Its content is durable on return, even if the process
-    /// that wrote it was killed before its sync.
+    /// Opens an examined WAL for writing. Its content is durable on return, even if the process
+    /// that wrote it was killed before its fsync.
     ///
-    /// If the last write is torn by a power failure, copies the file to `{name}.broken` and removes
-    /// that write. A blank last segment is renamed in the same way.
+    /// If a power failure has torn the last write, the segment is copied to `{name}.broken` and
+    /// that write is discarded. A blank last segment is renamed to `{name}.broken`.
     package static func open(_ log: ExaminedWAL, segmentBytes: Int) throws(WALError) -> WAL {
         defer { log.close() }
         let place = log.place
@@ -169,12 +171,13 @@ extension WAL {
         let fileSystem = place.fileSystem
         try withFileErrors { () throws(FileError) in
             try fileSystem.syncAncestors(of: place.path)
-            // Remove files prepared by an earlier run, because their state is unknown.
+            // Delete the files that an earlier run has prepared, because their state is unknown.
             for name in try fileSystem.list(place.path) where name == "0.tmp" || name == "1.tmp" {
                 try fileSystem.remove("\(place.path)/\(name)")
             }
             if let blank = log.blank { try fileSystem.rename(blank, to: blank + ".broken") }
-            // The process that renamed the last segment may have been killed right after.
+            // The previous process may have been killed after it renamed the last segment, and
+            // before it made the new name durable.
             try fileSystem.syncDirectory(place.path)
         }
         let tail = try withFileErrors(path: segment.path) { () throws(FileError) in
@@ -191,8 +194,9 @@ extension WAL {
 
     // MARK: Finding segments
 
-    /// Omits a last segment that is empty or has only zeros, as a disk leaves it that has kept the
-    /// name of a new file but not its data. etcd starts with such a log.
+    /// Returns the names of the segments in order, without a last segment that is empty or has only
+    /// zeros. A disk leaves such a segment when it keeps the name of a new file but loses its data.
+    /// etcd also starts with such a WAL.
     static func segmentNames(in place: WALDirectory) throws(WALError) -> [SegmentName] {
         let names = try withFileErrors { () throws(FileError) in try place.segments() }
         guard let last = names.last else {
@@ -205,7 +209,8 @@ extension WAL {
         return isNext && isBlank(last, in: place) ? names.dropLast() : names
     }
 
-    /// Returns false after an error, which the reader of the segment meets again.
+    /// Returns whether a segment is empty or has only zeros. Returns false after an I/O error,
+    /// which is reported later, when the segment is read.
     private static func isBlank(_ name: SegmentName, in place: WALDirectory) -> Bool {
         let path = place.path(of: name)
         guard let file = try? place.fileSystem.open(path, .read, permissions: 0) else {
@@ -241,8 +246,9 @@ extension WAL {
 
     private static let copyBytes = 1 << 20
 
-    /// Copies the file to another name, and removes the torn write. If new records overwrote only
-    /// a part of it, the rest would look like damage later.
+    /// Copies the segment to `{name}.broken`, and truncates it at the torn write. Without the
+    /// truncation, new records might overwrite only a part of the torn write, and the rest would
+    /// later look like corruption.
     private static func repair(_ segment: HeldSegment, in place: WALDirectory, at offset: Int)
         throws(FileError)
     {
@@ -269,14 +275,14 @@ extension WAL {
     {
         let file = segment.file
         var size = try file.size()
-        // The data that was read may exist only in the system's cache.
+        // The records that were just read may exist only in the page cache.
         try segment.sync()
         if size < segmentBytes {
             do throws(FileError) {
                 try file.preallocate(to: segmentBytes)
                 size = segmentBytes
             } catch {
-                // The allocation is optional: a full disk must not prevent the start of a member.
+                // The allocation is optional: a full disk must not prevent a member from starting.
                 if error.kind != .noSpace { throw error }
                 size = try file.size()
             }

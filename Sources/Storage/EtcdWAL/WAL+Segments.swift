@@ -1,4 +1,5 @@
-//  Manages segments: prepares the next one, switches to it, releases and purges old ones.
+//  Manages the segments (files) of the WAL: prepares the next one, switches to it, and releases and
+//  purges old ones. The switch to a new segment is called a cut, as in etcd.
 
 package import Raft
 package import RuntimeCore
@@ -6,10 +7,12 @@ package import RuntimeCore
 extension WAL {
     // MARK: Preparation
 
-    /// Prepares blocks with zeros for later appends: first in the rest of the current segment, then
-    /// in the next one. Each call allocates, writes and syncs at most 1 MiB.
+    /// Writes zeros where later records will be appended, which makes their fsyncs faster: first in
+    /// the rest of the current segment, then in the next one. Each call allocates, writes and
+    /// fsyncs at most 1 MiB.
     ///
-    /// A failure only makes appends slower, unless the sync of the current segment fails.
+    /// A failure in the next segment, or a full disk, only makes appends slower. Any other failure
+    /// in the current segment makes the WAL unusable.
     /// - Returns: whether there is more to do.
     package func prepareNextSegment() throws(WALError) -> Bool {
         try checkUsable()
@@ -30,8 +33,8 @@ extension WAL {
             || !nextSegment.isZeroed(to: goal.next)
     }
 
-    /// Runs one step of the only part of `prepareNextSegment` that writes nothing. A cut must
-    /// otherwise allocate the whole segment, while appends wait.
+    /// Allocates another part of the next segment. Unlike `prepareNextSegment`, it writes no zeros.
+    /// Without it, a cut would have to allocate the whole segment while appends wait.
     package func allocateNextSegment() throws(WALError) {
         try checkUsable()
         try withFileErrors { () throws(FileError) in
@@ -42,8 +45,10 @@ extension WAL {
     /// Whether `allocateNextSegment` has work to do.
     package var canAllocateNextSegment: Bool { !nextSegment.isAllocated(to: segmentBytes) }
 
-    /// The offsets up to which the current and the next segment get zeros. Each gets one step until
-    /// appends have used half of the first, so that a start alone does not write two segments.
+    /// The offsets up to which the current and the next segment should be filled with zeros.
+    ///
+    /// After the WAL is opened, each segment gets only one step of zeros until appends have used
+    /// half a step. So a member that only starts does not write two whole segments.
     private var zeroingGoal: (tail: Int, next: Int) {
         let step = SegmentPreparation.stepBytes
         guard tail.segment.name.sequence == initialEnd.segment,
@@ -59,7 +64,8 @@ extension WAL {
             try tail.segment.file.write(zeros, at: start)
         } catch {
             guard error.kind == .noSpace else { throw fail(error, tail.segment.path) }
-            // Zeros after the end are harmless, even if incomplete. Not retried for this segment.
+            // Zeros after the last record are harmless, even if only some were written. Do not try
+            // again in this segment.
             tail.zeroedBytes = segmentBytes
             tail.fileBytes = max(tail.fileBytes, start + zeros.count)
             throw WALError(error, path: tail.segment.path)
@@ -74,16 +80,16 @@ extension WAL {
 
     /// Starts a new segment if the current one is full.
     ///
-    /// The batch is already in the log, so a full disk is not an error: the current segment then
-    /// grows until there is space for a new one.
+    /// A full disk is not an error here, because the records have already been written. The current
+    /// segment then grows until there is space for a new one.
     package func cutIfFull() throws(WALError) {
         guard tail.offset >= segmentBytes else { return }
         try cut()
     }
 
-    /// Switches to the prepared segment, if any, before the current one is full: a write that finds
-    /// no space at the end of the current one has space there. If the disk has no room to complete
-    /// that segment, it is removed, which also frees space.
+    /// Switches to the prepared segment, although the current one is not full yet. Call it when the
+    /// disk is full: the prepared segment already has its space. If the disk has no room to
+    /// complete that segment, its file is deleted, which also frees space.
     /// - Returns: whether there was a prepared segment.
     package func cutToPrepared() throws(WALError) -> Bool {
         try checkUsable()
@@ -106,7 +112,7 @@ extension WAL {
         return try place.segments().filter { $0.sequence <= sequence }.map(place.path)
     }
 
-    /// If the disk is full, the current segment stays in use.
+    /// Switches to a new segment. If the disk is full, the current segment stays in use.
     private func cut() throws(WALError) {
         try finishTail()
         let candidate: SegmentPreparation.Candidate
@@ -141,8 +147,8 @@ extension WAL {
         checksum = encoder.checksum
     }
 
-    /// The finished segment must be durable before the next one gets its name, so that only the
-    /// last segment of a log can be torn.
+    /// Truncates the current segment after its last record, and makes it durable. This must happen
+    /// before the next segment gets its name, so that only the last segment can have a torn write.
     private func finishTail() throws(WALError) {
         do throws(FileError) {
             if tail.fileBytes > tail.offset {
@@ -156,7 +162,7 @@ extension WAL {
         try sync()
     }
 
-    /// - Returns: the number of bytes written.
+    /// Writes and fsyncs the first records of a new segment. Returns their size in bytes.
     private func writeHead(to file: any File) throws(FileError) -> Int {
         encoder.begin(checksum: checksum)
         encoder.appendChecksum()
@@ -169,7 +175,8 @@ extension WAL {
 
     // MARK: Release
 
-    /// Unlocks the segments that are not needed to open the log at a snapshot of `index`.
+    /// Unlocks the segments that are not needed to open the WAL at a snapshot with this index.
+    /// `purge` may then delete them.
     package func releaseSegments(upTo index: LogIndex) {
         let held = finished + [tail.segment]
         guard let first = held.lastIndex(where: { $0.name.firstIndex <= index }) else { return }
@@ -177,12 +184,12 @@ extension WAL {
         finished.removeFirst(first)
     }
 
-    /// Removes the oldest released segments while there are more than `number` in total; 0 keeps
-    /// all, as in etcd.
+    /// Deletes the oldest released segments while there are more than `number` segments in total. A
+    /// `number` of 0 keeps all, as in etcd. A file may be renamed and reused for a later segment
+    /// instead of being deleted.
     ///
-    /// - Parameter limit: how many this call removes at most.
-    /// - Returns: the paths of the removed segments. One of the files may be reused for the next
-    ///   segment.
+    /// - Parameter limit: the maximum number of segments that this call deletes.
+    /// - Returns: the former paths of the deleted segments.
     package func purge(keeping number: Int, limit: Int = .max) throws(WALError) -> [String] {
         try checkUsable()
         guard number > 0 else { return [] }

@@ -1,56 +1,58 @@
-//  The write-ahead log: appending, syncing, and handling of disk errors.
+//  The write-ahead log (WAL): appends, fsync, and the handling of disk errors.
 
 package import EtcdProto
 package import Raft
 import RuntimeCore
 
-/// An open log, confined to its owner's thread.
+/// An open write-ahead log, which stores the Raft entries, the hard state and the positions of
+/// snapshots. It consists of files called segments. Use it on its owner's thread only.
 ///
-/// All methods may throw `.noSpace` without changing the log, and can then be retried. Any other
-/// error during a write or sync makes the log unusable: all later calls throw `.unusable`, and the
+/// A method that throws `.noSpace` has not changed the WAL, and can be retried. Any other error
+/// during a write or an fsync makes the WAL unusable: all later calls throw `.unusable`, and the
 /// member must restart from the data on disk.
 package final class WAL {
     /// The segment that is being written.
     struct Tail {
         var segment: HeldSegment
-        /// The end of the used part.
+        /// The offset at which the next record is written.
         var offset: Int
         /// The size of the file: at least `offset`, with zeros after `offset`.
         var fileBytes: Int
-        /// Up to here, zeros were written and not only allocated. A sync of allocated blocks must
-        /// also write the file system's journal, and takes several times as long.
+        /// The offset up to which zeros have really been written. Beyond it the blocks are only
+        /// allocated. An fsync of such blocks must also write the file system's journal, and takes
+        /// several times as long.
         var zeroedBytes: Int
     }
 
-    /// A term, index or segment number at or above this limit counts as damage, because
+    /// A term, index or segment number at or above this limit counts as corruption, because
     /// incrementing it could overflow. The limit is far above the numbers that a member accepts
     /// from its peers.
     static let numberLimit: UInt64 = 3 << 61
 
     let directory: WALDirectory
-    /// Repeated at the start of every segment.
+    /// The encoded IDs of the member and the cluster. Every segment begins with a copy.
     let metadata: Bytes
     /// A segment is full at this size.
     let segmentBytes: Int
     /// Locked segments before the tail, oldest first.
     var finished: [HeldSegment]
     var tail: Tail
-    /// The checksum chain at the end of the tail.
+    /// The running checksum after the last record. The checksum of the next record continues it.
     var checksum: UInt32
     /// The index of the last entry, or of a later snapshot; part of the next segment's name.
     var lastIndex: LogIndex
-    /// Repeated at the start of every segment.
+    /// The last hard state that was written. Every new segment begins with a copy.
     var hardState: HardState
     var encoder = FrameEncoder()
     var hasUnsynced = false
-    /// The end of the log at its last sync.
+    /// The end of the WAL at its last fsync.
     private(set) var syncedEnd: LogPosition
     /// Whether all written entries, terms and votes are durable, so that they may be acknowledged.
     package private(set) var isDurable = true
     var nextSegment = SegmentPreparation()
-    /// The end of the log when it was opened.
+    /// The end of the WAL when it was opened.
     let initialEnd: LogPosition
-    /// Why the log is unusable.
+    /// The reason why the WAL is unusable; `nil` while it can be used.
     private(set) var failure: WALError?
 
     init(
@@ -76,13 +78,15 @@ package final class WAL {
 
     /// Writes entries and then the hard state, in one write.
     ///
-    /// An entry replaces an earlier one of the same index and all entries after that. The
-    /// process stops if entries would leave a gap or replace a committed one, or if the commit
-    /// index would fall or lie beyond the log: the next start could not use such a log.
+    /// An entry replaces an earlier one with the same index, and all entries after that one. The
+    /// process stops if the entries would leave a gap or replace a committed entry, or if the
+    /// commit index would decrease or exceed the last index. The next startup could not use such a
+    /// WAL.
     ///
     /// - Parameter mustSync: whether all data written so far is durable on return. Otherwise a
     ///   crash may lose the batch, but only together with everything after it. Must be true for
-    ///   entries, a new term and a vote: `WALRemainder` relies on it.
+    ///   entries, a new term and a vote: `WALRemainder` relies on that to tell a torn write from
+    ///   corruption.
     package func append(entries: [Entry], hardState: HardState?, mustSync: Bool)
         throws(WALError)
     {
@@ -91,8 +95,9 @@ package final class WAL {
         try cutIfFull()
     }
 
-    /// The first step of `append`, for callers that measure each step. Then call `sync`, if needed,
-    /// and `cutIfFull`. Only this step throws `.noSpace`.
+    /// Writes entries and the hard state without an fsync. This is the first step of `append`, for
+    /// callers that measure each step. They then call `sync`, if needed, and `cutIfFull`. Only this
+    /// step throws `.noSpace`.
     package func write(entries: [Entry], hardState: HardState?) throws(WALError) {
         try checkUsable()
         let state = hardState == .initial ? nil : hardState
@@ -119,9 +124,11 @@ package final class WAL {
         }
     }
 
-    /// Records that the entries up to `index`, which must be in the log, are committed, unless this
-    /// is already recorded. Durable with the next sync. For callers that do not write hard states
-    /// with only a new commit index; later hard states must not have a lower one.
+    /// Records that the entries up to `index` are committed, unless that is already recorded. The
+    /// entries must be in the WAL. The record becomes durable with the next fsync.
+    ///
+    /// This is for callers that skip hard states in which only the commit index has changed. Later
+    /// hard states must not have a lower commit index.
     package func raiseCommit(to index: LogIndex) throws(WALError) {
         guard hardState.commit < index else { return }
         var state = hardState
@@ -129,8 +136,8 @@ package final class WAL {
         try write(entries: [], hardState: state)
     }
 
-    /// Records durably that a snapshot file is durable. A member can start from it if its index is
-    /// committed according to the log.
+    /// Writes and fsyncs a record of a snapshot, whose file must already be durable. A member can
+    /// start from that snapshot once the WAL also shows that its index is committed.
     package func saveSnapshot(_ snapshot: WALSnapshot) throws(WALError) {
         try checkUsable()
         encoder.begin(checksum: checksum)
@@ -141,13 +148,14 @@ package final class WAL {
         try cutIfFull()
     }
 
-    /// Syncs, removes prepared files and releases all locks. The log is unusable afterwards.
+    /// Fsyncs the WAL, deletes the prepared files and releases all locks. The WAL is unusable
+    /// afterwards.
     package func close() {
         guard failure == nil else {
             closeFiles()
             return
         }
-        // Only commit indexes can be unsynced here, and they may be lost.
+        // Only commit indexes can still lack an fsync here, and losing them is harmless.
         if hasUnsynced { _ = try? tail.segment.sync() }
         nextSegment.discard(in: directory)
         failure = WALError(.unusable, "\(directory.path) is closed")
@@ -166,7 +174,8 @@ package final class WAL {
         if let failure { throw failure }
     }
 
-    /// Marks the log as unusable, because the content of the disk is unknown.
+    /// Marks the WAL as unusable after a failed write or fsync, because the content of the disk is
+    /// then unknown. Returns the error to throw.
     func fail(_ error: FileError, _ path: String) -> WALError {
         let text = WALError(error, path: path).description
         failure = WALError(

@@ -1,25 +1,25 @@
-//  Errors of the log and snapshot files, with file and offset.
+//  Errors of the WAL and of snapshot files.
 
 package import RuntimeCore
 
-/// An error of the log or the snapshot files.
+/// An error of the WAL or of a snapshot file.
 package struct WALError: Error, Sendable, Equatable, CustomStringConvertible {
     package enum Kind: Sendable, Equatable {
-        /// The disk is full; the log is unchanged, and the call can be retried.
+        /// The disk is full. The WAL is unchanged, and the call can be retried.
         case noSpace
-        /// Another process has opened the log.
+        /// Another process has opened the WAL.
         case locked
-        /// The log, or a file that it needs, does not exist.
+        /// The WAL, or a file that it needs, does not exist.
         case missing
-        /// The log already exists.
+        /// The WAL already exists.
         case exists
-        /// The content of a file is damaged, and not by an interrupted write.
+        /// A file is corrupted in a way that an interrupted write cannot explain.
         case corrupt
-        /// The log contains no record of the requested snapshot.
+        /// The WAL contains no record of the requested snapshot.
         case snapshotNotFound
         /// A record exceeds the size that readers accept.
         case tooLarge
-        /// A write or sync failed earlier, or the log is closed: the content of the disk is
+        /// The WAL is closed, or a write or fsync has failed so that the content of the disk is
         /// unknown.
         case unusable
         /// Any other error of the file system.
@@ -36,15 +36,18 @@ package struct WALError: Error, Sendable, Equatable, CustomStringConvertible {
         self.description = description
     }
 
-    /// The disk is full, but no data is damaged: retry when there is space.
+    /// Whether the disk is full. No data is corrupted, so the call can be retried later.
     package var isNoSpace: Bool { kind == .noSpace }
 
-    /// Files are damaged or missing, so that another attempt would fail, too.
+    /// Whether files are corrupted or missing, so that a retry would fail, too.
     package var isCorruption: Bool {
         kind == .corrupt || kind == .missing || kind == .snapshotNotFound
     }
 
-    /// - Parameter path: the current path of the file; that in `error` may be outdated.
+    /// Converts an error of the file system.
+    ///
+    /// - Parameter path: the current path of the file. The path in `error` is outdated if the file
+    ///   has been renamed since it was opened.
     init(_ error: FileError, path: String? = nil) {
         isUnreadable = error.isUnreadable
         switch error.kind {

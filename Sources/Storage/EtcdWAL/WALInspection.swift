@@ -1,15 +1,15 @@
-//  Inspects a log read-only: its content, and all errors by segment.
+//  Inspects a WAL without changing it: summarizes its content, and lists its problems.
 
 package import EtcdProto
 package import Raft
 package import RuntimeCore
 
-/// A finding about a log or snapshot file, for operators.
+/// A problem in a WAL segment or a snapshot file, described for operators.
 package struct FileProblem: Sendable, Equatable {
     package enum Severity: Sendable {
-        /// A member starts anyway.
+        /// A harmless problem: the member starts anyway.
         case note
-        /// A member does not start, or data is lost.
+        /// Corruption: the member does not start, or data is lost.
         case corruption
     }
 
@@ -17,7 +17,7 @@ package struct FileProblem: Sendable, Equatable {
     package let path: String
     /// The offset in the file; `nil` for the file as a whole.
     package let offset: Int?
-    /// The last valid log entry before the finding.
+    /// The index of the last valid entry before the problem, if it is known.
     package let index: LogIndex?
     package let text: String
 
@@ -33,11 +33,11 @@ package struct FileProblem: Sendable, Equatable {
     }
 }
 
-/// The readable content of a log.
+/// A summary of the readable content of a WAL, with the problems that were found in it.
 package struct WALInspection: Sendable {
     package struct Segment: Sendable, Equatable {
         package let path: String
-        /// The used part in bytes.
+        /// The number of bytes that valid records occupy.
         package var usedBytes = 0
         package var records = 0
     }
@@ -50,7 +50,7 @@ package struct WALInspection: Sendable {
     package fileprivate(set) var lastIndex = LogIndex(0)
     package fileprivate(set) var lastTerm = Term(0)
     package fileprivate(set) var hardState = HardState.initial
-    /// The snapshots recorded in the log, oldest first.
+    /// The snapshots that the WAL records, oldest first.
     package fileprivate(set) var snapshots: [WALSnapshot] = []
     package fileprivate(set) var findings: [FileProblem] = []
 
@@ -61,10 +61,10 @@ package struct WALInspection: Sendable {
 }
 
 extension WAL {
-    /// Reads all segments. A damaged segment is read up to the damage; the following segments are
-    /// read anyway.
+    /// Reads all segments, and returns a summary. A corrupted segment is read up to the corruption,
+    /// and reading then continues with the next segment.
     ///
-    /// - Throws: if there is no log, a member has opened it, or a file cannot be read.
+    /// - Throws: if there is no WAL, a member has opened it, or a file cannot be read.
     package static func survey(fileSystem: any FileSystem, directory: String) throws(WALError)
         -> WALInspection
     {
@@ -98,7 +98,7 @@ extension WAL {
     }
 }
 
-/// Reads the records and tracks the position.
+/// Builds a `WALInspection` from the records of a WAL.
 private struct WALSurveyor: WALRecordReceiver {
     var survey = WALInspection()
     var metadata: Bytes?
@@ -110,9 +110,10 @@ private struct WALSurveyor: WALRecordReceiver {
 
     mutating func note(_ finding: FileProblem) { survey.findings.append(finding) }
 
-    /// Reads records, starting with the first of `files`.
+    /// Reads the records of `files` in order, until it meets corruption.
     ///
-    /// - Returns: the number of completed files: all, or those up to the first damaged one.
+    /// - Returns: the number of files that need not be read again: all of them, or those up to and
+    ///   including the first corrupted one.
     mutating func read(_ files: [(path: String, file: any File)]) throws(WALError) -> Int {
         var reader = try WALReader(files)
         let first = survey.segments.count

@@ -1,21 +1,22 @@
-//  Reads the records of consecutive segments, verifies the checksum chain, and distinguishes a torn
-//  tail from damage.
+//  Reads the records of consecutive WAL segments and verifies their checksums. Tells a torn write
+//  (the incomplete last write before a power failure) from corruption.
 
 import EtcdProto
 import Raft
 import RuntimeCore
 
-/// Reads segments in order, starting with any of them.
+/// A reader of the records of consecutive WAL segments. It can begin at any segment.
 struct WALReader {
     /// An incomplete write at the end of the last segment.
     struct Tear {
         let offset: Int
         let reason: String
-        /// Whether it has bytes that no write has had, instead of zeros for those that are missing.
+        /// Whether the write contains wrong bytes. A power failure only leaves zeros in place of
+        /// the missing bytes.
         var isInvalid = false
     }
 
-    /// The checksum chain after the last record.
+    /// The running checksum after the last record. The checksum of the next record continues it.
     private(set) var checksum: UInt32 = 0
     /// Set if data follows the last valid record. Final after `checkEnd`.
     private(set) var tear: Tear?
@@ -24,14 +25,16 @@ struct WALReader {
     private var reader: SegmentReader
     /// The offset of the record that `next` returned or rejected last.
     private var lastOffset = 0
-    /// The reason of the last content error that `next` has thrown.
+    /// The reason for the last corruption error that the reader has thrown.
     private(set) var corruption: String?
-    /// Whether that error is a segment that does not continue the one before it.
+    /// Whether that error means that the first checksum of a segment does not continue the previous
+    /// segment.
     private(set) var isChainBroken = false
-    /// A reader that starts in the middle of a log cannot verify the first checksum.
+    /// Whether `checksum` is known. A reader that begins in the middle of the WAL cannot verify the
+    /// first checksum record.
     private var hasChain = false
 
-    /// - Parameter files: at least one, without gaps.
+    /// - Parameter files: consecutive segments, at least one.
     init(_ files: [(path: String, file: any File)]) throws(WALError) {
         self.files = files
         reader = try WALReader.reader(files[0])
@@ -95,12 +98,12 @@ struct WALReader {
         return nil
     }
 
-    /// Examines the rest of the last segment after `next` has returned `nil`. Throws if it shows
-    /// that the log continued, and sets `tear` if it contains other data.
+    /// Examines the rest of the last segment after `next` has returned `nil`. Throws if the rest
+    /// proves that durable records have been lost. Sets `tear` if it contains any other data.
     ///
     /// - Parameters:
-    ///   - hardState: the last one that `next` has returned.
-    ///   - lastIndex: the last entry or snapshot that `next` has returned.
+    ///   - hardState: the last hard state that `next` has returned.
+    ///   - lastIndex: the index of the last entry or snapshot that `next` has returned.
     mutating func checkEnd(hardState: HardState, lastIndex: LogIndex) throws(WALError) {
         let (path, file) = files[position]
         let end = reader.offset
@@ -111,7 +114,7 @@ struct WALReader {
             rest = reader
             var remainder = WALRemainder(after: hardState, lastIndex: lastIndex)
             later = try remainder.laterWrite(in: &rest)
-            // Tools read the log of a running member, which may have appended in the meantime.
+            // Tools read the WAL of a running member, which may have appended in the meantime.
             var again = try SegmentReader(path: path, file: file, at: end)
             if let (record, _) = try again.record(),
                 record.crc == CRC32C.extend(checksum, with: record.data)
@@ -130,7 +133,8 @@ struct WALReader {
         tear = Tear(offset: end, reason: reason, isInvalid: tear?.isInvalid ?? false)
     }
 
-    /// Returns the record of a frame, or `nil` after setting `tear`.
+    /// Decodes a frame and verifies its checksum. If the frame is a torn write, sets `tear` and
+    /// returns `nil`. Throws if it is corrupted.
     private mutating func checked(_ frame: Bytes, _ size: Int) throws(WALError) -> WALRecord? {
         let reason: String
         switch decoded(frame[0..<size]) {
@@ -162,7 +166,8 @@ struct WALReader {
         return nil
     }
 
-    /// Sets `tear` if no record follows the invalid one in the whole log, and throws otherwise.
+    /// Handles an invalid record. Sets `tear` if no record follows it in the whole WAL, and throws
+    /// otherwise.
     private mutating func endAtInvalidBytes(_ reason: String) throws(WALError) {
         guard isInLastSegment, lastOffset > 0 else { throw corrupted(reason) }
         var rest = reader
@@ -180,7 +185,8 @@ struct WALReader {
         tear = Tear(offset: lastOffset, reason: reason, isInvalid: true)
     }
 
-    /// The error for a `tear` with invalid bytes, which may also have replaced synced records.
+    /// An error that describes `tear` if it has wrong bytes; otherwise `nil`. Unlike a power
+    /// failure, such bytes may have overwritten durable records.
     var invalidEnd: WALError? {
         tear.flatMap { $0.isInvalid ? .corrupt(reader.path, at: $0.offset, $0.reason) : nil }
     }

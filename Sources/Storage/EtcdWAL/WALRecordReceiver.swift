@@ -1,14 +1,14 @@
-//  Decodes the records of a log for its recovery and its inspection.
+//  Decodes WAL records for all types that read the WAL.
 
 import EtcdProto
 import Raft
 import RuntimeCore
 
-/// Receives the records of a log in order. Each `take` returns an error message for an invalid
-/// record, or `nil`.
+/// A consumer of the records of a WAL, in order. Each `take` returns an error message if the record
+/// is invalid, and `nil` otherwise.
 protocol WALRecordReceiver {
     var metadata: Bytes? { get set }
-    /// The last one.
+    /// The last hard state that was read.
     var hardState: HardState { get set }
 
     mutating func take(_ entry: Entry) -> String?
@@ -30,8 +30,8 @@ extension WALRecordReceiver {
             case .state:
                 let state = try HardState(decoding: record.data)
                 if let problem = problem(state.term, state.commit) { return problem }
-                // The checksum does not cover the type of a record, and one bit turns that of an
-                // entry into this one.
+                // The checksum does not cover the type of a record, and a single flipped bit turns
+                // an entry into a hard state. So check that the content is that of a hard state.
                 if state.term == 0 || record.data.count > state.encodedSize {
                     return "a record has the type of a hard state, but other content"
                 }

@@ -1,16 +1,16 @@
-//  Restores the state of a log from its records.
+//  Rebuilds the entries and the hard state from the records of a WAL.
 
 import EtcdProto
 import Raft
 import RuntimeCore
 
-/// Collects the contents of a log from a snapshot on.
+/// Collects the content of a WAL from a snapshot on.
 struct WALRecovery: WALRecordReceiver {
     private let start: WALSnapshot
     var metadata: Bytes?
     private var hasFoundStart = false
     var hardState = HardState.initial
-    /// Contiguous, starting directly after the snapshot.
+    /// The entries that follow the snapshot, without gaps.
     private(set) var entries: [Entry] = []
     /// The index of the last entry, or of a later snapshot.
     private(set) var lastIndex = LogIndex(0)
@@ -46,7 +46,8 @@ struct WALRecovery: WALRecordReceiver {
         return nil
     }
 
-    /// Takes all records of `reader`, and returns the content of the log in `directory`.
+    /// Reads all records from `reader`, and returns the content of the WAL. `directory` is used
+    /// only in error messages.
     mutating func read(_ reader: inout WALReader, in directory: String) throws(WALError)
         -> WALContents
     {
@@ -83,10 +84,12 @@ struct WALRecovery: WALRecordReceiver {
         return metadata
     }
 
-    /// A snapshot from a leader replaces the whole log. Older entries with higher indexes stay in
-    /// the file until new ones overwrite them. Terms never decrease in a log, so a lower term
-    /// identifies them. If they were kept, the member would claim, and vote with, a log that it has
-    /// discarded.
+    /// Drops the entries that a snapshot from a leader has replaced.
+    ///
+    /// Such a snapshot replaces the whole Raft log, but old entries with higher indexes stay in the
+    /// WAL until new entries replace them. Terms never decrease in a Raft log, so a term below that
+    /// of the snapshot identifies the old entries. If they were kept, the member would report them,
+    /// and vote by them, although it has discarded them.
     private mutating func dropReplaced() {
         guard let first = entries.first, first.term < start.term else { return }
         entries.removeAll()

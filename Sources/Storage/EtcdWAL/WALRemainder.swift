@@ -1,19 +1,22 @@
-//  Decides whether a power failure can explain the data after the last valid record of a log.
+//  Decides whether a power failure can explain the data after the last valid record of a WAL.
 
 import EtcdProto
 import Raft
 import RuntimeCore
 
-/// The records that follow the first invalid one in the last segment.
+/// The records that follow the first invalid record in the last segment of a WAL.
 ///
-/// A power failure keeps any sectors of the writes since the last sync, so valid records alone
-/// prove nothing. But a write with entries, a snapshot, a new term or a vote is synced before the
-/// next one begins, here and in etcd, and a hard state or a snapshot is the last record of its
-/// write. A record after the end of such a write proves that everything before it was durable.
+/// After a power failure, any subset of the sectors written since the last fsync can be on disk. So
+/// a valid record after an invalid one does not prove corruption.
+///
+/// But both etcd and etcd-swift fsync a write that has entries, a snapshot, a new term or a vote
+/// before they begin the next write. A hard state or a snapshot is always the last record of its
+/// write. So a record after the end of such a write proves that everything before it was durable,
+/// and that the invalid record is corrupted.
 struct WALRemainder {
     /// The last hard state before the invalid record.
     private let hardState: HardState
-    /// The last entry or snapshot before the invalid record.
+    /// The index of the last entry or snapshot before the invalid record.
     private let lastIndex: LogIndex
     private var hasEntries = false
 
@@ -22,8 +25,8 @@ struct WALRemainder {
         self.lastIndex = max(lastIndex, hardState.commit)
     }
 
-    /// Returns the offset of a record that was written after the invalid one had been synced, or
-    /// `nil` if there is none.
+    /// Returns the offset of a record that was written after the invalid record had become durable,
+    /// or `nil` if there is none.
     ///
     /// - Parameter reader: positioned at the invalid record.
     mutating func laterWrite(in reader: inout SegmentReader) throws(FileError) -> Int? {
@@ -46,10 +49,11 @@ struct WALRemainder {
         }
     }
 
-    /// Whether a sync has separated two adjacent records.
+    /// Returns whether there must have been an fsync between two adjacent records.
     private func wasSynced(_ record: WALRecord, before next: WALRecord) -> Bool {
         if record.kind == .snapshot { return true }
-        // Terms and commit indexes never decrease. Lower ones are part of a client's value.
+        // Terms and commit indexes never decrease. A hard state with lower ones is no real record,
+        // but part of a client's value that looks like one.
         guard record.kind == .state, let state = try? HardState(decoding: record.data),
             state.term >= hardState.term, state.commit >= hardState.commit
         else { return false }

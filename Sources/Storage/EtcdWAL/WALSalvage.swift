@@ -1,29 +1,30 @@
-//  Reads the intact records of a damaged log, for a restore. A member never starts from them.
+//  Reads the intact records of a corrupted WAL, for a restore. A member never starts from them.
 
 import EtcdProto
 package import Raft
 package import RuntimeCore
 
-/// The records of a log that have valid checksums, before and after any damage.
+/// The records of a WAL that have valid checksums, both before and after any corruption.
 package struct WALSalvage: WALRecordReceiver {
     var metadata: Bytes?
     package var hardState = HardState.initial
-    /// In ascending order, with a gap for each lost record.
+    /// The intact entries in ascending order. The index of a lost entry is missing.
     package private(set) var entries: [Entry] = []
     /// The number of entries with a wrong checksum since the last intact one.
     private var corruptedCount: UInt64 = 0
 
-    /// The member that wrote the log; `nil` if that record is lost.
+    /// The member that wrote the WAL; `nil` if the metadata record is lost.
     package var localID: MemberID? {
         metadata.flatMap { try? WALMetadata(decoding: $0) }.map { MemberID($0.nodeID) }
     }
 
-    /// The cluster of that member; `nil` if the record is lost.
+    /// The cluster ID of the member that wrote the WAL; `nil` if the metadata record is lost.
     package var clusterID: UInt64? {
         metadata.flatMap { try? WALMetadata(decoding: $0) }?.clusterID
     }
 
-    /// Changes nothing, and skips what cannot be read. Empty if there is no log.
+    /// Reads the WAL in `directory`, and skips what cannot be read. Changes nothing. The result is
+    /// empty if there is no WAL.
     ///
     /// - Parameter start: the entries up to this index are omitted.
     package init(fileSystem: any FileSystem, directory: String, after start: LogIndex) {
@@ -39,8 +40,8 @@ package struct WALSalvage: WALRecordReceiver {
         let file = try fileSystem.open(path, .read, permissions: WALDirectory.filePermissions)
         defer { file.close() }
         var reader = try SegmentReader(path: path, file: file)
-        // A checksum continues that of the record before it, which may be damaged in its content or
-        // in its checksum.
+        // The checksum of a record continues that of the previous record. Either the content or the
+        // stored checksum of that record may be corrupted, so keep both ways to continue.
         var chain: (stored: UInt32, computed: UInt32) = (0, 0)
         while try reader.skipZeros() {
             guard let (record, frame) = try reader.record() else {
@@ -63,8 +64,8 @@ package struct WALSalvage: WALRecordReceiver {
 
     mutating func take(_ entry: Entry) -> String? {
         while let last = entries.last, last.index >= entry.index { entries.removeLast() }
-        // The damaged entries came directly before this one. Intact entries with their indexes and
-        // an earlier term are those of a former leader, which they have replaced.
+        // The corrupted entries came directly before this one. An intact entry with one of their
+        // indexes and an earlier term is from a former leader, and they have replaced it.
         while let last = entries.last, last.term < entry.term,
             entry.index.rawValue - last.index.rawValue <= corruptedCount
         {

@@ -1,22 +1,24 @@
-//  Verifies the log and the snapshot file as the device has them, in steps, while they are in use.
+//  The scrub of the WAL and the snapshot file: verifies their checksums in small steps while the
+//  member runs. It reads from the disk itself, not from the page cache.
 
 import EtcdProto
 package import Raft
 package import RuntimeCore
 
-/// A place between two records.
+/// A position between two records of the WAL.
 struct LogPosition: Sendable, Equatable {
     /// The sequence number of the segment.
     var segment: UInt64
     var offset = 0
-    /// The checksum chain up to here; `nil` if it is not known.
+    /// The running checksum at this position; `nil` if it is not known.
     var checksum: UInt32?
 }
 
-/// The synced data that a start would read. It does not change as long as it is needed.
+/// A description of the durable WAL segments and the snapshot file that the next startup would
+/// read. The data that it describes does not change as long as the member needs it.
 package struct DurableWAL: Sendable {
     let directory: String
-    /// The sequence number of the first segment that a start reads.
+    /// The sequence number of the first segment that the next startup reads.
     package let firstSegment: UInt64
     /// The segment that is being written, and the index in its name.
     package let tail: (sequence: UInt64, firstIndex: LogIndex)
@@ -34,9 +36,10 @@ package struct DurableWAL: Sendable {
     }
 }
 
-/// One pass over what was durable at its beginning. Its steps can run on any thread.
+/// One pass that verifies everything that was durable when the pass began. Its steps can run on any
+/// thread.
 ///
-/// It includes the segments before the last snapshot, because a start of etcd reads those, too.
+/// The pass includes the segments before the last snapshot, because etcd reads them at startup.
 package struct WALScrub: Sendable {
     /// The bytes that all steps have verified.
     package private(set) var bytes = 0
@@ -54,11 +57,12 @@ package struct WALScrub: Sendable {
         position = LogPosition(segment: log.firstSegment)
     }
 
-    /// Verifies about `count` bytes of the log or, as the last step, the snapshot file.
+    /// Verifies about `count` bytes of the WAL or, as the last step, the snapshot file.
     ///
-    /// - Parameter current: returns what is needed now. The owner of the log must update that
-    ///   before it removes or reuses a file.
-    /// - Throws: if a file cannot be read for a reason that proves no damage.
+    /// - Parameter current: returns the files that the member needs now. The owner of the WAL must
+    ///   update that value before it deletes or reuses a file.
+    /// - Returns: the corruption that this step has found, if any.
+    /// - Throws: if a file cannot be read for a reason that does not prove corruption.
     package mutating func advance(
         by count: Int, in fileSystem: any FileSystem, current: () -> DurableWAL?
     ) throws(FileError) -> StorageCorruption? {
@@ -79,7 +83,7 @@ package struct WALScrub: Sendable {
         guard isInLog else {
             return needed.snapshot == log.snapshot ? StorageCorruption(.database, problem) : nil
         }
-        // A file that is purged during the pass is reused, and then reads like a damaged one.
+        // A segment that is purged during the pass may be reused, and then looks corrupted.
         let present = try segments(in: fileSystem)
         if position.segment < needed.firstSegment, !present.contains(position.segment) {
             let next = present.first { $0 > position.segment } ?? .max
@@ -100,8 +104,8 @@ package struct WALScrub: Sendable {
         try WALDirectory(fileSystem: fileSystem, path: log.directory).segments().map(\.sequence)
     }
 
-    /// Returns `nil` if the file is missing. Throws if its directory is, which may only have been
-    /// moved.
+    /// Opens a file for reading, or returns `nil` if it is missing. Throws if its whole directory
+    /// is missing: the directory may only have been moved, which is no corruption.
     private func open(_ path: String, in fileSystem: any FileSystem) throws(FileError) -> (
         any File
     )? {
@@ -115,7 +119,7 @@ package struct WALScrub: Sendable {
         }
     }
 
-    /// - Returns: what is wrong, if anything.
+    /// Verifies the snapshot file. Returns a description of the problem, or `nil` if it is intact.
     private mutating func readSnapshot(in fileSystem: any FileSystem) throws(FileError) -> String? {
         guard let name = log.snapshot else { return nil }
         let path = "\(log.snapshotDirectory)/\(name)"
@@ -126,7 +130,8 @@ package struct WALScrub: Sendable {
         return Snapshotter.decode(content) == nil ? "\(path) does not match its checksum" : nil
     }
 
-    /// - Returns: what is wrong, if anything.
+    /// Verifies about `count` bytes of a segment. Returns a description of the problem, or `nil` if
+    /// they are intact.
     private mutating func readLog(_ count: Int, in fileSystem: any FileSystem) throws(FileError)
         -> String?
     {
@@ -180,15 +185,15 @@ package struct WALScrub: Sendable {
     }
 }
 
-/// Decodes consecutive records as a start does, without keeping them. That finds a changed type,
-/// which the checksum of a record does not cover.
+/// Decodes consecutive records as a starting member does, without keeping them. This detects a
+/// corrupted record type, which the checksum of a record does not cover.
 private struct WALSequence: WALRecordReceiver, Sendable {
     /// The types of the first records of each segment.
     private static let head: [WALRecord.Kind] = [.crc, .metadata]
 
     var metadata: Bytes?
     var hardState = HardState.initial
-    /// The last entry or a later snapshot; `nil` before the first entry.
+    /// The index of the last entry or of a later snapshot; `nil` before the first entry.
     private var lastIndex: LogIndex?
     private var recordsInSegment = 0
 

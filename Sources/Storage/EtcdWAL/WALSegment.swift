@@ -1,9 +1,9 @@
-//  The names of the log's files.
+//  The names and the directory of the WAL's files, which are called segments.
 
 import Raft
 package import RuntimeCore
 
-/// `{sequence}-{first index}.wal`, both as 16 hexadecimal digits.
+/// The file name of a segment: `{sequence}-{first index}.wal`, both as 16 hexadecimal digits.
 struct SegmentName: Hashable, Comparable {
     static let suffix = ".wal"
 
@@ -52,7 +52,8 @@ enum HexPair {
         return (first, second)
     }
 
-    /// Requires exactly 16 digits, because `UInt64(_:radix:)` also accepts signs and shorter texts.
+    /// Parses exactly 16 hexadecimal digits. `UInt64(_:radix:)` alone would also accept a sign and
+    /// fewer digits.
     static func number(_ digits: Substring) -> UInt64? {
         guard digits.utf8.count == 16, digits.allSatisfy({ $0.isASCII && $0.isHexDigit }) else {
             return nil
@@ -67,8 +68,9 @@ struct HeldSegment {
     let path: String
     let file: any File
 
-    /// Makes the file durable. If that fails, drops it from the system's cache: the next start
-    /// would otherwise find records there that the disk does not have, and acknowledge them.
+    /// Makes the file durable. If the fsync fails, drops the file from the page cache. Otherwise
+    /// the next startup would read records from the cache that are not on disk, and acknowledge
+    /// them.
     func sync() throws(FileError) {
         do throws(FileError) {
             try file.sync()
@@ -79,14 +81,14 @@ struct HeldSegment {
     }
 }
 
-/// The directory of a log.
+/// The directory that contains the segments of a WAL.
 struct WALDirectory {
-    /// The permissions of etcd's log files and directories.
+    /// The permissions that etcd gives to WAL files and directories.
     static let filePermissions: UInt32 = 0o600
     static let directoryPermissions: UInt32 = 0o700
 
     let fileSystem: any FileSystem
-    /// Without a trailing slash.
+    /// The path of the directory, without a trailing slash.
     let path: String
 
     init(fileSystem: any FileSystem, path: String) {
@@ -121,10 +123,10 @@ struct WALDirectory {
 }
 
 extension FileSystem {
-    /// Makes the directory entries of `path` and its parent directories durable, which may be new,
-    /// too.
+    /// Fsyncs all directories above `path`, so that `path` survives a crash even if they are new.
     ///
-    /// Directories further up may be unreadable, so only errors of the device are thrown for them.
+    /// The process may have no permission to open the directories above the direct parent. For
+    /// those, only I/O errors are thrown.
     package func syncAncestors(of path: String) throws(FileError) {
         var directory = parentPath(of: path)
         try syncDirectory(directory)

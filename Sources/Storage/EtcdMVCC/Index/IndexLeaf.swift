@@ -2,20 +2,20 @@
 
 import RuntimeCore
 
-/// A handle on a leaf. Its keys are stored without the prefix that all of them share, and without
-/// the head in their slots.
+/// A handle to a leaf of the key index. A key is stored in three parts: the prefix that all keys of
+/// the leaf share, the head (the next six bytes) in its slot, and the rest in its entry.
 ///
-/// An entry begins with two bytes: the length of the key after the prefix, and above its ten bits
-/// the `StateFlags`. Then come the bytes of the key after its head, and the packed state. A key
-/// longer than `IndexNode.inlineKeyBytesMax` is in a block of its own, and the entry has the
-/// address of this block instead; the block begins with the length.
+/// An entry begins with two bytes. The low ten bits are the length of the key after the prefix, and
+/// the high bits are the `StateFlags`. Then come the rest of the key, and the packed state. A key
+/// longer than `IndexNode.inlineKeyBytesMax` is external: it is in a separate allocation that
+/// begins with its length, and the entry has the address of that allocation.
 ///
-/// Leaves are saved as they are: a change of their layout needs a new `IndexFile.mark`.
+/// Leaves are saved to a file as they are, so a change of this layout needs a new `IndexFile.mark`.
 struct IndexLeaf {
-    /// Keys may have a longer prefix in common, but the leaf stores no more.
+    /// The maximum length of the stored prefix, even if the keys have more in common.
     static let prefixBytesMax = 248
     private static let lengthBits: UInt16 = 10
-    /// Marks a key in a block of its own, in place of the length.
+    /// The value of the length field that marks an external key.
     private static let external = 1 << Int(lengthBits) - 1
 
     let node: IndexNode
@@ -30,17 +30,17 @@ struct IndexLeaf {
 
     private func word(_ slot: Int) -> UInt16 { start(slot).loadUnaligned(as: UInt16.self) }
 
-    /// The length of the key after the prefix; `external` if it is in a block of its own.
+    /// Returns the length of the key after the prefix, or `external`, from an entry's first word.
     private func suffixLength(_ word: UInt16) -> Int {
         Int(word & (1 << Self.lengthBits - 1))
     }
 
-    /// Bytes of the key in the entry.
+    /// Returns the number of bytes that an entry uses for a key with this length after the prefix.
     private static func storedKeyBytes(_ suffixLength: Int) -> Int {
         suffixLength == external ? 8 : max(0, suffixLength - IndexNode.headBytes)
     }
 
-    /// Whether the key is in a block of its own.
+    /// Returns whether the key is stored in a separate allocation.
     func isExternal(_ slot: Int) -> Bool { suffixLength(word(slot)) == Self.external }
 
     private func externalKey(_ slot: Int) -> UnsafeRawBufferPointer {
@@ -48,7 +48,7 @@ struct IndexLeaf {
         return UnsafeRawBufferPointer(start: block + 8, count: block.load(as: Int.self))
     }
 
-    /// The key after its head, and its length after the prefix.
+    /// Returns the bytes of the key after its head, and the length of the key after the prefix.
     private func rest(_ slot: Int) -> (bytes: UnsafeRawBufferPointer, suffixLength: Int) {
         let length = suffixLength(word(slot))
         if length == Self.external {
@@ -89,7 +89,7 @@ struct IndexLeaf {
 
     func key(_ slot: Int) -> [UInt8] { withKey(slot) { Array($0) } }
 
-    /// Compares the start of `key` with the prefix; 0 if it has the prefix.
+    /// Compares the start of `key` with the leaf's prefix. Returns 0 if `key` has that prefix.
     private func comparePrefix(_ key: UnsafeRawBufferPointer) -> Int {
         let length = node.prefixLength
         if length == 0 { return 0 }
@@ -109,7 +109,8 @@ struct IndexLeaf {
         return node.search(node.head(of: key)) { slot in
             let (rest, length) = rest(slot)
             let order = KeyOrder.compare(rest, wanted)
-            // Heads of keys that end within them are padded, so that only the length differs.
+            // The head of a short key is padded with zeros, so two keys may differ only in their
+            // length.
             return order != 0 ? order : length - suffixLength
         }
     }
@@ -136,8 +137,8 @@ struct IndexLeaf {
         2 + Self.storedKeyBytes(suffixLength(word(slot))) + state(slot).packedBytes
     }
 
-    /// Replaces the state of a key, which is `before`. Returns false, and changes nothing, if there
-    /// is no room.
+    /// Replaces the state of the key in `slot`. `before` must be its current state. Returns false,
+    /// and changes nothing, if there is no room.
     func replace(_ slot: Int, _ before: KeyState, with state: KeyState) -> Bool {
         let word = word(slot)
         let keyBytes = 2 + Self.storedKeyBytes(suffixLength(word))
@@ -195,7 +196,8 @@ struct IndexLeaf {
         return true
     }
 
-    /// Copies a long key to a block of its own. Does not free a previous block.
+    /// Copies a long key to a separate allocation, and stores its address in the entry. Does not
+    /// free an allocation that the entry had before.
     func storeExternal(_ key: UnsafeRawBufferPointer, at slot: Int) {
         let block = UnsafeMutableRawPointer.allocate(byteCount: 8 + key.count, alignment: 8)
         block.storeBytes(of: key.count, as: Int.self)
@@ -217,7 +219,8 @@ struct IndexLeaf {
 
     // MARK: moving
 
-    /// Length of the prefix that the keys from `first` through `last` share with `key`.
+    /// Returns the length of the prefix that the keys in the slots `first` through `last` share
+    /// with `key`.
     private func commonPrefix(_ first: Int, _ last: Int, with key: UnsafeRawBufferPointer) -> Int {
         let length = withKey(first) { KeyOrder.common($0, key) }
         return min(length, withKey(last) { KeyOrder.common($0, key) }, Self.prefixBytesMax)
@@ -266,8 +269,8 @@ struct IndexLeaf {
         }
     }
 
-    /// Makes the entries in `range` the only ones of `other`, which must have room for them and
-    /// gets the first `length` bytes of `key` as its prefix.
+    /// Replaces the content of `other` by the entries in `range`. `other` must have room for them,
+    /// and gets the first `length` bytes of `key` as its prefix.
     private func moveEntries(
         _ range: Range<Int>, to other: IndexLeaf, prefix key: UnsafeRawBufferPointer, _ length: Int
     ) {
@@ -281,7 +284,7 @@ struct IndexLeaf {
         node.reset(storedPrefixBytes: length)
         node.summary = summary
         if length > 0 { prefix.copyMemory(from: key.baseAddress!, byteCount: length) }
-        // The padding is saved with the leaf.
+        // Clear the padding, because it is written to the file when the leaf is saved.
         let padding = node.slotsStart - IndexNode.headerBytes - length
         (prefix + length).initializeMemory(as: UInt8.self, repeating: 0, count: padding)
     }
@@ -371,9 +374,9 @@ struct IndexLeaf {
 // MARK: checks of a saved leaf
 
 extension IndexLeaf {
-    /// Whether the entries are inside the leaf and apart from each other, and their states are
-    /// those that a store with main revisions up to `last` can have. The slots must end before the
-    /// entries. Does not access external keys.
+    /// Validates a leaf that was read from a file. Returns whether its entries are inside the leaf,
+    /// do not overlap, and have valid states with main revisions up to `last`. The caller must have
+    /// checked that the slots end before the entries. External keys are not accessed.
     func hasValidLayout(upTo last: Int64) -> Bool {
         guard node.prefixLength <= Self.prefixBytesMax,
             node.slotsStart == IndexNode.byteCount - Self.capacity(withPrefixOf: node.prefixLength)
@@ -424,7 +427,8 @@ extension IndexLeaf {
         return offset..<end
     }
 
-    /// Whether `key` can be the external key of the slot.
+    /// Returns whether `key` is long enough to be external, and matches the prefix and the slot's
+    /// head.
     func fits(external key: UnsafeRawBufferPointer, at slot: Int) -> Bool {
         key.count > IndexNode.inlineKeyBytesMax && hasPrefix(key)
             && node.head(of: key) == node.slotWord(slot) >> 16

@@ -6,26 +6,28 @@ import RuntimeCore
 
 /// Totals of the keys below a node, stored in its header.
 struct IndexSummary: Equatable {
-    /// Keys whose newest revision is not a deletion.
+    /// The number of keys whose newest revision is not a deletion.
     var live = 0
-    /// Keys from which a compaction may remove something: replaced revisions, or a deletion as the
-    /// newest revision.
+    /// The number of keys that may have something for a compaction to remove: older revisions, or a
+    /// deletion as the newest revision.
     var compactable = 0
-    /// An upper bound of the main revisions below: may be too high, never too low.
+    /// An upper bound of the main revisions of these keys. It may be too high, but never too low.
     var maxMain: Int64 = 0
 }
 
-/// A handle on the memory of one node, which the tree allocates and frees.
+/// A handle to the memory of one node, which the tree allocates and frees.
 ///
-/// Layout: count, start of the entries, bytes of removed entries, level (2 bytes each), summary (24
-/// bytes), prefix length, start of the slots (4 bytes each), prefix of a leaf, slots (8 bytes each)
-/// … entries. An entry of a branch consists of the length of its key (4 bytes), the pointer to the
-/// child, and the key. This is a separator: not above any key below its child, and above all keys
-/// of the previous children. The first one is empty.
+/// The layout is: count, start of the entries, bytes of removed entries, level (2 bytes each);
+/// summary (24 bytes); prefix length, start of the slots (4 bytes each); the prefix, in a leaf
+/// only; the slots (8 bytes each); free space; the entries.
+///
+/// An entry of a branch consists of the length of its key (4 bytes), the pointer to the child, and
+/// the key. That key is a separator: it is greater than all keys of the previous children, and not
+/// greater than any key of its own child. The first separator is empty.
 ///
 /// A slot holds the offset of its entry in the low 16 bits, and above them the head of the key: the
-/// first six bytes after the prefix that all keys below this node share. Searches compare heads,
-/// and read an entry only if its head is equal.
+/// first six bytes after the prefix that all keys below this node share. A search compares heads,
+/// and reads an entry only if its head is equal to the wanted one.
 struct IndexNode: Equatable {
     static let byteCount = 4096
     static let headerBytes = 40
@@ -34,8 +36,8 @@ struct IndexNode: Equatable {
     /// A search first compares one slot out of every this many.
     static let sampleSlots = 16
     static let capacity = byteCount - headerBytes
-    /// Longer keys are stored in a block of their own, so that half a node always has room for an
-    /// entry.
+    /// The maximum length of a key that is stored inside the node. Longer keys are external: they
+    /// have a separate allocation. So half a node always has room for an entry.
     static let inlineKeyBytesMax = 512
 
     let base: UnsafeMutableRawPointer
@@ -76,7 +78,7 @@ struct IndexNode: Equatable {
         get { small(at: 4) }
         nonmutating set { setSmall(newValue, at: 4) }
     }
-    /// 0 for a leaf.
+    /// The height of the node in the tree; 0 for a leaf.
     var level: Int {
         get { small(at: 6) }
         nonmutating set { setSmall(newValue, at: 6) }
@@ -106,11 +108,11 @@ struct IndexNode: Equatable {
 
     // MARK: slots
 
-    /// Length of the prefix that the heads omit.
+    /// The length of the prefix that all keys below this node share, and that the heads omit.
     ///
-    /// A leaf stores the prefix. In a branch, all keys that are, or may be inserted, below it have
-    /// the prefix, since it follows from the separators in the parent. The range between them only
-    /// becomes narrower, so keys need no check. Code that widens the range must set the length
+    /// A leaf stores the prefix itself. For a branch it follows from the two separators in the
+    /// parent that enclose the branch, so every key that is ever inserted below it has the prefix
+    /// and needs no check. Splits only narrow that range. Code that widens it must set the length
     /// again.
     var prefixLength: Int { Int(base.load(fromByteOffset: 32, as: UInt32.self)) }
 
@@ -129,16 +131,21 @@ struct IndexNode: Equatable {
     /// The offset of the slot's entry.
     func offset(_ slot: Int) -> Int { Int(slotWord(slot) & 0xFFFF) }
 
-    /// The six bytes after the prefix as a number, padded with zeros.
+    /// Returns the head of `key`: its six bytes after the prefix as a number, padded with zeros.
     func head(of key: UnsafeRawBufferPointer) -> UInt64 {
         KeyOrder.prefix(key, from: prefixLength) >> 16
     }
 
-    /// Returns the first slot whose key is not below the wanted one, and whether it is equal.
-    /// `order` compares the key of a slot, whose head is `wanted`, with the wanted key.
+    /// Returns the first slot whose key is not below the wanted key, and whether it is equal.
+    ///
+    /// - Parameters:
+    ///   - wanted: the head of the wanted key.
+    ///   - order: compares the whole key of a slot with the wanted key. It is called only for slots
+    ///     with the same head.
     func search(_ wanted: UInt64, _ order: (Int) -> Int) -> (slot: Int, isFound: Bool) {
-        // In a large index, the node is not in the processor's caches. A processor loads these
-        // samples in parallel, but the slots of a binary search one after the other.
+        // Narrow the range by samples first. In a large index the node is not in the CPU's caches,
+        // and the CPU loads these samples in parallel, but the slots of a binary search one after
+        // the other.
         var low = 0
         var high = Self.sampleSlots - 1
         for slot in stride(from: high, to: count, by: Self.sampleSlots) {
@@ -163,8 +170,8 @@ struct IndexNode: Equatable {
         return (low, false)
     }
 
-    /// Inserts `slot` for a new entry of `entryBytes` and returns its offset. There must be as much
-    /// space between slots and entries.
+    /// Inserts a slot at position `slot` for a new entry of `entryBytes`, and returns the offset of
+    /// that entry. `gapBytes` must suffice for both.
     func insertSlot(_ slot: Int, head: UInt64, entryBytes: Int) -> Int {
         precondition(gapBytes >= entryBytes + Self.slotBytes && slot <= count)
         entriesStart -= entryBytes
@@ -199,8 +206,8 @@ struct IndexNode: Equatable {
 
 extension IndexNode {
     private static let keyOffset = 12
-    /// The length in the entry of a key that is stored in a block of its own: the entry has the
-    /// block's address and its length in place of the key.
+    /// The value of the length field that marks an external key. Such an entry has the address and
+    /// the length of the key's allocation in place of the key.
     private static let externalKey = UInt32.max
     private static let externalKeyBytes = 16
 
@@ -241,7 +248,7 @@ extension IndexNode {
         freeBytes >= Self.branchEntryBytes(keyBytes: keyBytes) + Self.slotBytes
     }
 
-    /// There must be room.
+    /// Inserts a child with the separator `key`. The branch must have room for it.
     func insertChild(_ child: IndexNode, key: UnsafeRawBufferPointer, at slot: Int) {
         precondition(!isLeaf)
         let size = Self.branchEntryBytes(keyBytes: key.count)
@@ -320,9 +327,10 @@ extension IndexNode {
         for slot in 0..<count { setSlot(slot, offset: offset(slot), head: head(of: key(slot))) }
     }
 
-    /// Increases the prefix lengths of the children from `first` through `last`, as far as the
-    /// separators in this branch allow. The first and the last child have one bound in an ancestor,
-    /// so they only get the prefix length of this branch. Leaves do this themselves.
+    /// Lengthens the prefixes of the children from `first` through `last`, as far as the separators
+    /// in this branch allow. The first and the last child of a branch have only one separator here,
+    /// so they get only this branch's prefix length. Leaves are skipped, because they choose their
+    /// own prefix.
     func improvePrefixes(first: Int, last: Int) {
         if level == 1 { return }
         for slot in max(first, 0)...min(last, count - 1) {
@@ -332,7 +340,7 @@ extension IndexNode {
         }
     }
 
-    /// Sums up the children.
+    /// Returns the sum of the children's summaries.
     func computeSummary() -> IndexSummary {
         var sum = IndexSummary()
         for slot in 0..<count { sum.add(child(slot).summary) }

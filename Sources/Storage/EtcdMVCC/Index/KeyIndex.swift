@@ -4,26 +4,27 @@
 struct PastRevision: Equatable {
     var main: Int64
     var sub: UInt32
-    /// The key was deleted at this revision.
+    /// Whether the key was deleted at this revision.
     var isTombstone: Bool
 
     var revision: Revision { Revision(main: main, sub: Int64(sub)) }
     var key: RevisionKey { RevisionKey(revision, isTombstone: isTombstone) }
 }
 
-/// The replaced revisions of one key.
+/// The older revisions of one key, which newer ones have replaced.
 ///
-/// The newest revision is in the key's entry of the `TreeIndex`. Deletions are part of the list, so
-/// that generations need no structure of their own: the revisions between two tombstones are one
-/// generation.
+/// The key's newest revision is not here, but in its entry in the `TreeIndex`. Deletions
+/// (tombstones) are elements of the list. So etcd's generations, the lifetimes of a key between two
+/// deletions, need no structure of their own.
 struct KeyIndex {
-    /// All but the newest of the list; most keys have none, and need no allocation.
+    /// All revisions of the list except the last. For most keys it is empty, and needs no
+    /// allocation.
     private var older = PackedRevisions()
     private var newest: PastRevision?
 
     var isEmpty: Bool { newest == nil }
 
-    /// Takes linear time.
+    /// The number of revisions in the list. Computing it takes linear time.
     var count: Int {
         var count = 0
         forEach { _ in count += 1 }
@@ -50,12 +51,14 @@ struct KeyIndex {
         return older.newest(at: main)
     }
 
-    /// Removes revisions that no read at `main` or later needs, oldest first, at most `limit` of
-    /// them.
+    /// Removes up to `limit` revisions that no read at `main` or later needs, oldest first, and
+    /// appends them to `removed`.
     ///
-    /// `isReplaced` means that the revision after this list is not above `main` either, so that
-    /// reads need nothing from the list. Reads never need a tombstone, but one exactly at `main`
-    /// stays: watchers that start there must receive the deletion.
+    /// Reads never need a tombstone, but a tombstone exactly at `main` stays, because watchers that
+    /// start there must receive the deletion.
+    ///
+    /// - Parameter isReplaced: whether the key's newest revision, which follows this list, is at
+    ///   most `main`. Reads then need nothing from the list.
     /// - Returns: whether everything removable has been removed.
     mutating func compact(
         at main: Int64, isReplaced: Bool, limit: Int, into removed: inout [RevisionKey]
@@ -73,10 +76,10 @@ struct KeyIndex {
     }
 }
 
-/// The `KeyIndex` of each key that has replaced revisions, by small numbers that fit an index
-/// entry.
+/// A table with the `KeyIndex` of each key that has older revisions. Each is identified by a 32-bit
+/// number, which the key's entry in the tree stores.
 struct KeyIndexTable {
-    /// The number in entries of keys without replaced revisions.
+    /// The number that stands for "no older revisions".
     static let none: UInt32 = 0
 
     private var table: ContiguousArray<KeyIndex> = [KeyIndex()]

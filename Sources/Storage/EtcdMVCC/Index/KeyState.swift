@@ -5,24 +5,26 @@ import Protobuf
 /// The state of a key as of its newest revision.
 struct KeyState: Equatable {
     var revision: Revision
-    /// The newest revision is a deletion; creation, version and lease are 0 in this case.
+    /// Whether the newest revision is a deletion. `createRevision`, `version` and `lease` are then
+    /// 0.
     var isTombstone = false
     var createRevision: Int64 = 0
     var version: Int64 = 0
     var lease: Int64 = 0
-    /// The number of the key's `KeyIndex` in the `KeyIndexTable`.
+    /// The number under which the `KeyIndexTable` has the key's older revisions.
     var past = KeyIndexTable.none
 
     /// Whether a compaction may remove something from the key.
     var isCompactable: Bool { isTombstone || past != KeyIndexTable.none }
 }
 
-/// The flags of an entry say which fields of the state it contains.
+/// Flags in a leaf's entry that say which fields its packed state contains.
 struct StateFlags: OptionSet {
     let rawValue: UInt16
 
     static let tombstone = StateFlags(rawValue: 1)
-    /// Creation and version follow from the revision, because the key has been put once.
+    /// The create revision and the version are omitted, because they are implied: the key has been
+    /// put only once, or it is deleted.
     static let first = StateFlags(rawValue: 2)
     static let sub = StateFlags(rawValue: 4)
     static let past = StateFlags(rawValue: 8)
@@ -31,9 +33,10 @@ struct StateFlags: OptionSet {
     var isCompactable: Bool { !isDisjoint(with: [.tombstone, .past]) }
 }
 
-/// The packed form: main revision; if the flags say so, sub revision, distance from the create
-/// revision, and version, all of them as varints; number of the `KeyIndex` (4 bytes), lease (8).
-/// Most keys take 4 or 5 bytes.
+/// The packed form of a state, in which most keys take 4 or 5 bytes. It begins with the main
+/// revision. The flags say which of these follow: the sub revision, the distance from the create
+/// revision, and the version (all varints); the number of the `KeyIndex` (4 bytes); and the lease
+/// ID (8 bytes).
 extension KeyState {
     var flags: StateFlags {
         var flags: StateFlags = []
@@ -59,7 +62,7 @@ extension KeyState {
         return bytes + (flags.contains(.past) ? 4 : 0) + (flags.contains(.lease) ? 8 : 0)
     }
 
-    /// Writes `packedBytes` bytes.
+    /// Writes the packed form, which takes `packedBytes` bytes, at `start`.
     func pack(to start: UnsafeMutableRawPointer) {
         let flags = flags
         var end = Varint.write(UInt64(revision.main), to: start)
@@ -100,7 +103,7 @@ extension KeyState {
 /// Numbers with seven bits in each byte, least significant first, as in Protobuf. Always inlined,
 /// because every access to a key of the index reads or writes several of them.
 enum Varint {
-    /// Returns the end of the written bytes.
+    /// Writes `value` at `start`, and returns the end of the written bytes.
     @inline(__always)
     static func write(_ value: UInt64, to start: UnsafeMutableRawPointer)
         -> UnsafeMutableRawPointer

@@ -2,13 +2,12 @@
 
 import Protobuf
 
-/// Ascending revisions in two to four bytes each, which are appended at the end and removed at the
-/// start.
+/// A queue of ascending revisions that takes two to four bytes for each.
 ///
-/// The bytes consist of blocks, so that a revision is found by binary search. A block starts with
-/// its base, the main revision of its first entry, and is filled up with zeros. An entry is the
-/// distance from the base, shifted left by two flags, plus one; if a flag says so, the sub revision
-/// follows. All numbers are varints.
+/// The bytes are divided into blocks, so that a revision can be found by binary search. A block
+/// begins with its base, which is the main revision of its first entry, and is padded with zeros.
+/// An entry is `(distance from the base << 2 | flags) + 1`, followed by the sub revision if a flag
+/// says so. All numbers are varints.
 struct PackedRevisions {
     private static let blockBytes = 64
     private static let tombstoneFlag: UInt64 = 1
@@ -54,7 +53,7 @@ struct PackedRevisions {
         return found
     }
 
-    /// The main revision must not be negative, or below that of the last one.
+    /// Appends a revision. Its main revision must not be negative, or below that of the last one.
     mutating func append(_ revision: PastRevision) {
         let room = -bytes.count & (Self.blockBytes - 1)
         if room > 0, let distance = UInt32(exactly: revision.main - base(at: bytes.count)) {
@@ -68,7 +67,7 @@ struct PackedRevisions {
         append(revision, distance: 0)
     }
 
-    /// The list must not be empty.
+    /// Removes the oldest revision. The list must not be empty.
     mutating func removeFirst() {
         start = entry(at: start).next
         // Moves the remaining blocks only occasionally, so that removing all takes linear time.
@@ -92,7 +91,8 @@ struct PackedRevisions {
         return Int64(number(at: &block))
     }
 
-    /// The entry at `offset`, or the first one of the block there, and the offset of the next one.
+    /// Returns the entry at `offset`, and the offset of the next entry. If `offset` is the start of
+    /// a block, the entry is the first one of that block.
     private func entry(at offset: Int) -> (revision: PastRevision, next: Int) {
         var next = offset
         let base = offset % Self.blockBytes == 0 ? Int64(number(at: &next)) : base(at: offset)

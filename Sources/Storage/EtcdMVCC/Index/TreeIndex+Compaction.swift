@@ -5,18 +5,20 @@ import RuntimeCore
 extension TreeIndex {
     /// The result of compacting one leaf.
     private enum Progress {
-        /// Nothing to remove here or after it.
+        /// The subtree has nothing to remove, from the starting key on.
         case nothing
-        /// Continue with this key; `nil` means after all keys below the node.
+        /// A leaf was compacted; continue at this key. `nil` means to continue after this subtree.
         case upTo([UInt8]?)
     }
 
-    /// Compacts one leaf: removes revisions that no read at `main` or later needs, at most `limit`
-    /// of them. The leaf is the first at or after `position` that may have any.
+    /// Compacts the next leaf, at or after `position`, that may have something to remove. Removes
+    /// up to `limit` revisions that no read at `main` or later needs, and appends them to
+    /// `removed`.
     ///
-    /// Of every key, the newest revision at `main` is kept, unless it is a deletion older than
-    /// `main`, and so are all newer revisions.
-    /// - Returns: whether all keys are done; otherwise `position` is the key to continue with.
+    /// Each key keeps all revisions after `main`. It also keeps its newest revision as of `main`,
+    /// unless that is a deletion older than `main`.
+    /// - Returns: whether all keys are done. Otherwise `position` is set to the key to continue
+    ///   with.
     mutating func compactNext(
         at main: Int64, from position: inout Bytes, limit: Int,
         into removed: inout [RevisionKey]
@@ -63,7 +65,8 @@ extension TreeIndex {
         return .nothing
     }
 
-    /// Returns the key to continue with; `nil` if the leaf is done.
+    /// Compacts the keys of a leaf from the slot `first` on, until `removed` has `most` elements.
+    /// Returns the key to continue with, or `nil` if the leaf is done.
     private mutating func compactLeaf(
         _ leaf: IndexLeaf, from first: Int, at main: Int64, until most: Int,
         into removed: inout [RevisionKey]
@@ -142,7 +145,7 @@ extension TreeIndex {
             left.usedBytes + right.usedBytes
             + IndexNode.branchEntryBytes(keyBytes: separator.count)
         guard bytes <= IndexNode.capacity * 7 / 8 else { return false }
-        // The separator is a bound of both nodes, so that a prefix which each shares with it is
+        // Both prefixes are prefixes of the separator between the nodes, so the shorter one is
         // common to all their keys.
         left.setPrefixLength(min(left.prefixLength, right.prefixLength))
         left.insertChild(right.child(0), key: separator, at: left.count)

@@ -28,7 +28,8 @@ extension TreeIndex {
         }
     }
 
-    /// The newest state of `key`, deleted or not.
+    /// Returns the newest state of `key`, even if that is a deletion; `nil` if the index lacks the
+    /// key.
     func state(of key: UnsafeRawBufferPointer) -> KeyState? {
         let (leaf, slot, isFound) = position(of: key)
         return isFound ? leaf.state(slot) : nil
@@ -99,8 +100,9 @@ extension TreeIndex {
         return true
     }
 
-    /// Returns the leaf for `lower`, and the least key that the next one may contain; `nil` after
-    /// the last leaf. Only a compaction removes the boundary between two leaves.
+    /// Returns the leaf in which `lower` belongs, and the smallest key that the next leaf may
+    /// contain (`nil` after the last leaf). That boundary between the leaves stays valid until a
+    /// compaction.
     func leaf(for lower: UnsafeRawBufferPointer) -> (leaf: IndexLeaf, next: [UInt8]?) {
         var next: [UInt8]?
         var node = root
@@ -119,9 +121,11 @@ extension TreeIndex {
         var resume: [UInt8]?
     }
 
-    /// Counts the keys that existed at `main`, from the lower bound on. Subtrees without changes
-    /// after `main` are counted by their summaries, so that the count costs no more than a lookup.
-    /// In others it visits every entry, and stops after about `most` nodes and entries.
+    /// Counts the keys that existed at `main`, from the lower bound on.
+    ///
+    /// A subtree without changes after `main` is counted from its summary, which is as fast as a
+    /// lookup. In other subtrees every entry is visited, and the count stops after about `most`
+    /// nodes and entries. The result then says where to resume.
     func count(_ bounds: Bounds, at main: Int64, most: Int) -> Count {
         var part = Count()
         if let lower = bounds.lower, let upper = bounds.upper,

@@ -3,16 +3,16 @@
 
 import RuntimeCore
 
-/// An ordered map from keys to their stored revisions.
+/// The key index: an ordered map in memory from keys to their stored revisions. It is not
+/// thread-safe; `StoreReader` guards it with a lock.
 ///
-/// Invariant: it contains every record of bucket `key`, deletions included, so that a compaction
-/// finds all records to delete. The newest revision of a key is in a leaf, together with the key;
-/// replaced ones are in a `KeyIndex`. A key of 32 bytes without replaced revisions takes 15 to 55
-/// bytes, depending on what it has in common with others. Not thread-safe; `StoreReader` guards it
-/// with a lock.
+/// It always contains every record of the bucket `key`, including deletions, so that a compaction
+/// finds all records to delete. The newest revision of a key is in a leaf, together with the key.
+/// Older revisions are in a `KeyIndex`. A key of 32 bytes without older revisions takes 15 to 55
+/// bytes, depending on how much it has in common with its neighbors.
 ///
-/// Sendable although it holds pointers: it cannot be copied and no node belongs to two trees, so
-/// that the owner of the tree has exclusive access to its nodes.
+/// It is `Sendable` although it holds pointers: it cannot be copied and no node belongs to two
+/// trees, so the owner of the tree has exclusive access to its nodes.
 struct TreeIndex: ~Copyable, @unchecked Sendable {
     var root: IndexNode
     var pasts: KeyIndexTable
@@ -31,12 +31,12 @@ struct TreeIndex: ~Copyable, @unchecked Sendable {
 
     deinit { Self.free(root) }
 
-    /// Keys that are not deleted.
+    /// The number of keys that exist now, which excludes deleted keys.
     var keyCount: Int { root.summary.live }
 
     /// The state that a put replaced, and the new create revision and version.
     struct Written: Equatable {
-        /// The state before, unless the key did not exist.
+        /// The state before the put; `nil` if the key did not exist.
         var previous: KeyState?
         var createRevision: Int64
         var version: Int64
@@ -73,7 +73,8 @@ struct TreeIndex: ~Copyable, @unchecked Sendable {
         write(key) { _ in KeyState(revision: revision, isTombstone: true) }
     }
 
-    /// Adds a stored record. Records must be added in the order of their revisions.
+    /// Adds a record that was read from the database. Records must be added in the order of their
+    /// revisions.
     mutating func restore(_ key: UnsafeRawBufferPointer, _ state: KeyState) {
         write(key) { _ in state }
     }
@@ -161,9 +162,10 @@ struct TreeIndex: ~Copyable, @unchecked Sendable {
         let right = IndexLeaf(IndexNode.make(level: 0))
         let separator: [UInt8]
         if isAscending || !leaf.hasPrefix(key) {
-            // Insertions in ascending order would leave every leaf half empty otherwise. A key
-            // without the common prefix is before or after all others, which could take much more
-            // space together with it.
+            // Give the new key a leaf of its own instead of splitting in the middle. For ascending
+            // insertions, that avoids half-empty leaves. A key without the leaf's prefix is before
+            // or after all its keys, and adding it would shorten the prefix, so that they would
+            // take much more space.
             let isLast = slot > 0
             if !isLast { leaf.moveAll(to: right) }
             let alone = isLast ? right : leaf
@@ -199,8 +201,8 @@ struct TreeIndex: ~Copyable, @unchecked Sendable {
         Array(right[...KeyOrder.common(left, right)])
     }
 
-    /// Inserts the right half of the child before `slot` into `branch`, and updates the branch's
-    /// summary. Returns the right half of `branch` if that had to be split as well.
+    /// Inserts the new right half of a child that was split into `branch` at `slot`, and updates
+    /// the branch's summary. If `branch` had to be split as well, returns its right half.
     private func insertChild(_ split: Split, at slot: Int, of branch: IndexNode) -> Split? {
         if branch.hasRoom(forChildWithKeyOf: split.separator.count) {
             split.separator.withUnsafeBytes {

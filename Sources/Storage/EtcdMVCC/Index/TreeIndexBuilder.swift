@@ -2,7 +2,8 @@
 
 import RuntimeCore
 
-/// Collects leaves, and creates the branches at the end, so that no key needs a search.
+/// Builds a `TreeIndex` from complete leaves in key order. It creates the branches at the end, so
+/// that no key needs a search.
 struct TreeIndexBuilder: ~Copyable {
     /// A node, and the least key that it may contain.
     private typealias Part = (node: IndexNode, separator: [UInt8])
@@ -15,8 +16,8 @@ struct TreeIndexBuilder: ~Copyable {
 
     deinit { for part in parts { TreeIndex.free(part.node) } }
 
-    /// Takes ownership of a leaf. Returns false, and takes nothing, unless its keys are above all
-    /// previous ones.
+    /// Appends a leaf and takes ownership of it. If its keys are not above all previous keys,
+    /// returns false, and the caller keeps the leaf.
     mutating func append(_ leaf: IndexLeaf) -> Bool {
         guard leaf.node.count > 0 else {
             leaf.node.deallocate()

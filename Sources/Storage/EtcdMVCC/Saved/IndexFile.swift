@@ -8,12 +8,14 @@ struct IndexFileError: Error, CustomStringConvertible {
     let description: String
 }
 
-/// The format: a header, blocks of leaves, and an end mark with the number of keys. Each part has a
-/// checksum, which also covers all parts before it, so that none can be missing.
+/// The format of a saved index: a header, blocks of leaves, and an end mark with the number of
+/// keys. Each part has a checksum that also covers all earlier parts, so that a missing part is
+/// detected.
 enum IndexFile {
     static let mark = Bytes("etcdidx2")
     static let headerBytes = 16
-    /// Length and checksum before the content of a block. The end mark has the length 0.
+    /// The size of the length and the checksum that precede each block. The end mark has the length
+    /// 0.
     static let blockHeadBytes = 8
 
     static func header(_ id: UInt64) -> [UInt8] {
@@ -23,13 +25,15 @@ enum IndexFile {
 
 /// Encodes the leaves of a block, in ascending order.
 struct IndexBlockEncoder {
-    /// Ends with the last leaf.
+    /// The encoded block so far: room for its head, followed by the leaves.
     private(set) var bytes = [UInt8](repeating: 0, count: IndexFile.blockHeadBytes)
     private(set) var keys: UInt64 = 0
 
-    /// A leaf consists of the end of its slots and the start of its entries, and its memory before
-    /// and after the gap between them. What the entries refer to follows, in the order of the
-    /// slots: a long key with its length, and replaced revisions with their number.
+    /// Appends a leaf, unless it is empty.
+    ///
+    /// The encoding has the offsets at which the leaf's unused gap begins and ends, and then the
+    /// leaf's memory without that gap. Data outside the leaf follows in the order of the slots:
+    /// each long key with its length, and each list of older revisions with its count.
     mutating func append(_ leaf: IndexLeaf, _ pasts: borrowing KeyIndexTable) {
         let node = leaf.node
         if node.count == 0 { return }
@@ -78,7 +82,7 @@ struct IndexBlockEncoder {
 /// Reads an index from its file.
 struct IndexFileReader: ~Copyable {
     private let removed: RemovedRevisions
-    /// The file has no main revision above this one.
+    /// The highest main revision that the file may contain.
     private let last: Int64
     private var builder = TreeIndexBuilder()
     private var keys: UInt64 = 0
@@ -127,8 +131,8 @@ struct IndexFileReader: ~Copyable {
         self.last = last
     }
 
-    /// The checksum has been compared. The content is checked as well, because the index trusts the
-    /// memory of its leaves.
+    /// Reads the leaves of a block whose checksum is valid. Their content is validated as well,
+    /// because the index trusts the memory of its leaves.
     private mutating func read(_ block: [UInt8]) throws(IndexFileError) {
         let isValid = block.withUnsafeBytes { bytes in
             var input = BlockInput(rest: bytes)
@@ -143,8 +147,9 @@ struct IndexFileReader: ~Copyable {
         guard isValid else { throw IndexFileError(description: "a block is invalid") }
     }
 
-    /// Reads what the entries of a leaf refer to, and leaves out removed revisions. Frees the leaf
-    /// and returns false if the input is invalid.
+    /// Reads the long keys and the older revisions that the entries of a leaf refer to, and drops
+    /// the revisions that compactions have removed. If the input is invalid, frees the leaf and
+    /// returns false.
     private mutating func complete(_ leaf: IndexLeaf, from input: inout BlockInput) -> Bool {
         let checksAll = !removed.isEmpty
         var slot = 0
@@ -184,7 +189,8 @@ struct IndexFileReader: ~Copyable {
         precondition(isReplaced, "the state is not longer than before")
     }
 
-    /// Frees a leaf whose entries from `slot` on still have addresses of another process.
+    /// Frees an invalid leaf, and returns false. The entries from `slot` on are skipped, because
+    /// they still contain addresses of the process that saved the file.
     private func discard(_ leaf: IndexLeaf, from slot: Int) -> Bool {
         leaf.node.count = slot
         TreeIndex.free(leaf.node)
@@ -209,7 +215,8 @@ private struct BlockInput {
         return Varint.read(&start)
     }
 
-    /// Returns a new leaf with the saved memory, which has no main revision above `last`.
+    /// Reads a leaf into new memory. Returns `nil` if it is invalid, or has a main revision above
+    /// `last`.
     mutating func leaf(upTo last: Int64) -> IndexLeaf? {
         guard let slotsEnd = number(), let entriesStart = number(),
             slotsEnd >= IndexNode.headerBytes, slotsEnd <= entriesStart,
@@ -230,7 +237,7 @@ private struct BlockInput {
         return IndexLeaf(node)
     }
 
-    /// Returns ascending revisions, all of them before `newest`.
+    /// Reads the older revisions of a key, which must ascend and be before `newest`.
     mutating func pastRevisions(before newest: Revision) -> [PastRevision]? {
         guard let count = number() else { return nil }
         var past: [PastRevision] = []

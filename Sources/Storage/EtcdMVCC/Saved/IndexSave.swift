@@ -2,8 +2,8 @@
 
 package import RuntimeCore
 
-/// The directory of saved indexes. It has one of its own because etcd logs a warning about every
-/// unknown file in its directories.
+/// The directory that contains the saved key indexes. It is separate from etcd's directories,
+/// because etcd logs a warning about every unknown file in those.
 package struct IndexFiles: Sendable {
     let directory: String
     let fileSystem: any FileSystem & Sendable
@@ -17,7 +17,7 @@ package struct IndexFiles: Sendable {
         "\(directory)/\(String(id, radix: 16, width: 16))"
     }
 
-    /// Removes all files but that of `id`: older ones, and those of interrupted saves.
+    /// Deletes all files except that of `id`: older indexes, and the files of interrupted saves.
     func removeAll(but id: UInt64?) throws(FileError) {
         guard try fileSystem.info(directory) != nil else { return }
         for name in try fileSystem.list(directory) {
@@ -27,22 +27,23 @@ package struct IndexFiles: Sendable {
     }
 }
 
-/// An index that is being saved, in steps that the caller spreads over time, so that they take
-/// little of the disk's bandwidth and of memory.
+/// A save of the key index to a file, in progress. The caller spreads its steps over time, so that
+/// it uses little disk bandwidth and memory.
 ///
-/// The file contains all changes up to the revision `first`, and some later ones, since writes
-/// continue between the steps. The next start applies the changes after `first` again, and skips
-/// those that the file has (Ordering.md, *saved index*).
+/// The file contains all changes up to the revision `first`. It also contains some later ones,
+/// since writes continue between the steps. The next startup applies the changes after `first`
+/// again, and skips those that the file already has (Ordering.md, *saved index*).
 package struct IndexSave: Sendable {
     package enum Outcome: Sendable {
-        /// Execute the next step.
+        /// The file is not complete yet. Call `next` on this value.
         case partial(IndexSave)
-        /// The file is complete and durable. Pass it to `MVCCStore.accept`, and execute one more
-        /// step after the next commit of the database.
+        /// The file is complete and durable. Pass this value to `MVCCStore.accept`, and call `next`
+        /// once more after the next commit of the database.
         case complete(IndexSave)
-        /// Older files have been removed.
+        /// The older files have been deleted, and the save is over.
         case finished
-        /// A compaction has changed the index meanwhile, or a received snapshot has replaced it.
+        /// The save was abandoned, because a compaction has changed the index or a received
+        /// snapshot has replaced it.
         case obsolete
         case failed(FileError)
     }
@@ -50,7 +51,7 @@ package struct IndexSave: Sendable {
     let id: UInt64
     /// The current revision when the save began.
     let first: Int64
-    /// The number of changes at that time, as counted by the store.
+    /// The store's count of unsaved changes when the save began.
     let changes: Int
     package private(set) var bytes = 0
     package private(set) var keys: UInt64 = 0
@@ -59,7 +60,7 @@ package struct IndexSave: Sendable {
     private let compactRevision: Int64
     private let replacements: Int
     private var crc: UInt32 = 0
-    /// The start of the next leaf; `nil` after the last one.
+    /// The key at which the next leaf to save begins; `nil` after the last leaf.
     private var position: [UInt8]? = []
     private var isAccepted = false
 
@@ -99,7 +100,8 @@ package struct IndexSave: Sendable {
         }
     }
 
-    /// Returns false if the save is obsolete.
+    /// Writes and fsyncs the next block of leaves. Returns false if a compaction has made the save
+    /// obsolete.
     private mutating func write() throws(FileError) -> Bool {
         let path = files.path(id)
         var output: [UInt8] = []

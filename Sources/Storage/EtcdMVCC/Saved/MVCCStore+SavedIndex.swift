@@ -3,23 +3,27 @@
 import EtcdBackend
 package import RuntimeCore
 
-/// What the file of an index contains. The database has this record in its own commits, so that it
-/// always describes the file as the database needs it (Ordering.md, *saved index*).
+/// The database record that names the file of the saved key index, and says what that file
+/// contains. It is committed together with the store's other records, so that it always matches
+/// them (Ordering.md, *saved index*).
 struct SavedIndex: Equatable {
     static let key = Bytes("savedIndex")
-    /// The records of removed revisions have a number after this.
+    /// The key prefix of the records that list the revisions removed since the save. A number
+    /// follows it.
     static let removedPrefix = "savedIndex/"
     static let end = Bytes("savedIndex0")
     private static let byteCount = 40
 
-    /// The name of the file. No other state of any database has the same.
+    /// A random number that is the name of the file. No other save, on any member, has the same
+    /// number.
     var id: UInt64
     /// The file contains all changes up to this revision.
     var first: Int64
     /// The file contains no change after this revision.
     var last: Int64
-    /// The store's records of compactions, -1 if they are missing. Another program that compacts
-    /// the store changes them, but not this record.
+    /// Copies of the revisions of the last scheduled and the last finished compaction; -1 if there
+    /// was none. If another program such as etcd compacts the store, it does not update these
+    /// copies, which shows that the saved index is outdated.
     var scheduled: Int64
     var finished: Int64
 
@@ -65,16 +69,17 @@ extension MVCCStore {
     struct SavedIndexState {
         let files: IndexFiles
         var random: RandomSource
-        /// `nil` if the next start has to read all records.
+        /// The record of the saved index; `nil` if there is none, so that the next startup has to
+        /// read all records.
         var saved: SavedIndex?
-        /// Changes that the next start would have to apply to the saved index.
+        /// The number of changes that the next startup would have to apply to the saved index.
         var changes = 0
-        /// The number of records with removed revisions.
+        /// The number of database records that list revisions removed since the save.
         var removedRecords = 0
         var removedRevisions = 0
     }
 
-    /// Whether the database describes a saved index, which the next start can use.
+    /// Whether the database names a saved index, which the next startup can use.
     package var hasSavedIndex: Bool { saving?.saved != nil }
 
     /// Begins to save the index if it has changed enough since the last time.
@@ -85,15 +90,18 @@ extension MVCCStore {
         return IndexSave(reader, id: id, changes: saving.changes, in: saving.files)
     }
 
-    /// Whether the changes would take most of the time of a start, as during a bulk load.
+    /// Whether there are so many unsaved changes that applying them would take most of the time of
+    /// a startup, as during a bulk load.
     package var isSavedIndexFarBehind: Bool {
         (saving?.changes ?? 0) >= max(4 * settings.savedChangesMin, 2 * changesMax)
     }
 
-    /// A start takes as long for one change as for about 30 saved keys.
+    /// The number of changes after which the index is saved again. At startup, applying one change
+    /// takes as long as reading about 30 saved keys.
     private var changesMax: Int { max(settings.savedChangesMin, reader.keyCount / 32) }
 
-    /// Lets the next start use a complete file. Returns false if it is obsolete.
+    /// Records a completed file in the database, so that the next startup uses it. Returns false if
+    /// the save is obsolete.
     package func accept(_ save: IndexSave) -> Bool {
         guard saving != nil, compaction == nil, save.isCurrent else { return false }
         discardSavedIndex()
@@ -105,7 +113,8 @@ extension MVCCStore {
         return true
     }
 
-    /// Records the state of compactions. Call after each change of it.
+    /// Writes the `SavedIndex` record with the current revisions of compactions. Call it whenever
+    /// they change.
     func updateSavedIndex() {
         guard var saved = saving?.saved else { return }
         (saved.scheduled, saved.finished) = StoreContent.compactions(backend)
@@ -113,8 +122,8 @@ extension MVCCStore {
         backend.put(StoreBuckets.meta, key: SavedIndex.key, value: saved.bytes)
     }
 
-    /// Records deletions of stored revisions, in the same commit. Too many of them make the saved
-    /// index useless.
+    /// Records which revisions a compaction deletes, in the same commit, so that the next startup
+    /// can drop them from the saved index. If there are too many, discards the saved index instead.
     func noteRemoved(_ keys: [RevisionKey]) {
         guard let saved = saving?.saved else { return }
         let known = keys.lazy.map(\.revision).filter { $0.main <= saved.last }
@@ -135,7 +144,7 @@ extension MVCCStore {
             value: RemovedRevisions.encode(revisions))
     }
 
-    /// Removes all records of the saved index from the database.
+    /// Deletes all records about the saved index from the database.
     func discardSavedIndex() {
         var keys: [Bytes] = []
         backend.scan(StoreBuckets.meta, from: SavedIndex.key, to: SavedIndex.end) { key, _ in

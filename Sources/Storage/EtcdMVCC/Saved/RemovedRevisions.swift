@@ -7,7 +7,8 @@ struct RemovedRevisions {
     private static let filterBits = 1 << 24
 
     private var revisions: [Revision] = []
-    /// The bit of a main revision is set if the list may contain it.
+    /// A bit map for fast rejections. If the bit of a main revision is clear, `revisions` does not
+    /// contain it.
     private var filter: [UInt64] = []
 
     init() {}
@@ -42,8 +43,8 @@ struct RemovedRevisions {
 
     // MARK: records
 
-    /// Encodes revisions for the database, in ascending order: the distance of the main revision
-    /// from the previous one, and the sub revision, as varints.
+    /// Encodes revisions, which must be in ascending order, as a database record. Each is two
+    /// varints: the distance of its main revision from the previous one, and its sub revision.
     static func encode(_ revisions: [Revision]) -> Bytes {
         var previous: Int64 = 0
         return Bytes(
@@ -61,7 +62,7 @@ struct RemovedRevisions {
 
     /// Appends the revisions of a record to `revisions`.
     static func decode(_ record: UnsafeRawBufferPointer, into revisions: inout [Revision]) {
-        // Ends every number that would extend beyond the record.
+        // The extra zero ends any varint that would otherwise extend beyond the record.
         let bytes = Array(record) + [0]
         bytes.withUnsafeBytes { buffer in
             var position = buffer.baseAddress!

@@ -1,24 +1,27 @@
 //  The records that a compaction has to delete, in the order of the database.
 
-/// Collects revisions in key order and returns them in ascending order, because deleting adjacent
-/// records costs a fraction of deleting scattered ones.
+/// The revisions whose records a compaction must delete. They are added in the order of their keys,
+/// and returned in ascending order of revision, because deleting adjacent records is much faster
+/// than deleting scattered ones.
 ///
-/// They are divided into ranges, each of which is sorted only when `take` reaches it, so that no
-/// call takes long.
+/// The revisions are divided into ranges. Each range is sorted only when `take` reaches it, so that
+/// no call takes long.
 struct CompactedRecords {
-    /// Number of ranges up to the previous compaction, and number of ranges after it.
+    /// The number of ranges up to the revision of the previous compaction. There are as many ranges
+    /// after that revision.
     private static let portions: Int64 = 512
 
     private let earlier: Int64
     private let earlierWidth: Int64
     private let laterWidth: Int64
     private var parts: [[PastRevision]]
-    /// The index after that of the current part, which is sorted in descending order and consumed
-    /// from its end.
+    /// The index of the next range to sort. `take` consumes the range before it, which is sorted in
+    /// descending order, from its end.
     private var next = 0
     private(set) var count = 0
 
-    /// For a compaction at `main` after one at `previous`.
+    /// Creates an empty list for a compaction at revision `main`. The previous compaction was at
+    /// `previous`.
     init(previous: Int64, main: Int64) {
         earlier = max(previous, 0)
         earlierWidth = earlier / Self.portions + 1
@@ -26,7 +29,7 @@ struct CompactedRecords {
         parts = Array(repeating: [], count: Int(Self.portions) * 2)
     }
 
-    /// Call before the first `take` only.
+    /// Adds a revision. It must not be called after `take`.
     mutating func append(_ key: RevisionKey) {
         precondition(next == 0)
         let main = key.revision.main

@@ -4,13 +4,16 @@
 package import EtcdProto
 import RuntimeCore
 
+/// The hash of the key-value history up to the revision of a compaction, as it was before the
+/// compaction deleted anything.
 package struct CompactionHash: Sendable, Hashable {
     package let hash: UInt32
     /// The revision of this compaction.
     package let revision: Int64
     /// The revision of the previous compaction; -1 if there was none.
     package let compactRevision: Int64
-    /// See `HashKVResponse.equivalentHash`.
+    /// A second hash that a member with the same data may report. etcd's hash of a revision that
+    /// deletes the last keys changes when that revision is compacted.
     let equivalent: UInt32?
 
     package init(hash: UInt32, revision: Int64, compactRevision: Int64, equivalent: UInt32? = nil) {
@@ -20,7 +23,7 @@ package struct CompactionHash: Sendable, Hashable {
         self.equivalent = equivalent
     }
 
-    /// - Parameter currentRevision: for the header.
+    /// Returns this hash as a response to HashKV, with `currentRevision` in its header.
     package func response(at currentRevision: Int64) -> HashKVResponse {
         var response = HashKVResponse(
             header: ResponseHeader(revision: currentRevision), hash: hash,
@@ -34,23 +37,24 @@ package struct CompactionHash: Sendable, Hashable {
 package final class CompactionHashes: Sendable {
     private struct Content {
         var hashes: [CompactionHash] = []
-        /// The number of databases before the present one.
+        /// How often a received snapshot has replaced the database.
         var replacements = 0
     }
 
     private let content = Locked(Content())
 
-    /// Newest first.
+    /// The hashes, newest first.
     package var all: [CompactionHash] { content.withLock { $0.hashes } }
 
     package subscript(_ revision: Int64) -> CompactionHash? {
         all.first { $0.revision == revision }
     }
 
-    /// The number of snapshots that the member has received since its start.
+    /// The number of snapshots that the member has received since startup.
     package var replacements: Int { content.withLock { $0.replacements } }
 
-    /// Returns false, and ignores the hash, if the database has been replaced since `replacements`.
+    /// Stores a hash. `replacements` is the value of that property when the computation began. If
+    /// the database has been replaced since then, ignores the hash and returns false.
     func add(_ hash: CompactionHash, replacements: Int) -> Bool {
         content.withLock { content in
             guard content.replacements == replacements else { return false }
@@ -60,13 +64,14 @@ package final class CompactionHashes: Sendable {
         }
     }
 
-    /// Discards all hashes, because another database takes the place of theirs.
+    /// Discards all hashes, because their database is being replaced by another one.
     func databaseReplaced() {
         content.withLock { $0 = Content(replacements: $0.replacements + 1) }
     }
 }
 
-/// Computes the hash of a compaction that has begun. Nothing may be deleted before it is finished.
+/// A job that computes the hash for a compaction that has begun. The compaction must not delete
+/// anything before the job has finished.
 package struct CompactionHashJob: Sendable {
     let reader: StoreReader
     let revision: Int64

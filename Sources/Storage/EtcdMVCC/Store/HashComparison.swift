@@ -1,15 +1,17 @@
 //  Decides which members are wrong when the hashes of their keys differ.
 
-/// The states that members have reported for the same revision, and the decision of their majority.
+/// A comparison of the states that members report for the same revision. The state of a majority of
+/// the voters counts as correct.
 ///
 /// No member is trusted more than another, not even the leader. Learners are compared but have no
 /// vote, because each began as a copy of a leader.
 package struct HashComparison<ID: Comparable> {
     package enum State: Hashable, Sendable {
         case hash(UInt32)
-        /// It has revisions that the comparing member lacks.
+        /// The member has revisions that the comparing member lacks.
         case ahead
-        /// It lacks revisions of the comparing member, although it has applied their entries.
+        /// The member lacks revisions that the comparing member has, although it has applied the
+        /// entries that created them.
         case behind
     }
 
@@ -17,7 +19,7 @@ package struct HashComparison<ID: Comparable> {
         case equal
         /// These members, in ascending order, differ from a majority of the voters.
         case differ([ID])
-        /// Members differ, but no state is that of a majority.
+        /// Members differ, but no majority of the voters has the same state.
         case undecided
     }
 
@@ -25,7 +27,8 @@ package struct HashComparison<ID: Comparable> {
     private var quorum: Int { voters / 2 + 1 }
     private var groups: [State: (members: [ID], votes: Int)] = [:]
 
-    /// - Parameter voters: the number of voters in the cluster, also those that do not respond.
+    /// - Parameter voters: the number of voters in the cluster, including those that do not
+    ///   respond.
     package init(voters: Int) { self.voters = voters }
 
     package mutating func add(_ member: ID, isLearner: Bool, _ state: State) {

@@ -5,7 +5,7 @@ package import RuntimeCore
 /// A range of keys, as given by `key` and `range_end` of a request.
 package struct KeyRange: Sendable, Hashable {
     package enum End: Sendable, Hashable {
-        /// The key alone.
+        /// Only the key `start`.
         case single
         /// All keys from `start` up to this one, exclusive; none if it is not above `start`.
         case before(Bytes)
@@ -16,8 +16,8 @@ package struct KeyRange: Sendable, Hashable {
     package let start: Bytes
     package let end: End
 
-    /// Converts the fields of a request: an empty `rangeEnd` means one key, a zero byte no upper
-    /// bound.
+    /// Converts the fields of a request. An empty `rangeEnd` means a single key, and a `rangeEnd`
+    /// of one zero byte means no upper bound.
     package init(key: Bytes, rangeEnd: Bytes) {
         start = key
         if rangeEnd.isEmpty {

@@ -71,7 +71,7 @@ package struct KeyValueFields: Sendable, Hashable {
     package private(set) var value = 0..<0
     package private(set) var lease: Int64 = 0
 
-    /// `nil` if the bytes are not a KeyValue message.
+    /// Parses an encoded KeyValue message. Returns `nil` if the bytes are not one.
     package init?(_ record: UnsafeRawBufferPointer) {
         var reader = Reader(record)
         while reader.position < record.count {
@@ -101,8 +101,8 @@ package struct KeyValueFields: Sendable, Hashable {
         }
     }
 
-    /// Reads in place from a page of the database. `ProtobufReader` would need a copy of each
-    /// record, because it reads from `Bytes`.
+    /// A protobuf reader that works directly on a page of the database. `ProtobufReader` would need
+    /// a copy of each record, because it reads from `Bytes`.
     private struct Reader {
         let base: UnsafeRawPointer?
         let end: Int
@@ -113,7 +113,8 @@ package struct KeyValueFields: Sendable, Hashable {
             end = buffer.count
         }
 
-        /// Always inlined, because a start calls it about ten times for every record.
+        /// Reads a varint. It is always inlined, because startup calls it about ten times for every
+        /// record.
         @inline(__always)
         mutating func varint() -> UInt64? {
             var value: UInt64 = 0

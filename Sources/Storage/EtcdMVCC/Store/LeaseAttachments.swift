@@ -2,8 +2,9 @@
 
 package import RuntimeCore
 
-/// Knows which leases exist and which keys are attached to them. Called on the apply thread while a
-/// write is applied, in the order of the changes; `EtcdReplica` adapts the lessor to it.
+/// What the store needs from the leases: whether a lease exists, and a way to attach keys to it.
+/// The store calls it on the apply thread while it applies a write, in the order of the changes.
+/// `EtcdReplica` implements it with the lessor, which owns the leases.
 package protocol LeaseAttachments: AnyObject {
     func contains(_ lease: Int64) -> Bool
     func attach(_ key: Bytes, to lease: Int64)

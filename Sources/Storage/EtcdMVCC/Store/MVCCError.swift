@@ -1,7 +1,7 @@
 //  Errors of the store.
 
-/// Why a request to the store failed. Nothing was written, except with `corrupt`, after which the
-/// member must stop, and with `responseTooLarge`.
+/// The reason why a request to the store failed. The request has written nothing, with two
+/// exceptions: `responseTooLarge`, and `corrupt`, after which the member must stop.
 package enum MVCCError: Error, Sendable, Hashable, CustomStringConvertible {
     /// The requested revision is below the compact revision.
     case compacted
@@ -9,7 +9,8 @@ package enum MVCCError: Error, Sendable, Hashable, CustomStringConvertible {
     case leaseNotFound
     /// `ignore_value` or `ignore_lease` for a key that does not exist.
     case keyNotFound
-    /// The response would exceed its limit. A write has been applied nevertheless.
+    /// The response would exceed its size limit. If the request was a write, it has still been
+    /// applied.
     case responseTooLarge(bytesMax: Int)
     /// The database is being replaced by a received snapshot; retry the request.
     case unavailable

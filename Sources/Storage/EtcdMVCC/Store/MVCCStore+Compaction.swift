@@ -9,15 +9,16 @@ extension MVCCStore {
         let revision: Int64
         var phase: Phase
         var records: CompactedRecords
-        /// The hash to compute, until it is taken. A compaction that resumes an interrupted one has
-        /// none, because some of the records to hash have already been deleted.
+        /// The job that computes this compaction's hash, until `takeHashJob` returns it. A
+        /// compaction that resumes an interrupted one has no job, because some of the records to
+        /// hash have already been deleted.
         var hash: CompactionHashJob?
 
         enum Phase {
-            /// Removes revisions from the index and collects their records; keys below this one are
-            /// done.
+            /// The compaction removes revisions from the index, and collects them in `records`. The
+            /// value is the key at which it continues.
             case index(Bytes)
-            /// Deletes the collected records.
+            /// The compaction deletes the collected records from the database.
             case records
         }
 
@@ -43,13 +44,13 @@ extension MVCCStore {
         return compactedRecords
     }
 
-    /// Makes revisions below `revision` unreadable. Afterwards, `compactStep` deletes the records
-    /// that no read from `revision` on needs.
+    /// Begins a compaction, which makes revisions below `revision` unreadable at once.
+    /// `compactStep` then deletes the records that reads at `revision` or later do not need.
     ///
-    /// The scheduled revision is written before the first deletion, to the same or an earlier
-    /// commit, so that a crash never leaves deletions without it.
-    /// - Throws: `compacted` if the store has already been compacted at `revision`,
-    ///   `futureRevision`.
+    /// The revision is recorded in the database no later than the commit of the first deletion, so
+    /// a crash never leaves deletions without that record.
+    /// - Throws: `compacted` if the store has already been compacted at or after `revision`;
+    ///   `futureRevision` if the store has not reached it.
     package func beginCompaction(at revision: Int64) throws(MVCCError) {
         let previous = reader.compactRevision
         if revision <= previous { throw .compacted }
@@ -69,7 +70,8 @@ extension MVCCStore {
         compaction = next
     }
 
-    /// The hash to compute before the next step, if any; returned once for each compaction.
+    /// Returns the job that computes the compaction's hash, which must finish before the next
+    /// `compactStep`. Each job is returned only once; otherwise the result is `nil`.
     package func takeHashJob() -> CompactionHashJob? {
         defer { compaction?.hash = nil }
         return compaction?.hash

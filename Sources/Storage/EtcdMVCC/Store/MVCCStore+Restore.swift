@@ -3,8 +3,10 @@
 import EtcdBackend
 import RuntimeCore
 
-/// The content of the database, read in one pass over bucket `key`; or the saved index, and the
-/// records that have been written since then.
+/// The key index and the revisions of a store, as read from its database.
+///
+/// If the index was saved to a file, it is read from there, followed by the records written since.
+/// Otherwise it is rebuilt in one pass over the bucket `key`.
 final class StoreContent {
     /// Versions in an intact database are below this bound, since every put adds one.
     static let versionBound = Int64.max / 2
@@ -19,7 +21,8 @@ final class StoreContent {
     private(set) var saved: SavedIndex?
     /// Why the saved index could not be used.
     private(set) var savedIndexProblem: String?
-    /// What compactions have removed since the index was saved.
+    /// What compactions have removed since the index was saved: the number of revisions, and of the
+    /// database records that list them.
     private(set) var removed = (records: 0, revisions: 0)
     /// The number of records that were read.
     private(set) var records = 0
@@ -44,7 +47,7 @@ final class StoreContent {
         currentRevision = max(currentRevision, compactRevision)
     }
 
-    /// Moves the index out; call once.
+    /// Hands the index over to the caller. Call it only once.
     func takeIndex() -> sending TreeIndex { index.take() ?? TreeIndex() }
 
     private func readSavedIndex(in files: IndexFiles, of backend: Backend) {
@@ -77,7 +80,8 @@ final class StoreContent {
         }
     }
 
-    /// The database's records of compactions; -1 if they are missing or invalid.
+    /// Returns the revisions of the last scheduled and the last finished compaction, as the
+    /// database records them. A revision is -1 if its record is missing or invalid.
     static func compactions(_ backend: Backend) -> (scheduled: Int64, finished: Int64) {
         func revision(_ key: Bytes) -> Int64 {
             let record = backend.get(StoreBuckets.meta, key: key)
@@ -142,8 +146,8 @@ final class StoreContent {
         passed.release()
     }
 
-    /// Checks that revisions ascend, since the index has one state per key and revision, and that
-    /// the next write can have a greater one.
+    /// Returns an error if `revision` does not follow `last`, or is too large. The index needs
+    /// strictly ascending revisions, and future writes need room for greater ones.
     private static func problem(with revision: Revision, after last: Revision?) -> MVCCError? {
         if let last, revision <= last {
             return .corrupt(
@@ -168,11 +172,11 @@ final class StoreContent {
     }
 }
 
-/// Releases the pages of a long scan from time to time, so that they do not add up to the size of
-/// the database in this process's resident memory.
+/// A counter of the bytes that a long scan has read. It releases the mapped pages from time to
+/// time, so that the resident memory of the process does not grow to the size of the database.
 struct ScannedPages {
     private static let bytesMax = 32 << 20
-    /// How often the progress of the scan is reported.
+    /// The progress of the scan is reported each time that it has read this many bytes.
     private static let reportBytes = 1 << 20
 
     private let view: ReadView

@@ -5,13 +5,13 @@ package import EtcdProto
 import RuntimeCore
 
 extension MVCCStore {
-    /// Executes one branch of `request` atomically (Protocol/grpc-v3.md 6.5): first all
-    /// comparisons, including nested ones, then the checks of the chosen branch, then its
-    /// operations in order.
+    /// Executes one branch of `request` atomically (Protocol/grpc-v3.md 6.5). It first evaluates
+    /// all comparisons, including nested ones, then checks the operations of the chosen branch, and
+    /// then executes them in order.
     ///
-    /// - Parameter maxResponseBytes: the limit of the response; 0 if no client waits for it. Keys
-    ///   and values are omitted then, but the writes are the same.
-    /// - Throws: errors of the checks, before anything is written; `responseTooLarge`, after
+    /// - Parameter maxResponseBytes: the size limit of the response. Pass 0 if no client waits for
+    ///   it: the response then has no keys and values, but the writes are the same.
+    /// - Throws: an error of the checks, before anything is written; `responseTooLarge`, after
     ///   everything is written.
     package func txn(
         _ request: TxnRequest, leases: any LeaseAttachments, maxResponseBytes: Int = .max

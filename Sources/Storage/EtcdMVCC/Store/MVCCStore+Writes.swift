@@ -8,8 +8,8 @@ package import RuntimeCore
 extension MVCCStore {
     /// Puts one key.
     ///
-    /// - Parameter maxResponseBytes: as for `txn`.
-    /// - Throws: `leaseNotFound`, `keyNotFound`, before anything is written; `responseTooLarge`,
+    /// - Parameter maxResponseBytes: the size limit of the response; 0 if no client waits for it.
+    /// - Throws: `leaseNotFound` or `keyNotFound`, before anything is written; `responseTooLarge`,
     ///   after the write.
     package func put(
         _ request: PutRequest, leases: any LeaseAttachments, maxResponseBytes: Int = .max
@@ -26,9 +26,9 @@ extension MVCCStore {
         return response
     }
 
-    /// Deletes one key or a range. Uses no revision if there is nothing to delete.
+    /// Deletes one key or a range. Creates no revision if there is nothing to delete.
     ///
-    /// - Parameter maxResponseBytes: as for `txn`.
+    /// - Parameter maxResponseBytes: the size limit of the response; 0 if no client waits for it.
     /// - Throws: `responseTooLarge`, after the deletion.
     package func deleteRange(
         _ request: DeleteRangeRequest, leases: any LeaseAttachments, maxResponseBytes: Int = .max
@@ -59,9 +59,10 @@ extension MVCCStore {
             budget: ResponseBudget(bytesMax: maxResponseBytes))
     }
 
-    /// Makes the changes visible to readers.
+    /// Makes the changes of a request visible to readers.
     ///
-    /// - Throws: `responseTooLarge`, after that.
+    /// - Throws: `responseTooLarge` if the response exceeds its limit. The changes are visible even
+    ///   then.
     func finish(_ write: inout StoreWrite) throws(MVCCError) {
         if !write.events.isEmpty {
             saving?.changes += write.events.count
@@ -198,7 +199,8 @@ struct StoreWrite {
                 try record(target.revision).withUnsafeBytes { previous($0) }
             }
         }
-        // Each time that the lock is taken, it may wait for a list; so not once for every key.
+        // Delete in chunks and not key by key: each time that the lock of the index is taken, it
+        // may have to wait for a range read.
         for start in stride(from: 0, to: found.count, by: RevisionView.chunk) {
             delete(found[start...].prefix(RevisionView.chunk))
         }

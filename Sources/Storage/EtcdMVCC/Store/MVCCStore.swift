@@ -6,21 +6,21 @@ package import EtcdBackend
 import EtcdProto
 package import RuntimeCore
 
-/// The write side of the store. Use on the apply thread only.
+/// The write side of the multi-version key-value store. Use it on the apply thread only.
 ///
-/// A deterministic state machine: equal stores that apply equal requests create equal records,
-/// responses and events. Records are added to the backend's buffer at once and become durable with
-/// its next commit. After a crash, the log is applied again from the index that was committed with
-/// them.
+/// It is a deterministic state machine: equal stores that apply equal requests create equal
+/// records, responses and events. Records enter the backend's buffer at once, and become durable
+/// with its next commit. After a crash, the entries in the WAL are applied again, from the applied
+/// index that the last commit has stored.
 package final class MVCCStore {
     package struct Settings: Sendable {
-        /// Leaves of the index that one step of a compaction processes, with up to 300 keys each:
-        /// at most about a millisecond.
+        /// The maximum number of index leaves that one step of a compaction processes. A leaf has
+        /// up to 300 keys, so a step takes at most about a millisecond.
         package var compactionLeavesMax = 16
-        /// Whether keys without values have their leases in responses, as before etcd 3.7.
+        /// Whether a `keys_only` response includes the lease of each key, as before etcd 3.7.
         package var keysOnlyIncludesLeases = false
-        /// The least number of changes after which the index is saved. Fewer take little time at a
-        /// start.
+        /// The minimum number of changes after which the key index is saved to a file. Startup
+        /// applies a smaller number of changes quickly enough.
         package var savedChangesMin = 100_000
         /// The size of the part of the index that one step saves.
         package var savedStepBytes = 4 << 20
@@ -37,20 +37,20 @@ package final class MVCCStore {
     var compaction: Compaction?
     /// Records deleted by compactions since the last `takeCompactedRecords`.
     var compactedRecords = 0
-    /// `nil` if the index is never saved.
+    /// The state of the key index that is saved to a file; `nil` if the index is never saved.
     var saving: SavedIndexState?
-    /// Why the saved index could not be used by the last `restore`; `nil` if it was, or if there
-    /// was none.
+    /// The reason why the last `restore` could not use the saved index; `nil` if it used the index,
+    /// or if there was none.
     package private(set) var savedIndexProblem: String?
     /// The number of records that the last `restore` has read from the database.
     package private(set) var restoredRecords = 0
 
-    /// Reads the index from `backend`, or from the file where it was saved, and resumes an
-    /// unfinished compaction.
+    /// Opens the store, and resumes an unfinished compaction. The key index is read from the file
+    /// where it was saved, or else rebuilt from `backend`.
     ///
     /// - Parameters:
-    ///   - files: where the index is saved; `nil` to neither save nor use it.
-    ///   - random: for the names of these files.
+    ///   - files: where the index is saved; `nil` to neither save nor use such a file.
+    ///   - random: the source of the names of these files.
     /// - Throws: `corrupt` if a record or a page cannot be read.
     package static func open(
         backend: Backend, settings: Settings = Settings(), savedIn files: IndexFiles? = nil,
@@ -78,8 +78,8 @@ package final class MVCCStore {
 
     // MARK: a received database
 
-    /// Call before the backend's file is replaced. From then on until `restore`, reads that do not
-    /// find their records fail with `unavailable`.
+    /// Prepares for the replacement of the backend's file by a received snapshot. From now on until
+    /// `restore`, reads that do not find their records fail with `unavailable`.
     package func willReplace() {
         reader.startReplacing()
         reader.compactionHashes.databaseReplaced()
@@ -107,7 +107,8 @@ package final class MVCCStore {
         saving?.removedRevisions = content.removed.revisions
     }
 
-    /// The keys that are attached to leases, in order. The lessor needs them after a start.
+    /// Returns the keys that are attached to leases, in key order. The lessor needs them at
+    /// startup.
     package func leaseAttachments() -> [LeaseAttachment] {
         reader.state.read { state in
             var attachments: [LeaseAttachment] = []

@@ -1,6 +1,6 @@
 //  Limits the size of a response, since a small transaction can request any amount of data.
 
-/// The remaining size of one response.
+/// The number of bytes that may still be added to one response.
 struct ResponseBudget {
     let bytesMax: Int
     private var bytes = 0

@@ -8,9 +8,9 @@ package struct Revision: Sendable, Hashable, Comparable {
     /// writes.
     static let mainBound = Int64.max / 2
 
-    /// Number of the write request; clients know it as the revision.
+    /// The number of the write request. Clients know it as the revision.
     package let main: Int64
-    /// 0, 1, 2, … in the order of execution.
+    /// The position of the change within its request: 0, 1, 2, … in the order of execution.
     package let sub: Int64
 
     package init(main: Int64, sub: Int64) {
@@ -39,7 +39,7 @@ package struct RevisionKey: Sendable, Hashable {
         self.isTombstone = isTombstone
     }
 
-    /// `nil` if the bytes are not the key of a record.
+    /// Parses the key of a record. Returns `nil` if the bytes are not such a key.
     package init?(_ buffer: UnsafeRawBufferPointer) {
         guard buffer.count == Self.length || buffer.count == Self.length + 1,
             buffer[8] == Self.separator

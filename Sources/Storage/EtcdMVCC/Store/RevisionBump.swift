@@ -4,6 +4,7 @@
 package import EtcdBackend
 import RuntimeCore
 
+/// Operations on the revision of a database that no member has opened.
 package enum RevisionBump {
     /// Raises the newest revision by `amount` and schedules a compaction at it, so that watches and
     /// reads of older revisions fail as compacted.
@@ -26,7 +27,7 @@ package enum RevisionBump {
         return revision.revision.main
     }
 
-    /// Returns the newest revision. A compaction may have removed its records.
+    /// Returns the newest revision of the store, even if a compaction has deleted its records.
     package static func latest(in backend: Backend) throws(MVCCError) -> Int64 {
         let compacted = try StoreContent.revision(StoreBuckets.scheduledCompactRevision, backend)
         var latest = max(1, compacted ?? 1)

@@ -5,8 +5,10 @@ import EtcdProto
 import RuntimeCore
 
 extension RevisionView {
+    /// Executes a range request.
+    ///
     /// - Parameters:
-    ///   - bytesMax: the limit of keys and values; throws `responseTooLarge` beyond it.
+    ///   - bytesMax: the size limit of keys and values; throws `responseTooLarge` beyond it.
     ///   - countsAll: whether `count` includes keys beyond the limit of a request without sorting
     ///     and filters. Counting them may take long.
     func range(_ request: RangeRequest, bytesMax: Int = .max, countsAll: Bool = true)
@@ -40,7 +42,8 @@ extension RevisionView {
         return response
     }
 
-    /// The common case, without filters and in the order of the keys: the first ones of the range.
+    /// Appends the keys of `range` to the response in key order, up to the request's limit. This is
+    /// the common case, without filters.
     private func appendInKeyOrder(
         _ range: KeyRange, at main: Int64, _ output: RangeOutput, isDescending: Bool,
         countsAll: Bool, to response: inout RangeResponse
@@ -71,8 +74,9 @@ extension RevisionView {
         case stored(Revision)
     }
 
-    /// Keys without values come from the index alone, unless they have changed after `main`.
-    /// Returns the number of keys that were found, at most `wanted`.
+    /// Appends keys without their values to `list`. The index has all that is needed, except for
+    /// keys that have changed after revision `main`, whose records are read. Returns the number of
+    /// keys that were found, at most `wanted`.
     private func appendKeys(
         _ range: KeyRange, at main: Int64, wanted: Int, isDescending: Bool, _ output: RangeOutput,
         to list: inout KeyValueList
@@ -129,7 +133,8 @@ extension RevisionView {
             try output.check(bytes: list.encodedBytes)
         }
         if rest.isEmpty { return }
-        // The others stay in the database until they are sent, and so take little memory.
+        // The remaining records are not copied. They stay in the database until they are sent, and
+        // so take little memory.
         var records = StoredRecords(owner: view.pages)
         for revision in rest {
             switch try find(revision, at: main, &lookup) {
@@ -147,7 +152,7 @@ private struct RangeOutput {
     let limit: Int
     let bytesMax: Int
     let keysOnly: Bool
-    /// Whether keys without values have their leases.
+    /// Whether a `keys_only` response includes the lease of each key.
     let includesLeases: Bool
 
     init(_ request: RangeRequest, bytesMax: Int, includesLeases: Bool) {
@@ -161,7 +166,7 @@ private struct RangeOutput {
         if bytes > bytesMax { throw .responseTooLarge(bytesMax: bytesMax) }
     }
 
-    /// Appends a record without its value. Returns false if it is no KeyValue.
+    /// Appends a record without its value. Returns false if the record is not a valid KeyValue.
     func appendKey(of record: UnsafeRawBufferPointer, to list: inout KeyValueList) -> Bool {
         guard let fields = KeyValueFields(record) else { return false }
         KeyValueRecord.make(

@@ -1,5 +1,5 @@
-//  Range requests with filters, or sorted by something else than the key. They keep no more keys in
-//  memory than the response has.
+//  Range requests with filters, or sorted by something other than the key. Their memory use depends
+//  on the size of the response, not on that of the range.
 
 import EtcdBackend
 import EtcdProto
@@ -9,13 +9,14 @@ extension RevisionView {
     /// The revisions of a response, in its order.
     struct Selected {
         var revisions: [Revision] = []
-        /// Keys in the range, without the filters.
+        /// The number of keys in the range, before the filters are applied.
         var count = 0
         /// Whether the limit has excluded keys.
         var more = false
     }
 
-    /// Filters, sorts, then applies the limit. Reads records only for fields that the index lacks.
+    /// Returns the revisions for the response: filters the keys of `range`, sorts them, and applies
+    /// the limit. Reads records only for fields that the index lacks.
     func select(
         _ range: KeyRange, at main: Int64, limit: Int, _ order: RangeOrder?,
         _ request: RangeRequest
@@ -44,7 +45,8 @@ extension RevisionView {
                         Bytes(Array(record[fields.value]))
                     }
                 }
-            // In the order of the visits, which the selection keeps for equal values.
+            // All keys get the same sort value, so they stay in the order in which they are
+            // visited.
             default: try select(query) { _ in 0 }
             }
         if cutsFirst, selected.count > limit { selected.count = try count(range, at: main) }
@@ -105,7 +107,7 @@ private struct RevisionFilter {
     }
 }
 
-/// The requested sort order. Unknown directions and targets are ignored, as in 3.5.
+/// The sort order of a range request. Unknown directions and targets are ignored, as in etcd 3.5.
 struct RangeOrder: Equatable {
     let target: RangeRequest.SortTarget
     let isDescending: Bool
@@ -122,10 +124,11 @@ struct RangeOrder: Equatable {
     }
 }
 
-/// Keeps the first `limit` of many keys in the order of their values. Equal ones stay in the order
-/// in which they were added, so that the response is the same on every member.
+/// A selection of the first `limit` out of many keys, ordered by a sort value. Keys with equal
+/// values stay in the order in which they were added, so that the response is the same on every
+/// member.
 ///
-/// Memory: at most twice as many elements as the limit, or a few hundred.
+/// It holds at most twice as many elements as the limit, or about a thousand if the limit is small.
 struct RangeSelection<Value: Comparable> {
     private struct Element {
         let value: Value

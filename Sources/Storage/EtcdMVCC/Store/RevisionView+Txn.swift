@@ -8,7 +8,7 @@ import RuntimeCore
 /// The branch that a transaction takes, and those of its nested transactions.
 struct TxnPlan {
     let succeeded: Bool
-    /// One for each nested transaction in the chosen branch, in order.
+    /// The plans of the nested transactions in the chosen branch, in order.
     let nested: [TxnPlan]
 
     func operations(of request: TxnRequest) -> [RequestOp] {
@@ -97,7 +97,8 @@ extension RevisionView {
         }
     }
 
-    /// Checks the revisions of the ranges in the chosen branches.
+    /// Checks that the range requests in the chosen branches name neither a future nor a compacted
+    /// revision.
     func checkRanges(_ request: TxnRequest, _ plan: TxnPlan) throws(MVCCError) {
         var nested = plan.nested[...]
         for operation in plan.operations(of: request) {
@@ -165,7 +166,8 @@ extension RevisionView {
 }
 
 extension Compare {
-    /// The number to compare with; 0 when it is missing or belongs to another target.
+    /// The number that the request compares with; 0 if it is missing, or was given for another
+    /// target.
     fileprivate var expected: Int64 {
         switch target {
         case .version: targetUnion?.version ?? 0

@@ -8,15 +8,16 @@ import RuntimeCore
 /// the request's changes so far.
 struct RevisionView {
     let reader: StoreReader
-    /// Newer changes are not visible.
+    /// The revision of this view. Newer changes are not visible.
     let revision: Int64
     let view: ReadView
 
     /// The index's information about a key as of a revision.
     struct Candidate {
         var revision: Revision
-        /// False if a newer revision has replaced this one: creation, version and lease are 0 then,
-        /// and must be read from the record.
+        /// Whether `createRevision`, `version` and `lease` are set. The index has them only for the
+        /// newest revision of a key. For an older revision they are 0, and must be read from the
+        /// record.
         var isKnown: Bool
         var createRevision: Int64 = 0
         var version: Int64 = 0
@@ -33,7 +34,7 @@ struct RevisionView {
         }
     }
 
-    /// The first keys of a range as of a revision, or the last ones.
+    /// A query for the first or the last keys of a range, as of a revision.
     struct KeyQuery {
         var range: KeyRange
         let main: Int64
@@ -42,8 +43,8 @@ struct RevisionView {
         let isDescending: Bool
     }
 
-    /// Keys that are collected, counted one by one, or deleted, while the index is locked. Then
-    /// the threads that wait for the lock get it.
+    /// The maximum number of keys that are collected, counted one by one, or deleted while the
+    /// index is locked. The lock is then released, so that waiting threads get it.
     static let chunk = 1_024
 
     /// Returns the revision to read for the revision in a request; 0 means the current one.
@@ -56,7 +57,8 @@ struct RevisionView {
 
     // MARK: the index
 
-    /// Returns `nil` if `key` did not exist at `main`.
+    /// Returns what the index knows about `key` as of revision `main`, or `nil` if the key did not
+    /// exist then.
     func candidate(of key: Bytes, at main: Int64) throws(MVCCError) -> Candidate? {
         var candidate: Candidate?
         let isCompacted = reader.state.read { state in
@@ -83,7 +85,8 @@ struct RevisionView {
         }
     }
 
-    /// Counts the first keys of `range`.
+    /// Counts the keys of `range` as far as one holding of the lock allows. The result says where
+    /// to resume.
     static func countedPart(
         of range: KeyRange, at main: Int64, _ index: borrowing TreeIndex
     ) -> TreeIndex.Count {
@@ -106,11 +109,11 @@ struct RevisionView {
         return elements
     }
 
-    /// Appends the same keys to `elements` in pieces. `body` is called after each piece and may
-    /// remove it.
+    /// Appends the keys that the query selects to `elements`, in pieces. `body` is called after
+    /// each piece, and may remove elements.
     ///
-    /// The lock of the index is released from time to time. Its content as of `keys.main` does not
-    /// change in between, except by a compaction, for which every piece checks.
+    /// The lock of the index is released between pieces. Only a compaction can change the content
+    /// as of `keys.main` in that time, so every piece checks for one.
     func visit<Element: Sendable>(
         _ keys: KeyQuery, into elements: inout [Element],
         _ transform: (TreeIndex.Found) -> Element,
@@ -127,7 +130,7 @@ struct RevisionView {
             rest.limit -= elements.count - before
             try body(&elements)
             guard let key = next.last else { return }
-            // The least key above this one, or an exclusive end.
+            // Continue before this key, or at the smallest key above it.
             rest.range =
                 keys.isDescending
                 ? KeyRange(start: keys.range.start, end: .before(Bytes(key)))
@@ -165,8 +168,8 @@ struct RevisionView {
 
     // MARK: records
 
-    /// Finds the record of a revision that the index returned for `main`. It is valid while
-    /// `view` exists.
+    /// Finds the record of a revision that the index has returned for a read at `main`. The record
+    /// is valid while `view` exists.
     func find(_ record: Revision, at main: Int64, _ lookup: inout ReadView.Lookup)
         throws(MVCCError) -> ReadView.Place
     {
@@ -206,7 +209,8 @@ struct RevisionView {
 }
 
 extension ReadView.Place {
-    /// Defined in this module, so that the compiler specialises it.
+    /// Calls `body` with the bytes of the record. It is defined in this module, so that the
+    /// compiler can specialize it.
     func withUnsafeBytes<Result>(_ body: (UnsafeRawBufferPointer) -> Result) -> Result {
         switch self {
         case .committed(let record): body(record)

@@ -6,14 +6,14 @@ package import RuntimeCore
 package struct StoreEvent: Sendable, Hashable {
     package let isDelete: Bool
     package let key: Bytes
-    /// The encoded KeyValue as stored. Complete for a put; that of a deletion contains only the
-    /// key, so that `modRevision` must be added for the `kv` of its event.
+    /// The encoded KeyValue as it is stored. For a put it is complete. For a deletion it contains
+    /// only the key, so `modRevision` must be added when the event is sent.
     package let record: Bytes
     package let modRevision: Int64
     /// Position among the changes of `modRevision`.
     package let sub: Int64
-    /// 0 for a deletion. Equal to `modRevision` if the key did not exist before; then there is no
-    /// previous value.
+    /// The revision at which the key was created; 0 for a deletion. It equals `modRevision` if the
+    /// key did not exist before, and there is then no previous value.
     package let createRevision: Int64
 
     package init(

@@ -5,10 +5,11 @@ package import EtcdProto
 import RuntimeCore
 
 extension StoreReader {
-    /// Returns the hash of all revisions up to `revision` (0: the current one). It is equal on all
-    /// members with the same compact revision, however many of the compacted records are deleted
-    /// already. For a recent compaction's revision, it is the hash that was computed before that
-    /// compaction, as in etcd.
+    /// Returns the hash of all revisions up to `revision`; 0 means the current revision.
+    ///
+    /// The hash is equal on all members with the same compact revision, no matter how many of the
+    /// compacted records they have deleted yet. If `revision` is that of a recent compaction, the
+    /// result is the hash that was computed before that compaction, as in etcd.
     ///
     /// Reads every record; call it on a background thread.
     package func hashKV(at revision: Int64) throws(MVCCError) -> HashKVResponse {
@@ -33,12 +34,13 @@ extension StoreReader {
 }
 
 extension RevisionView {
-    /// `nil` if a compaction began before the scan had its snapshot of the database.
+    /// Returns the hash of the revisions up to `main` in a store that was compacted at `compacted`.
+    /// Returns `nil` if another compaction began before the scan had its snapshot of the database.
     fileprivate func hash(at main: Int64, compacted: Int64) throws(MVCCError) -> CompactionHash? {
-        // Of the compacted revisions, only those are hashed that are still the state of a key at
-        // `main`. If there are none, etcd hashes all stored ones; here, those that a finished
-        // compaction keeps. A deletion at the compact revision itself is never hashed, because
-        // releases before 3.4.34 and 3.5.16 do not keep it.
+        // A compacted revision is hashed only if it is still the state of a key at `main`. If there
+        // is no such revision, etcd hashes all that are stored; we hash those that a finished
+        // compaction keeps. A deletion at the compact revision itself is never hashed, because etcd
+        // before 3.4.34 and 3.5.16 does not keep it.
         let isCurrent = { reader.compactRevision == compacted }
         var kept = try collect(.everything, at: main, limit: Int.max) { $0.revision }
         var equivalent: UInt32?
@@ -56,8 +58,9 @@ extension RevisionView {
         }
     }
 
-    /// The hash for a compaction at `main`, before it deletes anything. The previous compaction has
-    /// finished at `compacted`. `nil` if the next one has begun.
+    /// Returns the hash for a compaction at `main`, which must not have deleted anything yet. The
+    /// previous compaction has finished at `compacted`. Returns `nil` if the next compaction has
+    /// begun.
     func hash(ofCompactionAt main: Int64, after compacted: Int64) throws(MVCCError)
         -> CompactionHash?
     {
@@ -87,6 +90,9 @@ extension RevisionView {
         return found
     }
 
+    /// Computes the checksum of the records up to revision `main`. Returns `nil` if `isCurrent` is
+    /// false when the scan begins.
+    ///
     /// - Parameters:
     ///   - kept: the revisions up to `compacted` to hash; `nil` for all that are stored.
     ///   - isCurrent: false if a compaction may have deleted records that should be hashed.

@@ -11,11 +11,11 @@ extension StoreReader: WatchHistory {
         if views.corruption != nil { hasMissedEvents.store(true, ordering: .relaxed) }
     }
 
-    /// Calls `body` with the changes of `from...through` in order, but of at most `maxRevisions`
-    /// revisions. Returns the last revision that was covered completely.
+    /// Calls `body` with the changes in the revisions `from...through`, in order. Stops after
+    /// `maxRevisions` revisions. Returns the last revision whose changes were all passed to `body`.
     ///
-    /// Apply thread only. `from` must not be below `compactRevision`: missing records would go
-    /// unnoticed.
+    /// Call it on the apply thread only. `from` must not be below `compactRevision`, because
+    /// missing records would go unnoticed.
     package func events(
         from: Int64, through: Int64, maxRevisions: Int, _ body: (StoreEvent) -> Void
     ) -> Int64 {

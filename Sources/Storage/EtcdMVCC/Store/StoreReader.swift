@@ -5,24 +5,24 @@ package import EtcdProto
 import RuntimeCore
 import Synchronization
 
-/// Reads the store. Thread-safe; one object for the lifetime of a member.
+/// The read side of the store. It is thread-safe, and one object serves a member for its lifetime.
 ///
-/// A read takes three steps in this order: the current revision R, a view of the database, and from
-/// the index the revisions of the requested keys as of R. A write uses the opposite order: records
-/// into the database, keys into the index, then the new current revision. So a view taken after
-/// reading R contains all records up to R, and a write becomes visible as a whole.
+/// A read takes three things in this order: the current revision R, a view of the database, and the
+/// revisions of the requested keys as of R from the index. A write goes the other way: it puts
+/// records into the database, then keys into the index, and then publishes the new current
+/// revision. So a view taken after reading R contains all records up to R, and a write becomes
+/// visible as a whole.
 ///
-/// Records are deleted only by compaction at some revision C, which is published before the first
-/// deletion. A read checks C <= R at every access to the index. If that holds, the records that the
-/// index names are needed at C and are not deleted. A compaction above R after that check may
-/// delete a record that the read still needs, because a view includes the running batch. Then the
-/// record is missing and C > R: the read fails as compacted, or starts again if it requested the
-/// current revision.
+/// Only a compaction deletes records. It publishes its revision C before the first deletion, and a
+/// read checks C <= R at every access to the index. While that holds, the compaction keeps the
+/// records that the index returns. A compaction with C > R that begins after the check may delete a
+/// record that the read still needs, because a view includes uncommitted deletions. The read then
+/// fails as compacted, or starts again if it requested the current revision.
 package final class StoreReader: Sendable {
     /// The state that the lock guards.
     struct State: ~Copyable {
         var index = TreeIndex()
-        /// -1 if the store has never been compacted.
+        /// The revision of the last compaction; -1 if the store has never been compacted.
         var compactRevision: Int64 = -1
     }
 
@@ -30,7 +30,7 @@ package final class StoreReader: Sendable {
     let views: BackendViews
     let settings: MVCCStore.Settings
     let state = ReadWriteLocked(State())
-    /// Set when a read for watchers has met damage.
+    /// Whether a read of events for watchers has met corruption, so that events may be missing.
     let hasMissedEvents = Atomic(false)
     private let current = Atomic<Int64>(1)
     private let compact = Atomic<Int64>(-1)
@@ -44,13 +44,15 @@ package final class StoreReader: Sendable {
     /// The revision of the newest complete write; 1 for a new store.
     package var currentRevision: Int64 { current.load(ordering: .acquiring) }
 
-    /// Revisions below it cannot be read; -1 if the store has never been compacted.
+    /// The revision of the last compaction, below which nothing can be read; -1 if the store has
+    /// never been compacted.
     package var compactRevision: Int64 { compact.load(ordering: .acquiring) }
 
     /// The number of keys that exist now.
     package var keyCount: Int { state.read { $0.index.keyCount } }
 
-    /// The number of keys that a range request visits; 2³² if even counting them takes long.
+    /// Returns the number of keys that a range request would visit, as an estimate of its cost. The
+    /// result is 2³² if even counting them would take long.
     package func keysVisited(by request: RangeRequest) -> Int {
         if request.rangeEnd.isEmpty { return 1 }
         let range = KeyRange(key: request.key, rangeEnd: request.rangeEnd)
@@ -81,18 +83,20 @@ package final class StoreReader: Sendable {
         }
     }
 
-    /// Checks whether the ranges of a transaction can be read that would be executed now.
+    /// Checks that the range requests which a transaction would execute now name readable
+    /// revisions.
     ///
-    /// - Throws: `compacted`, `futureRevision`.
+    /// - Throws: `compacted` or `futureRevision`.
     package func checkRanges(of request: TxnRequest) throws(MVCCError) {
         try read(retries: false) { revisionView throws(MVCCError) in
             try revisionView.checkRanges(request, revisionView.plan(request))
         }
     }
 
-    /// Executes a transaction of ranges, all as of the same revision.
+    /// Executes a transaction that has only range requests, all as of the same revision.
     ///
-    /// - Parameter maxResponseBytes: as for `range`.
+    /// - Parameter maxResponseBytes: the size limit of all keys and values; throws
+    ///   `responseTooLarge` beyond it.
     package func readTxn(_ request: TxnRequest, maxResponseBytes: Int = .max)
         throws(MVCCError) -> TxnResponse
     {
@@ -101,12 +105,12 @@ package final class StoreReader: Sendable {
         }
     }
 
-    /// The most attempts of a read that compactions interrupt. Only a new compaction causes another
-    /// attempt, so the bound is not reached in practice.
+    /// The maximum number of attempts for a read that compactions interrupt. Only a new compaction
+    /// causes a retry, so the limit is not reached in practice.
     private static let attemptsMax = 16
 
-    /// Runs `body` as of the current revision, and with `retries` again if a compaction interrupts
-    /// it.
+    /// Runs `body` as of the current revision. If `retries` is true and a compaction interrupts it,
+    /// runs it again.
     private func read<Response>(
         retries: Bool, _ body: (RevisionView) throws(MVCCError) -> Response
     ) throws(MVCCError) -> Response {
@@ -127,13 +131,15 @@ package final class StoreReader: Sendable {
         }
     }
 
-    /// The current state of the store; the type's comment explains the order.
+    /// Returns the current state of the store. The revision must be read before the database view
+    /// is taken, so that the view has all records up to it.
     func currentView() -> RevisionView {
         let revision = currentRevision
         return RevisionView(reader: self, revision: revision, view: views.view())
     }
 
-    /// Returns the reason why a record in the index is missing in the view of a read at `revision`.
+    /// Returns the error for a record that the index names, but that a read at `revision` has not
+    /// found in the database.
     func missing(_ record: Revision, at revision: Int64) -> MVCCError {
         if replacing.load(ordering: .acquiring) { return .unavailable }
         if let corruption = views.corruption { return .corrupt("\(corruption)") }
@@ -158,7 +164,7 @@ package final class StoreReader: Sendable {
     /// From here on until `install`, a missing record means that the database is being replaced.
     func startReplacing() { replacing.store(true, ordering: .releasing) }
 
-    /// Replaces the state by that of a database.
+    /// Replaces the index and the revisions by those that were read from a database.
     func install(_ index: consuming sending TreeIndex, current: Int64, compact: Int64) {
         var index = Optional(index)
         state.write { state in

@@ -5,7 +5,8 @@ import Protobuf
 import RuntimeCore
 
 extension StoreEvent {
-    /// This event as one element of `WatchResponse.events`.
+    /// Returns this event encoded as one element of `WatchResponse.events`. `previous` is the
+    /// encoded KeyValue for its field `prev_kv`.
     func frame(previous: Bytes? = nil) -> Bytes {
         // The stored record of a deletion contains only the key; its event also needs the revision.
         let kvSize =
@@ -34,8 +35,8 @@ extension StoreEvent {
     var mayHavePrevious: Bool { isDelete || createRevision != modRevision }
 }
 
-/// Encodes one event for many watchers: when the first of them needs it, once with and once without
-/// the previous value.
+/// Encodes one event for many watchers. Each of its two forms, with and without the previous value,
+/// is encoded only once, when the first watcher needs it.
 struct EventEncoder {
     let event: StoreEvent
     private var plain: EncodedEvents?
@@ -62,7 +63,7 @@ struct EventEncoder {
     }
 }
 
-/// Encodes the events of one revision for watchers that receive some of them each.
+/// Encodes the events of one revision, of which each watcher may receive a different subset.
 struct RevisionEncoder {
     private var events: [EventEncoder]
     private var allPlain: EncodedEvents?
@@ -72,7 +73,8 @@ struct RevisionEncoder {
 
     subscript(position: Int32) -> StoreEvent { events[Int(position)].event }
 
-    /// The events at `positions`, which must be ascending and not empty.
+    /// Returns the encoded events at `positions`, which must be ascending and not empty. They
+    /// include their previous values if `history` is given.
     mutating func encoded(
         _ positions: [Int32], previousFrom history: (any WatchHistory)?
     ) -> EncodedEvents {

@@ -1,10 +1,11 @@
 //  A hash table of numbers whose keys are stored elsewhere.
 
-/// Finds numbers by the hashes of their keys; the caller compares the keys themselves. Takes 10 to
-/// 15 bytes for each number, and grows without access to the keys.
+/// A hash table that stores only numbers, such as array indexes, and the hashes of their keys. The
+/// caller stores and compares the keys. The table takes 10 to 15 bytes for each number, and can
+/// grow without access to the keys.
 ///
-/// Open addressing with linear probing. The places of all numbers depend only on their hashes and
-/// on the order of the calls.
+/// It uses open addressing with linear probing. The positions of the numbers depend only on their
+/// hashes and on the order of the calls.
 struct NumberTable {
     private struct Slot {
         var hash: UInt32 = 0
@@ -34,21 +35,22 @@ struct NumberTable {
         return nil
     }
 
-    /// `number` must not be negative, and not be in the table yet.
+    /// Adds a number, which must not be negative and must not be in the table yet.
     mutating func insert(_ number: Int32, hash: UInt32) {
         if (count + 1) * 10 > slots.count * 8 { resize(to: slots.count * 3 / 2 + 2) }
         place(Slot(hash: hash, number: number))
         count += 1
     }
 
-    /// `number` must be in the table with this hash.
+    /// Removes a number, which must be in the table with this hash.
     mutating func remove(_ number: Int32, hash: UInt32) {
         var hole = home(of: hash)
         while slots[hole].number != number {
             precondition(slots[hole].number != Self.vacant, "a number that is not in the table")
             hole = next(hole)
         }
-        // Searches end at a vacant slot: fill this one if a later number is found through it.
+        // A search ends at a vacant slot. So move each later number into the hole if its search
+        // passes through the hole.
         var position = next(hole)
         while slots[position].number != Self.vacant {
             let distance = steps(from: home(of: slots[position].hash), to: position)

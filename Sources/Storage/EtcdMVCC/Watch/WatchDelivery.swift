@@ -2,23 +2,25 @@
 
 package import EtcdProto
 
-/// One response for one stream. Ids are the watch ids of that stream.
+/// One response for a client's watch stream.
 ///
-/// `revision` is the revision in the response header, 0 for none.
+/// `id` is a watch ID of that stream. `revision` is the revision in the response header; 0 for
+/// none.
 package enum WatchDelivery: Sendable {
-    /// Precedes all other responses for this watcher.
+    /// Confirms a new watcher. It precedes all other responses for that watcher.
     case created(id: Int64, revision: Int64)
-    /// The final response for a watcher. With `alsoCreated` and the id -1, the watcher was rejected
-    /// and this is its only response. `compactRevision` is 0 unless the watcher needs compacted
-    /// revisions.
+    /// The final response for a watcher. With `alsoCreated` and the ID -1, the watcher was rejected
+    /// and this is its only response. `compactRevision` is 0 unless the watcher was cancelled
+    /// because it needs compacted revisions.
     case cancelled(
         id: Int64, revision: Int64, compactRevision: Int64, reason: String, alsoCreated: Bool)
-    /// `mayFragment`: the client accepts fragmented responses (`EncodedEvents.fragments`).
+    /// Events for a watcher. `mayFragment` says whether the client accepts a response that is split
+    /// into fragments (`EncodedEvents.fragments`).
     case events(id: Int64, revision: Int64, mayFragment: Bool, EncodedEvents)
-    /// All events up to `revision` have been delivered: for one watcher, or with the id -1 for all.
+    /// All events up to `revision` have been delivered to one watcher or, with the ID -1, to all.
     case progress(id: Int64, revision: Int64)
 
-    /// The id in responses that concern no watcher, or all.
+    /// The watch ID in responses that are for no watcher, or for all watchers of the stream.
     package static let noWatcher: Int64 = -1
 
     package var eventCount: Int {

@@ -2,19 +2,20 @@
 
 package import RuntimeCore
 
-/// The history of the store. The hub reads it on the apply thread.
+/// The past revisions of the store, as watchers need them. `WatchHub` reads them on the apply
+/// thread.
 package protocol WatchHistory: AnyObject {
     /// The revision of the newest write.
     var currentRevision: Int64 { get }
-    /// Events below it are not available; -1 if the store has never been compacted.
+    /// The revision below which no events are available; -1 if the store has never been compacted.
     var compactRevision: Int64 { get }
-    /// Whether a result may have been incomplete because of damage. Watchers then receive no more
-    /// events, and resume at another member.
+    /// Whether a read has met corruption, so that its result may have been incomplete. Watchers
+    /// then receive no more events, and their clients resume at another member.
     var isCorrupted: Bool { get }
 
-    /// Calls `body` with the events of revisions `from...through` in order, but of at most
-    /// `maxRevisions` revisions that have any. Returns the last revision covered; never stops
-    /// within a revision.
+    /// Calls `body` with the events of the revisions `from...through`, in order. Stops after
+    /// `maxRevisions` revisions that have events, but never within a revision. Returns the last
+    /// revision that it has covered.
     func events(
         from: Int64, through: Int64, maxRevisions: Int, _ body: (StoreEvent) -> Void
     ) -> Int64

@@ -1,13 +1,16 @@
-//  Delivers history to watchers that are not synced, a bounded amount at a time.
+//  Delivers past events to watchers that are behind the current revision (not synced), a bounded
+//  amount at a time.
 
 import DequeModule
 import EtcdProto
 import RuntimeCore
 
 extension WatchHub {
-    /// Reads history for the watchers at the front of the queue. A watcher that reaches the current
-    /// revision is synced. One that received a part goes to the back, so that a watcher far behind
-    /// does not delay others. Watchers for which the work limit left no time stay in front.
+    /// Delivers past events to the watchers at the front of the queue.
+    ///
+    /// A watcher that reaches the current revision becomes synced. One that has received only a
+    /// part goes to the back of the queue, so that it does not delay other watchers. Watchers that
+    /// were not served before the work limit was reached stay at the front.
     func catchUp() {
         if queue.isEmpty { return }
         var batch = takeBatch()
@@ -19,8 +22,9 @@ extension WatchHub {
         for number in batch.reversed() { queue.prepend(reference(to: number)) }
     }
 
-    /// Takes the watchers from the queue that can read history now. The others are cancelled
-    /// because it is compacted, or stalled because their outbox has no room.
+    /// Takes watchers from the front of the queue, and returns those that can receive events now.
+    /// It cancels a watcher whose next revision is compacted, and suspends one whose outbox is
+    /// full.
     private func takeBatch() -> [Int32] {
         var batch: [Int32] = []
         while batch.count < settings.runWatchersMax, let reference = queue.popFirst() {
@@ -39,9 +43,11 @@ extension WatchHub {
         return batch
     }
 
-    /// Makes one pass over history. It starts at the next revision of the watcher that has waited
-    /// longest, or earlier if that serves others, but not so early that the limit ends the pass
-    /// before that watcher's revisions.
+    /// Makes one pass over the history for the watchers in `batch`.
+    ///
+    /// The pass starts at the next revision of the watcher that has waited longest. It starts
+    /// earlier if that serves other watchers, too, but not so early that the work limit would end
+    /// the pass before it reaches that first watcher.
     private func scan(_ batch: inout [Int32], _ budget: inout CatchUpBudget) {
         let oldest = watchers[batch[0]].next
         let earliest = oldest - Int64(settings.runRevisionsMax / 2)
@@ -88,10 +94,11 @@ extension WatchHub {
         }
     }
 
-    /// Delivers the collected events. A watcher without room for them leaves the window.
+    /// Delivers the collected events. A watcher whose outbox has no room for them is suspended, and
+    /// takes no further part in this pass.
     ///
-    /// - Parameter last: the revision up to which no event is missing. It is that of the header,
-    ///   because some clients resume there.
+    /// - Parameter last: the revision up to which no event is missing. It goes into the response
+    ///   header, because some clients resume at that revision.
     private func flush(_ collector: inout CatchUpCollector, through last: Int64) {
         guard let batch = collector.take() else { return }
         collector.members.removeAll { number in
@@ -121,14 +128,14 @@ extension WatchHub {
     }
 }
 
-/// The work that one run may still do.
+/// The number of revisions and bytes that one call of `run` may still read from the history.
 private struct CatchUpBudget {
-    /// The cost of an event in addition to its bytes, in bytes.
+    /// The fixed cost of an event in the budget, which is added to its size.
     static let eventBytes = 64
 
     private var revisions: Int
     private var bytes: Int
-    /// Revisions to read next, adapted to their average size so far.
+    /// The number of revisions to read in the next step, based on their average size so far.
     private(set) var nextRevisions: Int
 
     init(revisions: Int, bytes: Int) {
@@ -163,7 +170,8 @@ private struct CatchUpWindow: ~Copyable {
 
     init(random: RandomSource) { group = WatcherGroup(random: random) }
 
-    /// Watchers that need the same events share a collector, and the encoded events.
+    /// Adds a watcher to the pass. Watchers that need the same events share a collector, so the
+    /// events are encoded only once.
     mutating func add(
         _ number: Int32, at range: KeyRange, _ options: Watcher.Options, from next: Int64
     ) {
@@ -178,7 +186,7 @@ private struct CatchUpWindow: ~Copyable {
         collectors.append(CatchUpCollector(options: options, next: next, members: [number]))
     }
 
-    /// False if the outboxes of all watchers are full.
+    /// Whether any watcher still takes part in the pass. False if all their outboxes are full.
     var hasReaders: Bool { collectors.contains { !$0.members.isEmpty } }
 
     func takers(of event: StoreEvent) -> [Int] {
@@ -190,7 +198,7 @@ private struct CatchUpWindow: ~Copyable {
     }
 }
 
-/// The next response for watchers that need the same events.
+/// Collects the events of the next response for a group of watchers that need the same events.
 private struct CatchUpCollector {
     let options: Watcher.Options
     let next: Int64

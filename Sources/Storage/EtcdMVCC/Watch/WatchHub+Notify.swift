@@ -28,8 +28,9 @@ extension WatchHub {
             && watchers[number].options.wants(event)
     }
 
-    /// Finds the events in each watched range first, then the events for each combination of
-    /// options there.
+    /// Delivers a revision with several events. It first finds the events in each watched range,
+    /// and then filters them once for each combination of options that the watchers of that range
+    /// have.
     private func notifySeveral(_ events: [StoreEvent]) {
         var encoder = RevisionEncoder(events)
         for match in group.match(events) { deliver(match, of: &encoder) }

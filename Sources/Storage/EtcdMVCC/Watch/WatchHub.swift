@@ -5,22 +5,25 @@ package import EtcdProto
 import HeapModule
 package import RuntimeCore
 
-/// The watchers of all client streams, notified of every write.
+/// The registry of all watchers of a member, which delivers every write to them.
 ///
-/// Use on the apply thread only. After every write, the owner calls `notify` before any other
-/// change of the store or the hub. After every batch of inputs, and at `wakeAt`, it calls `run`,
-/// and then wakes the event loops of the streams in `takeDirty`, whose outboxes have new responses.
+/// Use it on the apply thread only. After every write, the owner calls `notify` before any other
+/// change of the store or the hub. After every batch of inputs, and at `wakeAt`, the owner calls
+/// `run`. It then wakes the event loops of the streams in `takeDirty`, whose outboxes (queues of
+/// responses) have new content.
 ///
 /// A *synced* watcher receives events as they happen. A watcher that starts at an older revision,
-/// or whose stream was too slow, keeps its next revision instead, and `run` delivers history to it
-/// in bounded steps until it is synced. So no event is lost, memory is bounded, and no stream waits
-/// for another.
+/// or whose stream was too slow, only remembers its next revision. `run` then delivers the history
+/// to it in bounded steps until it is synced. So no event is lost, memory is bounded, and no stream
+/// waits for another.
 ///
-/// Guarantees for each watcher: it receives every event exactly once, in the order of revisions,
-/// and all events of one revision in one delivery, whose revision is below those of the events that
-/// follow. `created` comes first, `cancelled` last. A
-/// progress notification of revision R comes after all its events up to R, and only if the watcher
-/// needs the events from R + 1 on, because that is where clients resume.
+/// Each watcher has these guarantees:
+/// - It receives every event exactly once, in the order of revisions.
+/// - All events of one revision are in one delivery. The revision in the header of a delivery is
+///   below those of all later events.
+/// - `created` comes first, and `cancelled` last.
+/// - A progress notification of revision R comes after all its events up to R. It is sent only if
+///   the watcher needs the events from R + 1 on, because that is where clients resume.
 package final class WatchHub {
     var history: any WatchHistory
     let settings: Settings
@@ -28,29 +31,32 @@ package final class WatchHub {
     var revision: Int64
 
     var group: WatcherGroup
-    /// Entries of `freeWatchers` are vacant.
+    /// The watchers by their numbers. The elements whose numbers are in `freeWatchers` are unused.
     var watchers: [Watcher] = []
     private var freeWatchers: [Int32] = []
     private var lastGeneration: UInt32 = 0
-    /// Secret factors of the hash of watch ids, which clients choose.
+    /// Secret random factors for hashing watch IDs. Clients choose the IDs, and must not be able to
+    /// cause collisions.
     private let idFactors: (UInt64, UInt64)
 
-    /// Entries of `freeStreams` are vacant.
+    /// The streams by their numbers. The elements whose numbers are in `freeStreams` are unused.
     var streams: [WatcherStream] = []
     private var freeStreams: [Int32] = []
     private var streamNumbers: [UInt64: Int32] = [:]
     private var dirty: [(number: Int32, streamID: UInt64)] = []
-    /// The outbox of streams that are closed. Accepts nothing.
+    /// A placeholder outbox for closed streams, which accepts no events.
     private let vacantOutbox = WatchOutbox(streamID: 0)
     /// Closed streams with watchers that are still to be removed.
     private var closing: [(stream: Int32, watchers: [Int32])] = []
-    /// Watchers removed since the last `run`. All streams share the limit, because a client that
-    /// disconnects closes many at once.
+    /// The number of watchers of closed streams that were removed since the last `run` began. One
+    /// limit applies to all streams together, because a client that disconnects closes many at
+    /// once.
     private var removals = 0
 
     /// Watchers that wait to read history, longest wait first; may include removed ones.
     var queue: Deque<WatcherReference> = []
-    /// One for each stream with `hasTimer`; may include those of closed streams.
+    /// The timers for progress notifications: one for each stream with `hasTimer`, and possibly
+    /// some of closed streams.
     private var timers: Heap<ProgressTimer> = []
     var random: RandomSource
 
@@ -68,7 +74,7 @@ package final class WatchHub {
 
     // MARK: streams
 
-    /// Adds a stream. The caller assigns the stream ids, which must be unique among open streams.
+    /// Adds a stream. The caller assigns the stream IDs, which must be unique among open streams.
     package func open(_ outbox: WatchOutbox) {
         precondition(streamNumbers[outbox.streamID] == nil, "a watch stream opened twice")
         let number = freeStreams.popLast() ?? Int32(streams.count)
@@ -81,8 +87,8 @@ package final class WatchHub {
         updateOutboxBounds(number)
     }
 
-    /// Removes the stream and its watchers; `run` continues if they are many. This method and those
-    /// below ignore unknown streams.
+    /// Removes a stream and its watchers. If there are many watchers, `run` removes the rest later.
+    /// This method and those below it ignore unknown streams.
     package func close(_ streamID: UInt64) {
         guard let number = streamNumbers.removeValue(forKey: streamID) else { return }
         closing.append((number, streams[number].watchers.numbers))
@@ -105,7 +111,8 @@ package final class WatchHub {
         }
     }
 
-    /// The streams whose outboxes have received something since the last call, each once.
+    /// Returns the IDs of the streams whose outboxes have received something since the last call,
+    /// each once.
     package func takeDirty() -> [UInt64] {
         if dirty.isEmpty { return [] }
         defer { dirty = [] }
@@ -125,8 +132,9 @@ package final class WatchHub {
 
     // MARK: requests
 
-    /// Counts a request of the stream's client as received. Call it once for each, before executing
-    /// it, with the `bytes` of `WatchOutbox.requestPosted`.
+    /// Notes that a request of the stream's client has reached the hub. Call it once for each
+    /// request, before executing it, with the `bytes` that were passed to
+    /// `WatchOutbox.requestPosted`.
     package func received(from streamID: UInt64, bytes: Int) {
         guard let number = streamNumbers[streamID] else { return }
         if streams[number].outbox.requestTaken(bytes: bytes) { markDirty(number) }
@@ -175,7 +183,7 @@ package final class WatchHub {
         markDirty(number)
     }
 
-    /// Removes a watcher and adds its `cancelled` response to the outbox. Ignores an unknown id.
+    /// Removes a watcher and adds its `cancelled` response to the outbox. Ignores an unknown ID.
     package func cancel(_ streamID: UInt64, _ watchID: Int64) {
         guard let number = streamNumbers[streamID],
             let watcher = watcher(watchID, in: number)
@@ -188,8 +196,8 @@ package final class WatchHub {
         markDirty(number)
     }
 
-    /// Sends the current revision if the stream has watchers and all of them have received all
-    /// events up to it; otherwise sends nothing.
+    /// Sends a progress notification with the current revision, if the stream has watchers and all
+    /// of them have received all events up to that revision. Otherwise sends nothing.
     package func requestProgress(_ streamID: UInt64) {
         guard let number = streamNumbers[streamID], isSynced(streams[number]) else { return }
         streams[number].outbox.append(
@@ -220,8 +228,8 @@ package final class WatchHub {
         }
     }
 
-    /// Call after the store was replaced by a received snapshot: all watchers continue with its
-    /// history.
+    /// Switches to the history of a store that a received snapshot has replaced. Every watcher
+    /// continues there at its next revision.
     package func replaceHistory(_ history: any WatchHistory) {
         self.history = history
         let former = revision
@@ -323,7 +331,7 @@ package final class WatchHub {
         updateOutboxBounds(stream)
     }
 
-    /// Removes a watcher from all but the table of its stream.
+    /// Removes a watcher from everything except the ID table of its stream.
     private func vacate(_ number: Int32) {
         setPace(.synced, of: number)
         group.remove(number)
@@ -344,8 +352,8 @@ package final class WatchHub {
         return UInt32(truncatingIfNeeded: (product.high ^ product.low) >> 32)
     }
 
-    /// Returns the id of a new watcher: `requested`, or an unused id if that is 0. `nil` if another
-    /// watcher has the requested id.
+    /// Returns the ID for a new watcher: `requested`, or an unused ID if that is 0. Returns `nil`
+    /// if another watcher of the stream has the requested ID.
     private func takeID(_ requested: Int64, in stream: Int32) -> Int64? {
         if requested != 0 { return watcher(requested, in: stream) == nil ? requested : nil }
         while watcher(streams[stream].nextID, in: stream) != nil {
@@ -402,11 +410,11 @@ package final class WatchHub {
     package struct Counts: Sendable, Hashable {
         package var streams = 0
         package var watchers = 0
-        /// Watchers that are not synced.
+        /// The number of watchers that are behind the current revision.
         package var slowWatchers = 0
-        /// Events added to outboxes since the start.
+        /// The number of events added to outboxes since startup.
         package var eventsSent: UInt64 = 0
-        /// Events in outboxes now.
+        /// The number of events that wait in outboxes now.
         package var pendingEvents = 0
     }
 
@@ -421,7 +429,7 @@ package final class WatchHub {
 @available(*, unavailable)
 extension WatchHub: Sendable {}
 
-/// When the idle watchers of a stream receive progress notifications.
+/// The time at which the idle watchers of a stream receive their next progress notification.
 private struct ProgressTimer: Comparable {
     let due: Instant
     let streamID: UInt64

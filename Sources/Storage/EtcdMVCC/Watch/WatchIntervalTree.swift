@@ -41,8 +41,8 @@ struct WatchIntervalTree {
         return depth(root)
     }
 
-    /// Returns the node of the range, which is valid until it is removed. `range` must not be a
-    /// single key, and not be in the tree yet.
+    /// Adds a range, and returns the number of its node, which is valid until the range is removed.
+    /// `range` must not be a single key, and must not be in the tree yet.
     mutating func insert(_ range: KeyRange, value: Int32) -> Int32 {
         let index = makeNode(range, value: value)
         let (left, right) = split(root, before: index)
@@ -62,7 +62,7 @@ struct WatchIntervalTree {
             start: nodes[Int(node)].start, end: end.map { .before($0) } ?? .unbounded)
     }
 
-    /// `nil` if the range is not in the tree.
+    /// Returns the value that was inserted with exactly this range, or `nil` if there is none.
     func value(of range: KeyRange) -> Int32? {
         let start = range.start
         let end = Self.bound(of: range)
@@ -120,7 +120,7 @@ struct WatchIntervalTree {
         return index
     }
 
-    /// `nil` if there is no upper bound.
+    /// Returns the exclusive end of a range, or `nil` if it has no upper bound.
     private static func bound(of range: KeyRange) -> Bytes? {
         switch range.end {
         case .single: preconditionFailure("a single key is no interval")
@@ -135,7 +135,7 @@ struct WatchIntervalTree {
         free.append(index)
     }
 
-    /// `nil`, which means unbounded, is the greatest end.
+    /// Compares two ends of ranges. `nil` means unbounded, and is the greatest.
     private static func isLess(_ left: Bytes?, _ right: Bytes?) -> Bool {
         guard let left else { return false }
         guard let right else { return true }

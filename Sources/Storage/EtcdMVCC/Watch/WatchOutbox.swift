@@ -5,16 +5,16 @@ import DequeModule
 package import RuntimeCore
 import Synchronization
 
-/// The deliveries that wait for one client stream.
+/// The queue of responses (deliveries) that wait to be sent on one client's watch stream.
 ///
 /// The hub adds them on the apply thread, and the stream's event loop takes them. Events are
-/// accepted up to a limit. When it is reached, the hub keeps the watcher's next revision instead
-/// and needs a notification: after every `take`, the event loop calls `takeWantsDrainNotice`, and
-/// if that returns true, `WatchHub.drained` must be called.
+/// accepted up to a limit. Beyond it, the hub suspends the watcher until it learns that there is
+/// room again. So the event loop must call `takeWantsDrainNotice` after every `take`, and have
+/// `WatchHub.drained` called if that returns true.
 ///
-/// Responses to the client's own requests are always accepted; while `isOverfull`, the event loop
-/// reads no further requests from the stream. Requests in flight to the hub are counted here as
-/// well, since nothing else limits those without a response.
+/// Responses to the client's own requests are always accepted. To bound them, the event loop reads
+/// no further requests from the stream while `isOverfull`. The outbox also counts the requests on
+/// their way to the hub, since nothing else limits requests that have no response.
 package final class WatchOutbox: Sendable {
     package let streamID: UInt64
     private let memory: ClientMemory?
@@ -26,13 +26,13 @@ package final class WatchOutbox: Sendable {
 
     private struct State {
         var deliveries: Deque<WatchDelivery> = []
-        /// The most deliveries since the queue got its memory.
+        /// The greatest length of `deliveries` since its memory was last released.
         var longest = 0
         var deliveriesMax = 0
         var bytesMax = 0
         var bytes = 0
         var events = 0
-        /// Bytes that are counted as memory of the client.
+        /// The number of queued bytes that have been reported to the client's `ClientMemory`.
         var counted = 0
         var wantsDrainNotice = false
 
@@ -47,12 +47,14 @@ package final class WatchOutbox: Sendable {
             counted = excess
         }
 
-        /// Whether the streams of this client hold too much together, and this one is among them.
+        /// Returns whether all streams of this client together exceed their memory limit for
+        /// events, and this stream contributes to that.
         func exceedsShare(of memory: ClientMemory?) -> Bool {
             counted > 0 && memory?.isExceeded(.events) ?? false
         }
-        /// Whether a delivery of any size is accepted. A drain is only reported once this is true;
-        /// otherwise an event larger than the limit would be read and encoded, and then rejected.
+        /// Whether a delivery of any size is accepted. The hub is told that there is room only once
+        /// this is true. Otherwise it would read and encode an event that is larger than the limit,
+        /// only to have it rejected.
         var acceptsAnySize: Bool { bytes <= bytesMax / 2 }
 
         mutating func add(_ delivery: WatchDelivery) {
@@ -60,7 +62,8 @@ package final class WatchOutbox: Sendable {
             longest = max(longest, deliveries.count)
         }
 
-        /// After a burst, an idle stream does not retain the memory for it.
+        /// Frees the memory of an empty queue that has been long, so that an idle stream does not
+        /// keep it after a burst.
         mutating func releaseMemory() {
             guard deliveries.isEmpty, longest > WatchOutbox.keptDeliveries else { return }
             deliveries = []
@@ -73,7 +76,7 @@ package final class WatchOutbox: Sendable {
 
     /// Creates an empty outbox. The hub sets its limits when it opens the stream.
     ///
-    /// - Parameter memory: of the stream's connection.
+    /// - Parameter memory: the memory account of the stream's connection.
     package init(streamID: UInt64, memory: ClientMemory? = nil) {
         self.streamID = streamID
         self.memory = memory
@@ -104,7 +107,8 @@ package final class WatchOutbox: Sendable {
 
     package var isEmpty: Bool { state.withLock { $0.deliveries.isEmpty } }
 
-    /// Returns true once after the hub found the outbox full, as soon as it is half empty again.
+    /// Returns whether the hub must be told that there is room again. That is so once after the hub
+    /// has found the outbox full, as soon as it is half empty.
     package func takeWantsDrainNotice() -> Bool {
         state.withLock { state in
             guard state.wantsDrainNotice, state.deliveries.count <= state.deliveriesMax / 2,
@@ -122,8 +126,8 @@ package final class WatchOutbox: Sendable {
             || state.withLock { $0.deliveries.count > $0.deliveriesMax }
     }
 
-    /// Counts a request that is sent to the hub. Its `bytes` count as memory of the client, which
-    /// may have any number of streams.
+    /// Counts a request that is being sent to the hub. Its `bytes` are charged to the client's
+    /// connection, because a client may have any number of streams.
     package func requestPosted(bytes: Int) {
         requests.add(1, ordering: .sequentiallyConsistent)
         hold(bytes)
@@ -140,7 +144,8 @@ package final class WatchOutbox: Sendable {
 
     // MARK: for the hub
 
-    /// Returns true if the event loop must be notified that there is room for requests.
+    /// Notes that the hub has taken a request. Returns true if the event loop must be told that it
+    /// can read requests again.
     func requestTaken(bytes: Int) -> Bool {
         hold(-bytes)
         let left = requests.subtract(1, ordering: .sequentiallyConsistent).newValue
@@ -148,7 +153,8 @@ package final class WatchOutbox: Sendable {
             && awaitsRoom.exchange(false, ordering: .sequentiallyConsistent)
     }
 
-    /// Returns false if there is no room; the next drain is then reported.
+    /// Adds a delivery if there is room. Otherwise returns false, and `takeWantsDrainNotice` later
+    /// reports when there is room again.
     func offer(_ delivery: WatchDelivery, events: Int, bytes: Int) -> Bool {
         state.withLock { state in
             if state.deliveries.count >= state.deliveriesMax
@@ -171,7 +177,8 @@ package final class WatchOutbox: Sendable {
         state.withLock { $0.add(delivery) }
     }
 
-    /// Whether an offer can succeed; if not, the next drain is reported.
+    /// Returns whether an `offer` can succeed. If not, `takeWantsDrainNotice` later reports when
+    /// there is room again.
     func hasRoomOrWillNotify() -> Bool {
         state.withLock { state in
             let hasRoom = !state.isFull && !state.exceedsShare(of: memory)

@@ -8,23 +8,27 @@ extension WatchHub {
 
         /// Interval of progress notifications to an idle watcher, before jitter (etcd's value).
         package var progressMilliseconds: UInt64
-        /// Deliveries that wait for a slow stream (etcd's value), in addition to one for each of
-        /// its watchers: a single write may concern all of them, and each watcher takes more memory
-        /// than its delivery.
+        /// The maximum number of responses that wait for a slow stream (etcd's value). One more is
+        /// allowed for each watcher of the stream, because a single write may concern all of them,
+        /// and a watcher takes more memory than its response anyway.
         package var outboxDeliveriesMax = 128
-        /// Bytes of events that wait for a slow stream, which bounds the memory for a client that
-        /// stops reading. While at most half of it is used, a delivery of any size is accepted.
+        /// The maximum size of the events that wait for a slow stream. It bounds the memory for a
+        /// client that stops reading. While at most half of it is used, a response of any size is
+        /// accepted.
         package var outboxBytesMax = 8 << 20
-        /// Watchers to which one run delivers history (etcd's value).
+        /// The maximum number of watchers that get past events in one `WatchHub.run` (etcd's
+        /// value).
         package var runWatchersMax = 512
-        /// Watchers of closed streams that one run removes: less than a millisecond of work.
+        /// The maximum number of watchers of closed streams that one `WatchHub.run` removes. That
+        /// takes less than a millisecond.
         package var runRemovalsMax = 250
-        /// History that one run reads: a few milliseconds of work between two batches of writes.
+        /// The maximum number of revisions, and below it of bytes, that one `WatchHub.run` reads
+        /// from the history. That takes a few milliseconds between two batches of writes.
         package var runRevisionsMax = 4_000
         package var runBytesMax = 8 << 20
-        /// Distinct revisions in one response from history (etcd's value).
+        /// The maximum number of revisions in one response with past events (etcd's value).
         package var responseRevisionsMax = 1_000
-        /// Size at which a response from history ends with its current revision.
+        /// The size after which a response with past events takes no further revision.
         package var responseBytesMax = 1 << 20
 
         package init(progressMilliseconds: UInt64 = 600_000) {

@@ -20,25 +20,26 @@ struct Watcher {
     }
 
     enum Pace {
-        /// Receives events as they happen, except those below `next`.
+        /// The watcher receives events as they happen, except those below the revision `next`.
         case synced
-        /// Waits in the queue to read history from `next` on.
+        /// The watcher is behind, and waits in the hub's queue to get the events from `next` on.
         case queued
-        /// Its outbox was full. Waits until that has room, then reads history from `next` on.
+        /// The watcher's outbox was full. When that has room again, it gets the events from `next`
+        /// on.
         case stalled
     }
 
     let id: Int64
-    /// All events below it were delivered or do not concern this watcher; a lower bound while
-    /// synced.
+    /// The next revision that the watcher needs. All earlier events were delivered or do not
+    /// concern it. While the watcher is synced this is not updated, and is only a lower bound.
     var next: Int64
-    /// Number of its stream in the hub's table; -1 if the watcher has been removed.
+    /// The number of its stream in the hub's table; -1 if the watcher has been removed.
     let stream: Int32
     /// Distinguishes watchers that had the same number in the table one after the other.
     let generation: UInt32
     let options: Options
     var pace = Pace.synced
-    /// No event has been sent since the last progress notification was due.
+    /// Whether no event has been sent since the last progress notification was due.
     var isQuiet = true
 
     var isRemoved: Bool { stream < 0 }
@@ -53,27 +54,28 @@ struct WatcherReference {
 /// One client stream.
 struct WatcherStream {
     let outbox: WatchOutbox
-    /// Numbers in the watcher table by the hash of the watch id.
+    /// The numbers of the stream's watchers in the hub's table, found by the hash of the watch ID.
     var watchers = NumberTable()
-    /// Where the search for an unused id continues; ids that the server assigned are not used
-    /// again.
+    /// The watch ID at which the search for an unused ID continues. It only grows, so the server
+    /// never assigns an ID twice.
     var nextID: Int64 = 0
-    /// Watchers that are not synced.
+    /// The number of the stream's watchers that are not synced.
     var slowCount = 0
-    /// The latest start of any watcher.
+    /// The highest start revision that any watcher of the stream has had.
     var latestStart: Int64 = 0
     var stalled: [WatcherReference] = []
     var isDirty = false
-    /// Its watchers are being removed.
+    /// Whether the stream is closed, and its watchers are being removed.
     var isClosed = false
-    /// Whether the hub has a progress timer for it.
+    /// Whether the hub has a timer for this stream's progress notifications.
     var hasTimer = false
     var progressNanoseconds: UInt64 = 0
 
     init(outbox: WatchOutbox) { self.outbox = outbox }
 }
 
-/// For the hub's tables of watchers and streams, whose numbers take only four bytes.
+/// Subscripts by `Int32` for the hub's tables of watchers and streams, which use such numbers to
+/// save memory.
 extension Array {
     subscript(_ number: Int32) -> Element {
         get { self[Int(number)] }

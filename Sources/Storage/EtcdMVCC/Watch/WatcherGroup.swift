@@ -2,25 +2,25 @@
 
 import RuntimeCore
 
-/// Members with one key range each, which can be found by a key: single keys by hash, ranges by a
-/// tree.
+/// A set of watchers ("members") with one key range each, which finds all whose range contains a
+/// key. It finds single keys by a hash table, and ranges by an interval tree.
 ///
-/// Members with equal ranges share a place, so that work that depends on the range is done once for
-/// all of them. The caller assigns the numbers of the members, which should be small, because the
-/// group has an array over them. All orders depend only on the order of the calls.
+/// Members with equal ranges share a `Place`, so that work for a range is done once for all of
+/// them. The caller assigns the numbers of the members. They should be small, because they index an
+/// array. The order of all results depends only on the order of the calls.
 ///
-/// A member with a key of its own takes about 35 bytes besides the key. Not copyable, because every
-/// search would otherwise copy the references to all arrays.
+/// A member with a key of its own takes about 35 bytes besides the key. The type is not copyable,
+/// because every search would otherwise copy the references to all its arrays.
 struct WatcherGroup: ~Copyable {
-    /// A range with members.
+    /// One distinct key or key range, with the members that watch it.
     private struct Place {
-        /// For a single key: its position in `keys`. For a range: the complement of its node in the
-        /// tree.
+        /// For a single key, its position in `keys`. For a range, the bitwise complement of its
+        /// node number in `tree`, which is negative.
         var location: Int32
         var firstMember = none
     }
 
-    /// The members of a place form a ring.
+    /// A member's links in the circular list of the members of its place.
     private struct Link {
         var place = none
         var previous = none
@@ -35,16 +35,18 @@ struct WatcherGroup: ~Copyable {
     }
 
     private static let none: Int32 = -1
-    /// Longer keys are in the tree. `keys` would retain their space, and a client can watch keys of
-    /// any number of lengths one after the other.
+    /// The maximum length of a single key in `keys`; longer ones are stored as ranges in the tree.
+    /// `keys` keeps the space of each length for reuse, so a client that watches ever other lengths
+    /// could otherwise make it grow without bound.
     private static let storedKeyBytesMax = 1_024
 
     private var links: [Link] = []
     private var places: [Place] = []
-    /// Vacant places by the words that they have in `keys`: 0 for those of ranges.
+    /// The unused places, grouped by the number of 4-byte words that they own in `keys`. Places of
+    /// ranges own none.
     private var vacant: [Int: [Int32]] = [:]
-    /// The keys of places, each after a word with its length. A vacant place keeps its words for
-    /// the next key that takes as many, so that keys never move.
+    /// The bytes of all single keys, each after a word with its length. An unused place keeps its
+    /// words for the next key of that size, so keys never move.
     private var keys: [UInt32] = []
     private var singles = NumberTable()
     private var tree: WatchIntervalTree
@@ -208,7 +210,8 @@ struct WatcherGroup: ~Copyable {
 
     private static func hash(_ key: Bytes) -> UInt32 { key.withUnsafeBytes { hash($0) } }
 
-    /// Clients choose the keys, so they must not be able to predict the hash.
+    /// Hashes a key with a random seed. Clients choose the keys, and must not be able to cause
+    /// collisions.
     private static func hash(_ key: UnsafeRawBufferPointer) -> UInt32 {
         var hasher = Hasher()
         hasher.combine(bytes: key)
