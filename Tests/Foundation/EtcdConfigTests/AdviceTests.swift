@@ -108,7 +108,7 @@ struct AdviceTests {
         let host = ConfigHost(isInitialized: { _, _ in true })
         let outcome = load(["--data-dir", "/a # b"], host: host)
         #expect(started(outcome)?.dataDirectory == "/a # b")
-        #expect(notices(outcome).contains { $0.message.hasSuffix("so move them, too") })
+        #expect(notices(outcome).contains { $0.message.hasSuffix("when you correct the setting") })
     }
 
     @Test("ordinary names, and comments on lines of their own, cause no advice")

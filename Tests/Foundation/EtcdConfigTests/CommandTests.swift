@@ -23,7 +23,7 @@ struct CommandTests {
     @Test("every command and option has a help text")
     func help() {
         for path in ProgramCommand.all {
-            #expect(path.command.short.hasSuffix(".") || path.words == ["man"], "\(path.text)")
+            #expect(path.command.short.hasSuffix("."), "\(path.text)")
             // The options of these commands have the texts of etcd.
             if path.words.last == "start" { continue }
             for flag in path.command.flags {

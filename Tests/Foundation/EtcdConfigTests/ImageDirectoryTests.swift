@@ -85,14 +85,14 @@ struct ImageDirectoryTests {
         #expect(container.directory([], ["ETCD_DATA_DIR": "/data"]) == "/data")
     }
 
-    @Test("warns about each directory that is on no volume")
+    @Test("warns about each directory that is not on a volume")
     func warning() {
         func warned(_ volumes: String...) -> [String] {
             let outcome = FakeContainer(volumes: volumes).outcome([
                 "--data-dir=/data", "--wal-dir=/log",
             ])
             guard case .run(_, let notices) = outcome else { return ["no start"] }
-            return notices.filter { $0.message.contains("on no volume") }
+            return notices.filter { $0.message.contains("not on a volume") }
                 .flatMap { $0.fields.filter { $0.key == "path" }.map(\.value) }
         }
         #expect(warned() == ["/data", "/log"])

@@ -23,7 +23,7 @@ private let rules: [Rejection] = [
         "--join-user and --join-password-file must be set together"),
     Rejection(
         ["--join=http://localhost:1", "--replace=c", "--auto-promote-learners=false"],
-        "--replace needs a member that becomes a voter", "--auto-promote-learners=true"),
+        "--replace needs --auto-promote-learners, because", "--auto-promote-learners=true"),
     Rejection(
         ["--join=http://10.0.0.1:2379"],
         "the members of --join cannot connect to http://localhost:2380, a loopback address",

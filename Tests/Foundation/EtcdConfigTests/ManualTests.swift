@@ -47,25 +47,27 @@ private func manualTables() -> String {
     var text = ""
     for section in SettingSection.allCases {
         text += "\n### \(section.rawValue)\n\n"
-        text += "| flag | variable | YAML key | default | meaning |\n|---|---|---|---|---|\n"
+        text += "| flag | variable | YAML key | default | meaning |\n"
+        text += "| -- | -- | -- | -- | -- |\n"
         for setting in Setting.all where setting.section == section {
             var meaning = setting.help
             switch setting.support {
             case .supported: break
             case .unsupported(let reason): meaning += " **Not supported**: \(reason)."
-            case .accepted(let reason): meaning += " *Without effect*: \(reason)."
+            case .accepted(let reason): meaning += " *No effect*: \(reason)."
             }
             if !setting.aliases.isEmpty {
                 let names = setting.aliases.map { "`\($0)`" }.joined(separator: ", ")
-                meaning += " Older name: \(names)."
+                meaning += " Deprecated name: \(names)."
             }
             let standard = setting.standard.isEmpty ? "empty" : "`\(setting.standard)`"
-            let key = setting.yamlKey.map { "`\($0)`" } ?? "flag or variable only"
+            let key = setting.yamlKey.map { "`\($0)`" } ?? "none"
             text += "| `--\(setting.name)` | `\(setting.variable)` | \(key) | \(standard) | "
             text += "\(meaning.replacing("|", with: "\\|")) |\n"
         }
     }
-    text += "\n### Feature gates\n\n| gate | default | stage | meaning |\n|---|---|---|---|\n"
+    text += "\n### Feature gates\n\n| gate | default | stage | meaning |\n"
+    text += "| -- | -- | -- | -- |\n"
     for gate in FeatureGate.allCases {
         let reason = gate.reasonAlwaysOn.map { " *Always on*: \($0)." } ?? ""
         text += "| `\(gate.rawValue)` | `\(gate.isEnabledByDefault)` | \(gate.stage) | "

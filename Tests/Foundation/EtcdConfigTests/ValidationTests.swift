@@ -65,7 +65,8 @@ private let singleRules: [Rejection] = [
         warning: true),
     Rejection(
         ["--auto-compaction-mode=quota"],
-        "--auto-compaction-mode quota needs the age of the history that is always kept",
+        "--auto-compaction-mode quota needs --auto-compaction-retention, the age of the "
+            + "history to keep",
         "--auto-compaction-retention 10m"),
     Rejection(
         ["--auto-compaction-retention=1_000"],
@@ -290,7 +291,7 @@ struct ValidationTests {
     func endlessRequests() {
         let outcome = load(["--max-request-bytes=18446744073709551615"])
         #expect(started(outcome)?.maxRequestBytes == 268_369_920)
-        #expect(notices(outcome).contains { $0.message.contains("the maximum of a log record") })
+        #expect(notices(outcome).contains { $0.message.contains("maximum size of a WAL record") })
     }
 
     @Test("treat an empty list of URLs as the default, but as set")

@@ -499,4 +499,7 @@ def test_gateway_refusals(words, reference):
 def test_gateway_help(words, reference):
     done = [run([program, "gateway", *words]) for program in (REFERENCE, OURS)]
     assert [each.returncode for each in done] == [0, 0]
-    assert done[1].stdout.replace("etcd-swift", "etcd") == done[0].stdout
+    # Only ours has an example.
+    ours, examples = re.subn(r"\nExamples:\n(  .*\n)+", "", done[1].stdout)
+    assert examples == ("start" in words)
+    assert ours.replace("etcd-swift", "etcd") == done[0].stdout

@@ -268,7 +268,7 @@ def try_service(image, service, data_of_etcd, volumes):
                 log = container.log() + "".join(file.read_text() for file in volumes.glob("logs/*"))
             finally:
                 container.close()
-            assert ("is on no volume" in log) == (service.data is None), log
+            assert ("is not on a volume" in log) == (service.data is None), log
     finally:
         network.close()
     after = owners()

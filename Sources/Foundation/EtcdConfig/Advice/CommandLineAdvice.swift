@@ -1,10 +1,10 @@
-//  What the user probably meant by a command line that the program cannot carry out.
+//  Suggests what the user probably meant by an invalid command line.
 
 /// Produces the lines of advice that follow an error. etcd's own message always comes first,
 /// because scripts match it.
 package enum CommandLineAdvice {
-    /// The commands of the client that this program does not have itself. A test compares them with
-    /// those of `EtcdCtl`.
+    /// The commands that exist under `etcd-swift ctl`, but not directly under `etcd-swift`. A test
+    /// compares them with those of `EtcdCtl`.
     package static let clientCommands: Set<String> = [
         "alarm", "auth", "compaction", "del", "downgrade", "elect", "endpoint", "export", "get",
         "history", "import",
@@ -17,16 +17,16 @@ package enum CommandLineAdvice {
         "setdir", "update", "updatedir",
     ]
 
-    /// Returns advice about a command line of a member that has unknown flags or other words, or an
-    /// empty text.
+    /// Returns advice about a member's command line that has unknown flags or stray arguments.
+    /// Returns an empty text if there is none.
     static func forMember(_ words: [String], parsed: MemberArguments) -> String {
         let copied = corrections(words, program: "etcd-swift") { _, _ in true }
         if !copied.isEmpty { return copied }
         if let stray = parsed.stray, (try? GoSyntax.bool(stray)) != nil,
             let last = parsed.flags.last, last.value == nil
         {
-            return "   the value of a switch follows an equals sign\n"
-                + "   correct: --\(last.flag.name)=\(stray)\n"
+            return "   a boolean flag takes its value after an equals sign\n   correct: "
+                + "--\(last.flag.name)=\(stray)\n"
         }
         let others = words.filter { word in !parsed.flags.contains { $0.value == word } }
         if let command = others.first(where: clientCommands.union(v2ClientCommands).contains) {
@@ -34,8 +34,8 @@ package enum CommandLineAdvice {
         }
         guard let first = words.first, first == parsed.stray else { return "" }
         if ["run", "serve", "server", "start"].contains(first) {
-            return "   a member starts without a command\n"
-                + "   correct: \(line(["etcd-swift"] + words.dropFirst()))\n"
+            return "   to start a member, give only flags\n   correct: "
+                + "\(line(["etcd-swift"] + words.dropFirst()))\n"
         }
         let commands = ProgramCommand.firstWords + clientCommands
         guard let similar = closest(to: first, among: commands) else { return "" }
@@ -43,13 +43,14 @@ package enum CommandLineAdvice {
             + "\(similar)?\n"
     }
 
-    /// Returns advice about the command line of a tool that has ended, or an empty text.
+    /// Returns advice about the command line of a tool that has finished, or an empty text.
     ///
     /// - Parameters:
     ///   - program: the name by which the user called the program.
     ///   - words: all arguments.
-    ///   - hasFailed: whether the tool has failed. Keys and values may contain any character, so
-    ///     after a success only those count that look like a copied flag or quotation.
+    ///   - hasFailed: whether the tool has failed. Keys and values may contain any character. So
+    ///     after a success, only words that look like a flag or a quotation with typographic
+    ///     characters get advice.
     package static func forTool(
         program: String, _ words: [String], environment: [String: String], hasFailed: Bool
     ) -> String {
@@ -71,8 +72,8 @@ package enum CommandLineAdvice {
         return text + urlCorrections(words)
     }
 
-    /// Returns advice after `check` or `defrag` has failed with the arguments of the client's
-    /// command of that name; otherwise an empty text.
+    /// Returns a pointer to `ctl` if the arguments are those of the client's `check` or `defrag`,
+    /// and not of the offline commands with the same names. Otherwise returns an empty text.
     package static func forClientCommandOfSameName(program: String, _ words: [String]) -> String {
         let isOfClient =
             words.starts(with: ["check", "perf"]) || words.starts(with: ["check", "datascale"])
@@ -86,9 +87,10 @@ package enum CommandLineAdvice {
             + "   correct: \(api)\(line(["etcd-swift", "ctl"] + words))\n"
     }
 
-    /// Names the copied characters of the words up to `--`, and shows the line without them.
+    /// Returns advice that names the typographic characters in the words before `--`, and shows the
+    /// command line with ASCII instead. Returns an empty text if there are none.
     ///
-    /// - Parameter isMistake: whether such characters in a word are a mistake.
+    /// - Parameter isMistake: decides whether such characters in a word are a mistake.
     private static func corrections(
         _ words: [String], program: String, isMistake: (_ word: String, _ followsFlag: Bool) -> Bool
     ) -> String {
@@ -117,11 +119,12 @@ package enum CommandLineAdvice {
             }
         }
         if names.isEmpty { return "" }
-        return "   the command line contains \(names.joined(separator: " and ")), as text from a "
-            + "web page may\n   correct: \(line(plain, unquoted: corrected))\n"
+        return "   the command line contains \(names.joined(separator: " and ")), probably from "
+            + "copied text\n   correct: \(line(plain, unquoted: corrected))\n"
     }
 
-    /// Completes the URLs of flags such as `--peer-urls`. Endpoints need no scheme.
+    /// Returns corrections for incomplete URLs in flags such as `--peer-urls`. It skips
+    /// `--endpoints`, which needs no scheme.
     private static func urlCorrections(_ words: [String]) -> String {
         var text = ""
         for (word, next) in zip(words, words.dropFirst() + [""]) where word.hasPrefix("--") {
@@ -145,7 +148,7 @@ package enum CommandLineAdvice {
             }
     }
 
-    /// Returns the words for a shell, without passwords.
+    /// Joins the words into a shell command, with passwords masked.
     private static func line(_ words: [String], unquoted: Set<Int> = []) -> String {
         let shown = Setting.shown(commandLine: words)
         return shown.indices.map { place in

@@ -1,13 +1,13 @@
 //  Characters that web pages, word processors and Chinese input methods put in the place of ASCII.
 
-/// A text with characters that look like the punctuation of a command line, but are not.
+/// A text with characters that only look like ASCII punctuation, such as the dash in `–prefix`.
 package struct CopiedText {
-    /// The text with ASCII in their place.
+    /// The text with each such character replaced by its ASCII equivalent.
     let corrected: String
     /// The distinct names of these characters, such as `an en dash (U+2013)`.
     let names: [String]
 
-    /// `nil` if the text has no such character.
+    /// Returns `nil` if the text has no such character.
     init?(_ text: some StringProtocol) {
         var corrected = ""
         var names: [String] = []
@@ -49,9 +49,9 @@ package struct CopiedText {
         }
     }
 
-    /// Returns the name of the flag that `word` would be with plain dashes, such as `prefix` for
-    /// `–prefix`; `nil` for flags that begin with a plain dash, and for other words. One with a
-    /// plain blank was quoted on purpose.
+    /// Returns the name of the flag that `word` would be with ASCII dashes, such as `prefix` for
+    /// `–prefix`. Returns `nil` for real flags and for other words. A word with an ASCII space was
+    /// quoted on purpose, and is never taken for a flag.
     static func disguisedFlag(_ word: some StringProtocol) -> String? {
         guard !word.hasPrefix("-"), !word.contains(" "),
             let plain = CopiedText(word)?.corrected.trimmingBlanks,
@@ -61,8 +61,8 @@ package struct CopiedText {
         return name.first?.isASCII == true && name.first?.isLetter == true ? String(name) : nil
     }
 
-    /// Throws if an argument would be one of `flags` with plain dashes. As a key, `–prefix` would
-    /// let `del` remove every key from the first argument on.
+    /// Throws if an argument would be one of `flags` with ASCII dashes. Otherwise `del a –prefix`
+    /// would take `–prefix` as the end of a range, and delete the keys from `a` on.
     package static func rejectDisguisedFlag(
         _ word: String, among flags: [ToolFlag]
     ) throws(ValueError) {

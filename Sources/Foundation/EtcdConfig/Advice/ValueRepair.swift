@@ -1,6 +1,6 @@
-//  Finds the usual mistakes in the value of a setting, and the value that was meant.
+//  Finds common mistakes in the value of a setting, and computes the value that was probably meant.
 
-/// A value without the mistakes of copying and quoting, and what they were.
+/// The corrected value of a setting, with a description of the mistakes that were corrected.
 struct ValueRepair {
     private(set) var text: String
     /// The parts that do not belong in the value, such as `a comment`.
@@ -13,9 +13,10 @@ struct ValueRepair {
     /// Repairs any value of a setting.
     init(_ given: String, of setting: Setting) {
         text = given
-        // The name of a member is that of its data directory by default.
+        // The member's name is treated as a path, because the default data directory is named after
+        // it.
         let isPath = setting.isPath || setting.name == "name"
-        // A message must not tell which characters a secret has.
+        // Skips values with secrets, because the advice would reveal some of their characters.
         if setting.shown(given) == given {
             removeComment(atAnyHash: isPath)
             if let copied = CopiedText(text) {
@@ -35,18 +36,18 @@ struct ValueRepair {
         completeURLs(ofFlag: name)
     }
 
-    /// Returns a sentence about the extras, or `nil` if there are none.
+    /// Returns a sentence such as `a comment is part of the value`, or `nil` if `extras` is empty.
     ///
-    /// - Parameter subject: what contains them, such as `the value`.
+    /// - Parameter subject: what contains the extras, such as `the value`.
     func extrasText(in subject: String) -> String? {
         if extras.isEmpty { return nil }
         let verb = extras.count > 1 || extras == [Self.quotes] ? "are" : "is"
         return "\(extras.joined(separator: " and ")) \(verb) part of \(subject)"
     }
 
-    /// Removes a comment that has become part of the value. As for systemd, a KEY=VALUE file has no
-    /// comments after a value; after a closing quote, its parser also drops the blanks before the
-    /// `#`.
+    /// Removes a trailing comment that has become part of the value. A KEY=VALUE file, like
+    /// systemd's, allows no comment after a value. After a closing quote, its parser also drops the
+    /// spaces before the `#`.
     private mutating func removeComment(atAnyHash: Bool) {
         let start = text.indices.first { place in
             guard "#;".contains(text[place]) else { return false }
@@ -80,7 +81,8 @@ struct ValueRepair {
         text = urls.joined(separator: ",")
     }
 
-    /// Returns the URL unchanged if no usual mistake explains why it is invalid.
+    /// Returns the URL with a missing scheme or port added and a trailing slash removed. Returns it
+    /// unchanged if that does not make it valid.
     private mutating func completed(_ given: String, ofFlag name: String) -> String {
         var url = given
         var steps: [String] = []

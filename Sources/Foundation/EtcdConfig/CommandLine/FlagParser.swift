@@ -42,7 +42,7 @@ struct FlagParser {
     private let dialect: FlagDialect
     /// The word that was read last.
     private var word = ""
-    /// Its unread letters, if it combines several shorthands, as `-ih` does.
+    /// The unread letters of `word`, if it combines several one-letter flags, as `-ih` does.
     private var letters: Substring = ""
 
     init(_ words: [String], flags: [ToolFlag], dialect: FlagDialect) {
@@ -51,7 +51,7 @@ struct FlagParser {
         self.dialect = dialect
     }
 
-    /// Returns `nil` at the end of the command line.
+    /// Returns the next token, or `nil` at the end of the command line.
     mutating func next() -> Token? {
         if let letter = letters.popFirst() { return readShorthand(String(letter)) }
         guard let first = rest.popFirst() else { return nil }
@@ -64,7 +64,9 @@ struct FlagParser {
         return next()
     }
 
-    /// - Parameter text: `NAME` or `NAME=VALUE`.
+    /// Reads a flag that is given by its name.
+    ///
+    /// - Parameter text: `NAME` or `NAME=VALUE`, without dashes.
     private mutating func readName(_ text: Substring) -> Token {
         let name = String(text.prefix { $0 != "=" })
         guard !name.isEmpty, !name.hasPrefix("-") else {

@@ -5,22 +5,23 @@
 package struct ToolCommand: Sendable {
     package typealias Body = @Sendable (ToolInvocation) async throws -> Int32
 
-    /// The name, followed by the arguments in the usage line.
+    /// The command's name followed by its arguments, as in the usage line: `save <filename>`.
     package let use: String
     package let short: String
     /// The description in the command's own help text; `short` if empty.
     package var long: String
-    /// Examples for the help text, indented.
+    /// The text of the section "Examples" in the help, with its indentation.
     package var example: String
-    /// The heading in the parent's list; that of all commands if empty.
+    /// The heading under which the parent's help lists this command; empty for "Available
+    /// Commands".
     package var group: String
     package var flags: [ToolFlag]
     /// Flags of this command and of all commands below it.
     package var inheritedFlags: [ToolFlag]
-    /// The number of arguments; `nil` if the body checks them.
+    /// The exact number of arguments; `nil` if `body` checks them.
     package var argumentCount: Int?
-    /// The most arguments of a command that etcd does not have. Such a command also rejects `true`
-    /// and `false` after a switch, which cobra takes for arguments.
+    /// The maximum number of arguments; set only for commands that etcd does not have. Such a
+    /// command also rejects `--yes true`, where cobra would take `true` for an argument.
     package var argumentsMax: Int?
     /// The valid arguments, or none if any text is valid.
     package var choices: [String]
@@ -28,12 +29,14 @@ package struct ToolCommand: Sendable {
     package var showsFlagsInUse: Bool
     /// Whether the command's help text omits `--help`.
     package var hidesHelpFlag = false
-    /// Whether no abbreviation selects the command, so that it makes none ambiguous.
+    /// Whether the name must be typed in full. This keeps our commands from making abbreviations of
+    /// etcd's commands ambiguous.
     package var needsWholeName = false
-    /// Hidden in the parent's list.
+    /// Whether the parent's help omits this command.
     package var isHidden: Bool
     package var subcommands: [ToolCommand]
-    /// `nil` for a group, and for the commands of `ProgramCommand`.
+    /// The function that runs the command; `nil` for a group, and for the commands of
+    /// `ProgramCommand`.
     package var body: Body?
 
     /// - Parameter body: returns the exit code.

@@ -3,7 +3,7 @@
 
 /// The completions of the last word of a command line.
 package struct ToolCompletion: Equatable {
-    /// What a shell adds to the candidates; the raw values are cobra's.
+    /// Which file names the shell offers besides the candidates. The raw values are those of cobra.
     package enum Files: Int {
         /// Files, if there are no candidates.
         case all = 0
@@ -19,6 +19,8 @@ package struct ToolCompletion: Equatable {
     package private(set) var candidates: [Candidate] = []
     package private(set) var files = Files.all
 
+    /// Computes the completions.
+    ///
     /// - Parameter words: the arguments so far; the last one is incomplete or empty.
     package init(_ words: [String], root: ToolCommand, dialect: FlagDialect = .cobra) {
         let last = words.last ?? ""
@@ -58,7 +60,8 @@ package struct ToolCompletion: Equatable {
         candidates += more.filter { $0.word.hasPrefix(start) }
     }
 
-    /// One candidate a line with its help, then the kind of files.
+    /// The output for the shell's script: one line for each candidate and its help, and a last line
+    /// with `files`.
     package var text: String {
         let lines = candidates.map { $0.help.isEmpty ? $0.word : "\($0.word)\t\($0.help)" }
         return (lines + [":\(files.rawValue)"]).map { "\($0)\n" }.joined()

@@ -4,16 +4,16 @@
 package struct ToolFlag: Sendable {
     package enum Kind: Sendable, Equatable {
         case text
-        /// Texts, comma separated. A repeated flag adds further ones.
+        /// A comma-separated list. Repeating the flag adds to the list.
         case list
         case boolean
         case unsigned(bits: Int)
         case signed
-        /// Such as `1m30s`.
+        /// A duration such as `1m30s`.
         case duration
     }
 
-    /// Without dashes.
+    /// The name, without dashes.
     package let name: String
     package let kind: Kind
     package let help: String

@@ -15,7 +15,8 @@ extension ToolPath {
 
     /// Returns the usage of the command in cobra's format.
     ///
-    /// - Parameter isRequested: whether to list the help flag.
+    /// - Parameter isRequested: whether the user has asked for help. If not, `--help` is not
+    ///   listed.
     package func usage(isRequested: Bool = true) -> String {
         let own = ownFlags.filter { !$0.isHidden && (isRequested || $0.name != "help") }
         let inherited = inheritedFlags.filter { !$0.isHidden }
@@ -35,8 +36,8 @@ extension ToolPath {
         return text
     }
 
-    /// The subcommands under the headings of their groups, which have the order of their first
-    /// commands.
+    /// The list of subcommands, grouped under headings. The groups appear in the order of their
+    /// first commands.
     private var subcommandLists: String {
         var text = ""
         var groups: [String] = []
@@ -75,7 +76,8 @@ extension ToolFlag {
         }
     }
 
-    /// `help`, followed by the default value unless that is empty, false, 0 or named already.
+    /// `help`, followed by the default value unless that is empty, false, 0 or already part of
+    /// `help`.
     var helpWithDefault: String { help.contains(initialNote) ? help : help + initialNote }
 
     private var initialNote: String {

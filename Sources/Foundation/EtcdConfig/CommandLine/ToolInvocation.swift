@@ -7,14 +7,15 @@
 package struct ToolInvocation: Sendable {
     /// The program's name in help texts and messages.
     package let program: String
-    /// The words by which the user has called the program, if they are not its name.
+    /// How the user called the program, such as `etcd-swift ctl`; `nil` if by the name in
+    /// `program`.
     package var calledAs: String?
-    /// The names of the commands, without that of the program.
+    /// The names of the command and its parents, such as `["snapshot", "save"]`.
     package let words: [String]
     /// The command line as it was given, without the name of the program.
     package let line: [String]
     package private(set) var arguments: [String] = []
-    /// The switches without `=`, each with the word that follows it.
+    /// Each boolean flag that was given without `=`, with the word that follows it.
     private(set) var wordsAfterSwitches: [(flag: String, word: String)] = []
     private var flags: [ToolFlag] = []
     private var dialect = FlagDialect.cobra
@@ -30,7 +31,8 @@ package struct ToolInvocation: Sendable {
     /// Parses `words`. The arguments among them replace those of an earlier call; the flags of an
     /// earlier call keep their values.
     ///
-    /// - Parameter takesValue: as in `ToolCommand`.
+    /// - Parameter takesValue: whether the second argument is the value of a key, which may be any
+    ///   text.
     /// - Throws: the first error, with the text of the dialect.
     package mutating func parse(
         _ words: [String], flags: [ToolFlag], dialect: FlagDialect, takesValue: Bool = false
@@ -71,7 +73,7 @@ package struct ToolInvocation: Sendable {
 
     package func isGiven(_ flag: String) -> Bool { given[flag] != nil }
 
-    /// Returns the value of each occurrence of a flag, without its default.
+    /// Returns the value of each occurrence of a flag; empty if the flag was not given.
     package func values(_ flag: String) -> [String] { given[flag] ?? [] }
 
     /// Returns the last value as it was written; for a list, all values with commas between them.
@@ -89,7 +91,7 @@ package struct ToolInvocation: Sendable {
 
     package func nanoseconds(_ flag: String) -> Int64 { (try? GoSyntax.duration(text(flag))) ?? 0 }
 
-    /// Splits the text at its commas, and keeps empty elements.
+    /// Returns the value of a flag split at its commas, including empty elements.
     package func list(_ flag: String) -> [String] {
         text(flag).split(separator: ",", omittingEmptySubsequences: false).map { String($0) }
     }

@@ -1,8 +1,8 @@
 //  Finds the command in a command line, and parses its flags.
 
-/// The path from the root command to one command.
+/// A command with the chain of its parents, such as `etcdctl`, `lease`, `grant`.
 package struct ToolPath: Sendable {
-    /// Contains at least the root.
+    /// The commands from the root downwards. It contains at least the root.
     private(set) var commands: [ToolCommand]
     let dialect: FlagDialect
 
@@ -22,7 +22,7 @@ package struct ToolPath: Sendable {
     /// The flags that this command defines, and `--help`.
     var ownFlags: [ToolFlag] { command.flags + command.inheritedFlags + [helpFlag] }
 
-    /// The flags of the commands above.
+    /// The flags that this command inherits from its parents.
     var inheritedFlags: [ToolFlag] { commands.dropLast().flatMap(\.inheritedFlags) }
 
     private var helpFlag: ToolFlag {
@@ -136,21 +136,22 @@ package struct ToolPath: Sendable {
 
     private func checkArguments(of invocation: ToolInvocation, most: Int) throws(ValueError) {
         let surplus = invocation.arguments.dropFirst(most).first
-        // Words such as `1` are plausible keys, and so are only suspected if a word is too many.
+        // A word such as `1` may be a key, so it is taken for a flag's value only if there are too
+        // many arguments.
         let values =
             ["true", "false"]
             + (surplus == nil ? [] : ["yes", "no", "y", "n", "on", "off", "1", "0", "t", "f"])
         for (flag, word) in invocation.wordsAfterSwitches where values.contains(word.lowercased()) {
             throw ValueError(
-                "--\(flag) is a switch, so \"\(word)\" is not its value; write --\(flag), "
-                    + "--\(flag)=true or --\(flag)=false"
+                "--\(flag) is a boolean flag, so \"\(word)\" is not its value; write "
+                    + "--\(flag), --\(flag)=true or --\(flag)=false"
                     + (surplus == nil ? ". An argument \"\(word)\" belongs after --" : ""))
         }
         guard let surplus else { return }
         let takesRanges = flags.contains { $0.name == "range-end" }
         throw ValueError(
             "unexpected argument \"\(surplus)\": \(command.name) takes "
-                + (most == 0 ? "only flags" : "\(most) argument beside its flags")
+                + (most == 0 ? "only flags" : "\(most) argument besides its flags")
                 + (takesRanges ? ". For several keys, give --prefix or --range-end" : ""))
     }
 }

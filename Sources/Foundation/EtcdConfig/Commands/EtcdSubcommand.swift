@@ -1,6 +1,7 @@
 //  The command lines of `gateway start` and `grpc-proxy start`, with etcd's errors and help texts.
 
-/// A group with the one command `start`, in the dialect of cobra. Its arguments are ignored.
+/// The parser for `gateway` or `grpc-proxy`: a group whose only command is `start`. As in etcd, it
+/// uses cobra's syntax and ignores arguments that are not flags.
 package struct EtcdSubcommand: Sendable {
     package enum Outcome<Options: Sendable & Hashable>: Sendable, Hashable {
         case start(Options)
@@ -13,13 +14,16 @@ package struct EtcdSubcommand: Sendable {
     private let group: ToolCommand
 
     /// - Parameters:
-    ///   - name: of the group, such as `gateway`.
+    ///   - name: the name of the group, such as `gateway`.
     ///   - purpose: etcd's description of `start`, such as `start the gateway`.
     package init(_ name: String, purpose: String) {
         let flags = ProgramCommand.named("\(name) start").command.flags
+        let example = ProgramCommand.example(of: "\(name) start")
         group = ToolCommand(
             use: name, short: "\(name) related command",
-            subcommands: [ToolCommand(use: "start", short: purpose, flags: flags)])
+            subcommands: [
+                ToolCommand(use: "start", short: purpose, example: example, flags: flags)
+            ])
     }
 
     /// - Parameters:
@@ -54,7 +58,7 @@ extension ToolInvocation {
             .rejection(of: text(flag), "it must not be negative", dialect: .cobra)
     }
 
-    /// The elements of `--endpoints`, to which an empty flag adds none.
+    /// The elements of `--endpoints`. An occurrence of the flag with an empty value adds nothing.
     package var endpoints: [String] {
         guard isGiven("endpoints") else { return list("endpoints") }
         return values("endpoints").filter { !$0.isEmpty }.flatMap { value in

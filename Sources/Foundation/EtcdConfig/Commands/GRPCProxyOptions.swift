@@ -3,7 +3,7 @@
 
 package struct GRPCProxyOptions: Sendable, Hashable {
     package var listenAddress: String
-    /// `nil` without a listener of its own.
+    /// A separate URL on which to serve metrics; `nil` if there is none.
     package var metricsURL: ConfigURL?
     package var dataDirectory: String
     package var isDebugging: Bool
@@ -12,9 +12,9 @@ package struct GRPCProxyOptions: Sendable, Hashable {
 
     // The cluster
     package var endpoints: [String]
-    /// 0 for never.
+    /// The time between updates of the endpoints from the member list; 0 turns them off.
     package var syncNanoseconds: Int64
-    /// Empty: no DNS discovery.
+    /// The domain whose SRV records list the endpoints; empty turns DNS discovery off.
     package var discoveryDomain: String
     package var discoveryName: String
     package var isDiscoveryInsecure: Bool
@@ -23,7 +23,7 @@ package struct GRPCProxyOptions: Sendable, Hashable {
     package var certificateFile: String
     package var keyFile: String
     package var trustsAnyServer: Bool
-    /// 0 for never.
+    /// The time between pings to the members; 0 turns them off.
     package var pingNanoseconds: Int64
     package var pingTimeoutNanoseconds: Int64
     package var pingsWithoutCalls: Bool
@@ -41,7 +41,7 @@ package struct GRPCProxyOptions: Sendable, Hashable {
     package var resolverSeconds: Int
 
     package enum Outcome: Sendable {
-        /// `listener` has the settings for TLS, pings and streams of clients.
+        /// Start the proxy. `listener` has the settings for TLS, pings and streams of clients.
         case start(GRPCProxyOptions, listener: ServerConfig, notices: [ConfigNotice])
         /// To be written to standard output; exit code 0.
         case help(String)
@@ -49,6 +49,8 @@ package struct GRPCProxyOptions: Sendable, Hashable {
         case failure(String)
     }
 
+    /// Parses the command line.
+    ///
     /// - Parameter words: the arguments after `grpc-proxy`.
     package static func parse(_ words: [String]) -> Outcome {
         var settings: [String] = []

@@ -1,10 +1,10 @@
-//  The options of `etcd-swift healthcheck`: its own ones, and the settings of a member.
+//  The options of `etcd-swift healthcheck`. It also accepts the settings of a member.
 
 /// The members to check, and how to connect to them.
 package struct HealthcheckQuery: Sendable, Hashable {
     /// Origins such as `http://127.0.0.1:2379`.
     package var endpoints: [String] = []
-    /// Check the member itself, without a quorum read.
+    /// Whether to check only the member itself, without a read that needs a quorum.
     package var isSerializable = false
     package var timeoutMilliseconds: UInt64 = 5000
     // File paths; empty if not set.
@@ -21,9 +21,12 @@ package struct HealthcheckQuery: Sendable, Hashable {
         case failure(message: String, exitCode: Int32)
     }
 
+    /// Parses the command line. Without `--endpoints`, it loads the member's configuration to find
+    /// its address.
+    ///
     /// - Parameters:
     ///   - arguments: the arguments after `healthcheck`.
-    ///   - readFile: as for `ConfigLoader.load`.
+    ///   - readFile: returns the content of the configuration file.
     package static func read(
         arguments: [String], environment: [String: String],
         readFile: (String) throws -> [UInt8]
@@ -106,8 +109,8 @@ package struct HealthcheckQuery: Sendable, Hashable {
         }
     }
 
-    /// Sets the endpoint to that of the local member with this configuration. Prefers listeners
-    /// without TLS, then those that serve only metrics and health.
+    /// Sets the endpoint to a listen URL of the local member. Prefers URLs without TLS, and among
+    /// those the URLs that serve only metrics and health.
     private mutating func useListener(of config: ServerConfig) {
         let all =
             config.listenMetricsURLs + config.listenClientHTTPURLs + config.listenClientURLs

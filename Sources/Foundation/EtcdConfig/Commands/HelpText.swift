@@ -4,18 +4,26 @@ package enum HelpText {
     private static let lineWidth = 92
 
     /// The text of `--help`.
-    static let full: String = {
-        var text = "Usage:\n" + ProgramCommand.all.map { "\n" + summary($0) }.joined()
-        text += "\nEvery flag may be written with one dash or two, and with '=' or a blank before "
-        text += "its value;\nbooleans only with '='. --max-wals has the variable ETCD_MAX_WALS "
-        text += "and the YAML key max-wals.\n"
+    static let full: String =
+        "Usage:\n" + ProgramCommand.all.map { "\n" + summary($0) }.joined() + examples(of: "")
+        + settings
+
+    /// The part of help texts that lists all settings of a member.
+    static let settings: String = {
+        var text = """
+
+            Each setting below is a flag, an environment variable and a key in a YAML file, such as
+            --max-wals 7, ETCD_MAX_WALS=7 and "max-wals: 7". Its default follows in quotes.
+            A flag takes one dash or two. A boolean takes a value only after '=': --pre-vote=false.
+
+            """
         for section in SettingSection.allCases {
             text += "\n\(section.rawValue):\n"
             for setting in Setting.all where setting.section == section {
                 text += entry(setting)
             }
             if section == .unsafe {
-                text += "\nUnsafe features may break the guarantees that the cluster gives.\n"
+                text += "\nUnsafe features can break the cluster's guarantees, and lose data.\n"
             }
         }
         return text
@@ -24,7 +32,8 @@ package enum HelpText {
     /// Returns the help text of a command such as `discovery new`.
     package static func of(command words: String) -> String {
         let path = ProgramCommand.named(words)
-        var text = "Usage:\n\n" + summary(path)
+        var text = "Usage:\n\n" + summary(path) + examples(of: words)
+        if !path.command.flags.isEmpty { text += "\nOptions:\n" }
         for flag in path.command.flags {
             text += "\n      --\(flag.name)\(flag.kind == .boolean ? "" : " \(flag.placeholder)")\n"
             text += wrapped(flag.help, indent: 10)
@@ -32,11 +41,11 @@ package enum HelpText {
         return text
     }
 
-    /// Returns a line for each row, with the second texts aligned.
+    /// Returns one line for each row, with the second column aligned.
     ///
     /// - Parameters:
-    ///   - gap: the number of blanks between the columns.
-    ///   - width: the least width of the first column.
+    ///   - gap: the number of spaces between the columns.
+    ///   - width: the minimum width of the first column.
     package static func columns(_ rows: [(String, String)], gap: Int, width: Int = 0) -> String {
         let start = max(width, rows.map(\.0.count).max() ?? 0) + gap
         return rows.map { "\($0)\(String(repeating: " ", count: start - $0.count))\($1)\n" }
@@ -47,7 +56,12 @@ package enum HelpText {
         "  \(path.synopsis)\n" + wrapped(path.command.short, indent: 4)
     }
 
-    private static func wrapped(_ text: String, indent: Int) -> String {
+    private static func examples(of words: String) -> String {
+        "\nExamples:\n\(ProgramCommand.example(of: words))\n"
+    }
+
+    /// Breaks a text into indented lines, each of which ends with a line break.
+    static func wrapped(_ text: String, indent: Int) -> String {
         var lines: [String] = []
         for word in text.split(separator: " ") {
             if let last = lines.last, last.count + 1 + word.count <= lineWidth {
@@ -60,7 +74,7 @@ package enum HelpText {
     }
 
     private static func entry(_ setting: Setting) -> String {
-        var text = "  --\(setting.name) '\(setting.standard)'\n    \(setting.help)\n"
+        var text = "  --\(setting.name) '\(setting.standard)'\n" + wrapped(setting.help, indent: 4)
         switch setting.support {
         case .supported: break
         case .unsupported(let reason): text += "    [not yet] \(reason).\n"

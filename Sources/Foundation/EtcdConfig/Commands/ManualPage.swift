@@ -15,15 +15,17 @@ package enum ManualPage {
         }
         text += """
             .SH DESCRIPTION
-            One member of a cluster that takes etcd's place: it serves etcd's v2 HTTP API and v3
-            gRPC API, speaks etcd's peer protocol and keeps etcd's data directory.
-            By default, clients are served on port 2379 and other members on port 2380.
+            etcd\\-swift is a replacement for etcd. Without a command, it runs one member of a
+            cluster. It serves etcd's v3 gRPC API and v2 HTTP API, and uses the same peer protocol
+            and data directory format as etcd.
+            By default, it listens on port 2379 for clients and on port 2380 for other members.
             .SH COMMANDS
 
             """
         for path in ProgramCommand.subcommands {
             text += ".TP\n.B \(escaped(path.words.joined(separator: " ")))\n"
             text += line(path.command.short)
+            text += examples(of: path.words.joined(separator: " "))
             if path.command.flags.isEmpty { continue }
             text += ".RS\n"
             for flag in path.command.flags {
@@ -35,12 +37,13 @@ package enum ManualPage {
         }
         text += """
             .SH OPTIONS
-            Every flag may be written with one dash or two, and with '=' or a blank before its
-            value; booleans only with '=' or alone.
-            Each has a variable, ETCD_ and its name in capitals with underscores, and unless said
-            otherwise a key of the same name in a YAML file.
-            A flag wins over a variable, a variable over a KEY=VALUE file; a YAML file replaces
-            both.
+            A flag takes one dash or two, and its value follows '=' or a space.
+            A boolean flag takes a value only after '='.
+            Each flag has an environment variable, such as ETCD_MAX_WALS for \\-\\-max\\-wals.
+            In a YAML file, the key is the name of the flag, unless another key is listed below.
+            A flag overrides a variable, and a variable overrides a KEY=VALUE file.
+            With a YAML file, all flags and variables are ignored.
+            Each flag below is shown with its default.
             .TP
             \\fB\\-\\-config\\-file\\fR \\fIPATH\\fR (variable ETCD_CONFIG_FILE)
             Read the settings from this file, in KEY=VALUE or YAML form.
@@ -50,8 +53,15 @@ package enum ManualPage {
             text += ".SS \(escaped(section.rawValue))\n"
             for setting in Setting.all where setting.section == section { text += entry(setting) }
         }
-        return text + ending
+        return text + ending + ".SH EXAMPLES\n" + examples(of: "") + references
     }()
+
+    /// Returns the examples of a command as a block whose lines are not joined.
+    private static func examples(of words: String) -> String {
+        let lines = ProgramCommand.example(of: words).split(
+            separator: "\n", omittingEmptySubsequences: false)
+        return ".nf\n" + lines.map { line(String($0)) }.joined() + ".fi\n"
+    }
 
     private static func entry(_ setting: Setting) -> String {
         var text = ".TP\n\\fB\\-\\-\(escaped(setting.name))\\fR"
@@ -61,10 +71,10 @@ package enum ManualPage {
         switch setting.support {
         case .supported: break
         case .unsupported(let reason): text += line("Not supported: \(reason).")
-        case .accepted(let reason): text += line("Without effect: \(reason).")
+        case .accepted(let reason): text += line("No effect: \(reason).")
         }
         if let key = setting.yamlKey, key != setting.name { text += line("YAML key: \(key).") }
-        if setting.yamlKey == nil { text += line("Flag or variable only.") }
+        if setting.yamlKey == nil { text += line("Cannot be set in a YAML file.") }
         return text
     }
 
@@ -72,33 +82,31 @@ package enum ManualPage {
         .SH FILES
         .TP
         .I /etc/etcd\\-swift/etcd\\-swift.conf
-        Settings of the service, KEY=VALUE.
+        The configuration of the systemd service, as KEY=VALUE lines.
         .TP
         .I /var/lib/etcd\\-swift
-        Data directory of the service.
+        The data directory of the systemd service.
         .SH SIGNALS
-        SIGTERM and SIGINT transfer leadership, finish requests and stop the member.
-        SIGHUP reloads certificates, keys and revocation lists and reopens the audit log.
+        On SIGTERM or SIGINT, the member transfers its leadership, finishes its requests and stops.
+        On SIGHUP, it reloads certificates, keys and revocation lists, and reopens the audit log.
         .SH EXIT STATUS
         .TP
         .B 0
-        A requested stop, a healthy member, a configuration without errors.
+        The member was asked to stop, or the command has succeeded.
         .TP
         .B 1
-        An invalid configuration, a failed start, a failure, an unhealthy member.
+        The configuration is invalid, the member or the command has failed, or a member is
+        unhealthy.
         .TP
         .B 2
-        An invalid command line, or a data directory of a newer release.
+        The command line is invalid, or the data directory was written by a newer release.
         .TP
         .B 3
         The member has been removed from its cluster. Starting it again does not help.
-        .SH EXAMPLES
-        .nf
-        etcd\\-swift \\-\\-name infra0 \\-\\-data\\-dir /var/lib/infra0
-        etcd\\-swift config check \\-\\-config\\-file /etc/etcd\\-swift/etcd\\-swift.conf
-        curl http://127.0.0.1:2379/v2/keys/message \\-XPUT \\-d value=hello
-        ETCDCTL_API=3 etcdctl put message hello
-        .fi
+
+        """
+
+    private static let references = """
         .SH SEE ALSO
         .BR etcdctl (1),
         .BR systemctl (1)

@@ -34,7 +34,7 @@ extension ProgramCommand {
             .signed("resolver-ttl", "specify TTL, in seconds, when registering proxy endpoints"),
         ] + clusterSide + clientSide
 
-    /// For connections to the members.
+    /// The options for the proxy's connections to the members.
     private static let clusterSide: [ToolFlag] = [
         .text(
             "cacert", "verify certificates of TLS-enabled secure etcd servers using this CA bundle",
@@ -75,7 +75,7 @@ extension ProgramCommand {
             "Enable client(grpc-proxy) to send keepalive pings even with no active RPCs."),
     ]
 
-    /// For connections of clients. These are settings of a member, too.
+    /// The options for connections from clients to the proxy. A member has the same settings.
     static let clientSide: [ToolFlag] = [
         .boolean("auto-tls", "proxy TLS using generated certificates"),
         .text(

@@ -3,13 +3,15 @@
 extension ProgramCommand {
     static let healthcheckOptions: [ToolFlag] = [
         .text("endpoints", "Client URLs, comma separated.", placeholder: "URLS"),
-        .boolean("serializable", "Check the member itself, even without a quorum."),
+        .boolean(
+            "serializable", "Check only the member itself, so that it passes even without a quorum."
+        ),
         .text("timeout", "Timeout of the requests; 5s by default.", placeholder: "TIME"),
         .text(
-            "cacert", "Authorities that sign the members' certificates; the system's by default.",
+            "cacert", "CA certificates that verify the members; by default, those of the system.",
             placeholder: "FILE"),
-        .text("cert", "Certificate to show to the members.", placeholder: "FILE"),
-        .text("key", "Key of that certificate.", placeholder: "FILE"),
+        .text("cert", "Client certificate to present to the members.", placeholder: "FILE"),
+        .text("key", "Private key for --cert.", placeholder: "FILE"),
         .boolean("insecure-skip-tls-verify", "Do not verify the members' certificates."),
     ]
 
@@ -20,21 +22,24 @@ extension ProgramCommand {
             placeholder: "LIST"),
         .text(
             "protocol",
-            "v2: a token for --discovery (etcd 2.0 to 3.6). v3, the default: one for "
-                + "--discovery-token and --discovery-endpoints (etcd 3.6 on).", placeholder: "v2|v3"
+            "Discovery protocol. v3, the default, creates a token for --discovery-token (etcd 3.6 "
+                + "and later). v2 creates a URL for --discovery (etcd 2.0 to 3.6).",
+            placeholder: "v2|v3"
         ),
-        .text("token", "The token, instead of a random one."),
-        .text("user", "Log in to the running cluster.", placeholder: "NAME[:PASSWORD]"),
+        .text("token", "Token to use instead of a random one."),
+        .text(
+            "user", "User for authentication with the running cluster.",
+            placeholder: "NAME[:PASSWORD]"),
         .text("password", "Password of --user."),
         .text(
-            "cacert", "Authorities that sign the running cluster's certificates.",
+            "cacert", "CA certificates that verify the running cluster.",
             placeholder: "FILE"),
-        .text("cert", "Certificate to show to it.", placeholder: "FILE"),
-        .text("key", "Key of that certificate.", placeholder: "FILE"),
-        .boolean("insecure-skip-tls-verify", "Do not verify its certificate."),
+        .text("cert", "Client certificate to present to the running cluster.", placeholder: "FILE"),
+        .text("key", "Private key for --cert.", placeholder: "FILE"),
+        .boolean("insecure-skip-tls-verify", "Do not verify the cluster's certificate."),
     ]
 
-    /// With etcd's texts, since `gateway start --help` is identical to etcd's.
+    /// The options of `gateway start`, with the same descriptions as in etcd.
     static let gatewayOptions: [ToolFlag] = [
         .text(
             "discovery-srv", "DNS domain used to bootstrap initial cluster", placeholder: "DOMAIN"),
@@ -50,31 +55,32 @@ extension ProgramCommand {
                 + "when discovery-srv is provided.", placeholder: "FILE"),
     ]
 
-    // The commands with the following options parse their flags by their own definitions, which
-    // have etcd's texts. These are for the manual page and for completions.
+    // The options below are used only for the manual page and for completions. Their commands parse
+    // flags by their own definitions, which have etcd's descriptions.
 
     static let clientOptions: [ToolFlag] = [
         .text(
             "endpoints", "Client URL of the member; 127.0.0.1:2379 by default.", placeholder: "LIST"
         ),
-        .text("cacert", "Authorities that sign its certificate.", placeholder: "FILE"),
-        .text("cert", "Certificate to show to it.", placeholder: "FILE"),
-        .text("key", "Key of that certificate.", placeholder: "FILE"),
-        .boolean("insecure-skip-tls-verify", "Do not verify its certificate."),
-        .text("user", "Log in.", placeholder: "NAME[:PASSWORD]"),
+        .text("cacert", "CA certificates that verify the member.", placeholder: "FILE"),
+        .text("cert", "Client certificate to present to the member.", placeholder: "FILE"),
+        .text("key", "Private key for --cert.", placeholder: "FILE"),
+        .boolean("insecure-skip-tls-verify", "Do not verify the member's certificate."),
+        .text("user", "User for authentication.", placeholder: "NAME[:PASSWORD]"),
         .text("password", "Password of --user."),
     ]
 
     static let diagnoseOptions: [ToolFlag] = [
         .text("write-out", "Format of the output.", placeholder: "simple|json"),
         .text(
-            "data-dir", "Data directory of a stopped member, to examine instead of a cluster.",
+            "data-dir", "Examine this data directory of a stopped member instead of a cluster.",
             placeholder: "DIR"),
         .text(
             "config-file",
-            "Settings file of the stopped member: its directory, quota and certificates.",
+            "Configuration file of the stopped member, for its data directory, quota and "
+                + "certificates.",
             placeholder: "PATH"),
-        .boolean("compare", "Compare the keys of all members, also if they use more than 256 MiB."),
+        .boolean("compare", "Compare the keys of all members, even if they use more than 256 MiB."),
     ]
 
     static let dataDirectory = ToolFlag.text(
@@ -82,16 +88,19 @@ extension ProgramCommand {
 
     static let directoryOptions: [ToolFlag] = [
         dataDirectory,
-        .text("wal-dir", "Directory of the log, if it has one of its own.", placeholder: "DIR"),
+        .text(
+            "wal-dir", "WAL directory, if it is not in the data directory.", placeholder: "DIR"),
     ]
 
     /// The options for an S3-compatible store with backups.
     static let storeOptions: [ToolFlag] = [
-        .text("backup-s3-endpoint", "The store; AWS_ENDPOINT_URL by default.", placeholder: "URL"),
+        .text(
+            "backup-s3-endpoint", "The S3 store; AWS_ENDPOINT_URL by default.",
+            placeholder: "URL"),
         .text("backup-s3-region", "Region of the bucket; AWS_REGION by default."),
         .text(
             "backup-s3-credentials-file",
-            "File with the keys of the store; AWS_ACCESS_KEY_ID and others by default.",
+            "File with the S3 credentials; AWS_ACCESS_KEY_ID and the related variables by default.",
             placeholder: "PATH"),
     ]
 
@@ -99,26 +108,29 @@ extension ProgramCommand {
         directoryOptions + [
             .text(
                 "at",
-                "Which backup of a URL: the newest one until this time, such as "
-                    + "2026-12-22T07:00Z; the latest by default.", placeholder: "TIME"),
+                "With a URL, restore the newest backup made at or before this time, such as "
+                    + "2026-12-22T07:00Z; the latest backup by default.", placeholder: "TIME"),
             .text(
-                "line", "Which line of history, if the URL has backups of several.",
+                "line", "ID of the backup line, if the URL has several.",
                 placeholder: "ID"),
             .text("name", "Name of the member."),
             .text("initial-cluster", "All members as NAME=URL.", placeholder: "LIST"),
-            .text("initial-cluster-token", "Token that distinguishes clusters."),
+            .text("initial-cluster-token", "Unique name for the restored cluster."),
             .text(
-                "initial-advertise-peer-urls", "URLs under which other members reach this one.",
+                "initial-advertise-peer-urls",
+                "URLs at which the other members connect to this member.",
                 placeholder: "URLS"),
             .text(
                 "bump-revision",
-                "How much to raise the latest revision, so that watchers notice; a billion "
-                    + "above all known ones for a URL, an older backup or a damaged log; "
-                    + "otherwise 0.", placeholder: "N"),
+                "How much to raise the latest revision, so that watchers notice the restore. The "
+                    + "default is 0. For a URL, an older backup or a corrupted WAL, it is a "
+                    + "billion above all known revisions.", placeholder: "N"),
             .boolean(
                 "mark-compacted",
                 "Compact the history up to the raised revision; needs --bump-revision."),
-            .boolean("skip-checksums", "Take a damaged database, whose keys may be wrong."),
-            .boolean("skip-hash-check", "Take a file that was copied from a data directory."),
+            .boolean(
+                "skip-checksums", "Restore a corrupted database. Keys may be wrong or missing."),
+            .boolean(
+                "skip-hash-check", "Accept a database file that was copied from a data directory."),
         ]
 }

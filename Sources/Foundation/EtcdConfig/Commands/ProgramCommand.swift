@@ -1,6 +1,7 @@
 //  The table of the program's commands, from which `--help`, the manual page and completions are
 //  generated. `Subcommand` and `ConfigLoader` run them.
 
+/// The descriptions and flags of all commands of `etcd-swift`.
 package enum ProgramCommand {
     /// The shells for which `completion` has a script.
     static let shells = ["bash", "zsh", "fish"]
@@ -18,99 +19,117 @@ package enum ProgramCommand {
             subcommands: [
                 ToolCommand(
                     use: "check [flags]",
-                    short: "Report all errors of a configuration, each with the corrected line.",
+                    short:
+                        "Check a configuration without starting a member, and suggest a correction "
+                        + "for each error.",
                     inheritedFlags: ToolFlag.ofMember),
                 ToolCommand(
                     use: "print [flags]",
-                    short: "Show the configuration that results, as a KEY=VALUE file.",
+                    short:
+                        "Print the effective configuration as a KEY=VALUE file, with the source of "
+                        + "each setting.",
                     inheritedFlags: ToolFlag.ofMember),
             ]),
         ToolCommand(
             use: "healthcheck [--endpoints URLS] [flags]",
-            short: "Check the health of members; exit 0 if all are healthy, else 1. Without "
-                + "--endpoints, check the member that the flags, variables and file "
-                + "configure.",
+            short: "Check the health of members. The exit code is 0 if all are healthy, and 1 "
+                + "otherwise. Without --endpoints, check the local member.",
             flags: healthcheckOptions, inheritedFlags: ToolFlag.ofMember),
         ToolCommand(
             use: "diagnose [--endpoints URLS | --data-dir DIR] [options]",
-            short: "Name what is wrong with a cluster or a data directory, how it is known, and "
-                + "the next command; exit 1 if there is a problem.",
+            short: "Find problems in a cluster or a data directory, and print the evidence and the "
+                + "next command for each. The exit code is 1 if there is a problem.",
             flags: diagnoseOptions + clientOptions),
         ToolCommand(
-            use: "snapshot", short: "Save, inspect and restore databases.",
+            use: "snapshot", short: "Save, list, inspect and restore backups.",
             subcommands: [
                 ToolCommand(
                     use: "save FILE [options]",
-                    short: "Store a running member's database in a file.", flags: clientOptions),
+                    short: "Save a backup of a running member's database to a file.",
+                    flags: clientOptions),
                 ToolCommand(
                     use: "status FILE",
-                    short: "Show hash, revision, keys and size of a stored database."),
+                    short: "Show the hash, revision, number of keys and size of a backup file."),
                 ToolCommand(
                     use: "list URL [options]",
                     short: "List the backups in a directory or an S3-compatible store.",
                     flags: [
-                        .boolean("check", "Read all of them and find damaged ones.")
+                        .boolean("check", "Read every backup, and check it for corruption.")
                     ] + storeOptions),
                 ToolCommand(
                     use: "remove URL --line ID [options]",
-                    short: "Remove the backups of a line of history that no cluster continues.",
+                    short: "Delete the backups of a backup line that is no longer in use. A backup "
+                        + "line is the backups of one cluster, until it is restored or "
+                        + "copied.",
                     flags: [
-                        .text("line", "The line, as snapshot list shows it.", placeholder: "ID"),
-                        .text("keep", "Keep this many of its newest backups.", placeholder: "N"),
+                        .text(
+                            "line", "ID of the backup line, as snapshot list shows it.",
+                            placeholder: "ID"),
+                        .text("keep", "Number of the newest backups to keep.", placeholder: "N"),
                     ] + storeOptions),
                 ToolCommand(
                     use: "restore FILE|URL --data-dir DIR [options]",
-                    short: "Create a data directory from a stored database.",
+                    short: "Create a data directory from a backup. The restored cluster lacks all "
+                        + "writes made after the backup.",
                     flags: restoreOptions + storeOptions),
             ]),
         ToolCommand(
             use: "check --data-dir DIR",
-            short: "Check log, snapshots and database of a data directory that is not in use.",
+            short:
+                "Check the WAL, snapshots and database of a stopped member for corruption. Nothing "
+                + "is changed.",
             flags: directoryOptions),
         ToolCommand(
             use: "recover --data-dir DIR",
-            short: "Make a stopped member that lost its quorum the only one of its cluster.",
+            short:
+                "Recover a cluster that has lost its quorum, by making one stopped member its only "
+                + "member. Writes that this member has not received are lost.",
             flags: directoryOptions + [
                 .text(
                     "initial-advertise-peer-urls",
-                    "New peer URLs of the member; those it has by default.", placeholder: "URLS")
+                    "New peer URLs of the member; its current ones by default.", placeholder: "URLS"
+                )
             ]),
         ToolCommand(
             use: "defrag --data-dir DIR",
-            short: "Rewrite the database of a data directory that is not in use.",
+            short: "Defragment the database of a stopped member, to free disk space.",
             flags: [dataDirectory]),
         ToolCommand(
             use: "hashkv FILE",
-            short: "Show the hash over the history of the keys in a database file.",
+            short: "Print the hash of the keys and their history in a database file.",
             flags: [
-                .text("rev", "Highest revision; the latest by default.", placeholder: "N")
+                .text("rev", "Hash up to this revision; the latest by default.", placeholder: "N")
             ]),
         ToolCommand(
             use: "migrate --data-dir DIR --target-version X.Y",
-            short: "Change the schema of a stopped member's database to that of another release.",
+            short:
+                "Change the storage schema of a stopped member's database to that of another etcd "
+                + "release. A migration from etcd to etcd-swift does not need this.",
             flags: [
                 dataDirectory,
-                .text("target-version", "The release, at least 3.5.", placeholder: "X.Y"),
-                .boolean("force", "Ignore what prevents the change."),
+                .text("target-version", "The etcd release, at least 3.5.", placeholder: "X.Y"),
+                .boolean("force", "Set the schema version even if the checks fail."),
             ]),
         ToolCommand(
             use: "version",
-            short: "Show the version of this program, and the etcd release that it stands for.",
+            short:
+                "Show the version of this program, and the compatible etcd release.",
             flags: [.boolean("verbose", "Also list the statically linked libraries.")]),
         ToolCommand(
             use: "help [COMMAND]",
-            short: "Show this help, or that of a command."),
+            short: "Show this help, or the help of a command."),
         ToolCommand(
             use: "ctl COMMAND [options]",
-            short: "Run a command of the client etcdctl, as this program does when called by "
-                + "that name. ctl --help lists them; with ETCDCTL_API=2, those of the v2 "
-                + "API."),
+            short: "Run an etcdctl command, such as put or get. ctl --help lists the commands. Set "
+                + "ETCDCTL_API=2 for the v2 API."),
         ToolCommand(
             use: "discovery", short: "Prepare the discovery of a new cluster.",
             subcommands: [
                 ToolCommand(
                     use: "new --size N [options]",
-                    short: "Create a discovery token for N new members on a running cluster.",
+                    short:
+                        "Create a discovery token on a running cluster, for the bootstrap of a new "
+                        + "cluster with N members.",
                     flags: discoveryOptions)
             ]),
         ToolCommand(
@@ -126,33 +145,36 @@ package enum ProgramCommand {
             subcommands: [
                 ToolCommand(
                     use: "start [options]",
-                    short: "Serve the v3 API in front of a cluster: share watches and renewals "
-                        + "of leases among clients, repeat responses to serializable "
-                        + "reads, and add a prefix to all keys.",
+                    short: "Run a proxy for the v3 API. It shares watches and keep-alives among "
+                        + "clients, caches serializable reads, and can add a prefix to all "
+                        + "keys.",
                     flags: grpcProxyOptions)
             ]),
         ToolCommand(
             use: "helm-hook STATEFULSET [options]",
-            short: "For the Helm chart: refuse a change that would cost the quorum or data, and "
-                + "prepare any other.",
+            short:
+                "Check and prepare a change of a Helm release, and refuse it if it would lose the "
+                + "quorum or data. The Helm chart runs this command itself.",
             flags: [
                 .text(
                     "peer-secret",
-                    "Create this secret with a certificate for the peers if it is missing.",
+                    "Create this Secret with a peer certificate if it does not exist.",
                     placeholder: "NAME"),
                 .text(
-                    "service-account", "Directory with the token and the CA for the API server.",
+                    "service-account",
+                    "Directory with the token and the CA certificate for the Kubernetes API "
+                        + "server.",
                     placeholder: "DIR"),
             ]),
         ToolCommand(
             use: "completion bash|zsh|fish",
-            short: "Show the completion script for a shell.", choices: shells),
+            short: "Print the completion script for a shell.", choices: shells),
         ToolCommand(
             use: "man",
-            short: "Show the manual page: etcd-swift man | man -l -"),
+            short: "Print the manual page."),
     ]
 
-    /// The commands that can be run: those of a group instead of the group.
+    /// All commands that can be run. A group such as `snapshot` is replaced by its subcommands.
     static let subcommands = leaves(of: ToolPath(root: root))
 
     /// Every way to call the program, in the order of `--help`.
@@ -162,8 +184,8 @@ package enum ProgramCommand {
         }
         let withFile = form(
             "--config-file PATH",
-            "Start a member from a file. A YAML file replaces all flags and variables; they "
-                + "override a KEY=VALUE file.")
+            "Start a member with a configuration file. Flags and variables override a KEY=VALUE "
+                + "file, but are ignored with a YAML file.")
         return [ToolPath(root: root), withFile] + subcommands + [
             form("--version", "The same as version."), form("-h | --help", "Show this help."),
         ]
@@ -180,7 +202,7 @@ package enum ProgramCommand {
         return found
     }
 
-    /// Takes the flags of a command out of `arguments`, in the syntax of Go's flag package.
+    /// Extracts the flags of a command from `arguments`, in the syntax of Go's flag package.
     ///
     /// - Parameter set: called with the name and the unchecked value of each flag, in their order.
     /// - Returns: all other words, including unknown flags.

@@ -3,9 +3,9 @@
 package import RuntimeCore
 
 package enum ProgramVersion {
-    /// The etcd release with the same interfaces and files.
+    /// The etcd release whose APIs and file formats this program implements.
     package static let etcd = SemanticVersion(major: 3, minor: 7, patch: 1)
-    /// The releases as which a member can run, by `--emulated-version`.
+    /// The etcd releases that a member can act as, chosen by `--emulated-version`.
     package static let emulated = [
         SemanticVersion(major: 3, minor: 3, patch: 27),
         SemanticVersion(major: 3, minor: 4, patch: 45),
@@ -15,7 +15,8 @@ package enum ProgramVersion {
     ]
     package static let own = "0.1.0"
 
-    /// Returns the release as which a member runs to keep a cluster at `version`.
+    /// Returns the etcd release that a member must act as, so that the cluster version stays at
+    /// `version`.
     package static func release(keeping version: SemanticVersion) -> SemanticVersion {
         emulated.first { $0.line == version.line } ?? min(version.line, etcd)
     }
@@ -30,7 +31,7 @@ package enum ProgramVersion {
         package static let architecture = "s390x"
     #endif
 
-    /// The compiler version, for the metric of etcd's Go version.
+    /// The Swift compiler's version, which is reported in etcd's metric for the Go version.
     #if compiler(>=6.4)
         package static let compiler = "swift6.4 or later"
     #elseif compiler(>=6.3)
@@ -39,8 +40,8 @@ package enum ProgramVersion {
         package static let compiler = "swift6.2"
     #endif
 
-    /// etcd's four lines, then our own. Scripts look for the keys, so the lines for the Git commit
-    /// and the Go version stay, without values.
+    /// The output of `--version`: etcd's four lines, then our own. Scripts look for the labels, so
+    /// the lines for the Git commit and the Go version stay, without values.
     package static let text = """
         etcd Version: \(etcd)
         Git SHA: Not provided

@@ -1,9 +1,9 @@
 //  The entry point: decides from the command line, the environment and a file what the program
 //  does.
 
-/// What the program does.
+/// The result of loading the configuration: what the program must do next.
 package enum ConfigOutcome: Sendable {
-    /// Start, after logging the notices.
+    /// Log the notices, and start a member or a proxy.
     case run(ServerConfig, notices: [ConfigNotice])
     /// Print to standard output, exit 0.
     case help(String)
@@ -18,6 +18,7 @@ package enum ConfigOutcome: Sendable {
     case failure(message: String, exitCode: Int32)
 }
 
+/// The loader that turns a command line, environment variables and a file into a `ConfigOutcome`.
 package enum ConfigLoader {
     private enum Purpose { case run, check, print }
 
@@ -40,13 +41,13 @@ package enum ConfigLoader {
             case "print": purpose = .print
             case "help", "-h", "--help", "-help": return .help(HelpText.full)
             case let other:
-                let problem = other.map { "\"\($0)\" is no command of config" } ?? "no command"
+                let problem = other.map { "\"\($0)\" is not a config command" } ?? "no command"
                 return .failure(
                     message: "\(problem): use config check or config print\n", exitCode: 2)
             }
             words.removeFirst(2)
         case "help":
-            // The program has passed `help COMMAND` on if another module runs that command.
+            // `Subcommand` has already handled `help COMMAND` for the commands of other modules.
             guard let topic = words.dropFirst().first, !topic.hasPrefix("-"),
                 !ProgramCommand.firstWords.contains(topic)
             else { return .help(HelpText.full) }
@@ -61,7 +62,7 @@ package enum ConfigLoader {
         default: break
         }
         let parsed = MemberArguments(words)
-        if parsed.wantsHelp { return .help(HelpText.full) }
+        if parsed.wantsHelp { return .help(help(for: purpose)) }
         var sources = SettingSources(arguments: parsed, environment: environment)
         sources.read(contents: readFile)
         let isMalformed = !parsed.errors.isEmpty || parsed.stray != nil
@@ -77,6 +78,14 @@ package enum ConfigLoader {
         }
         if parsed.wantsVersion { return .version(ProgramVersion.text) }
         return outcome(purpose, sources, host)
+    }
+
+    private static func help(for purpose: Purpose) -> String {
+        switch purpose {
+        case .run: HelpText.full
+        case .check: HelpText.of(command: "config check") + HelpText.settings
+        case .print: HelpText.of(command: "config print") + HelpText.settings
+        }
     }
 
     /// Runs a command that only prints a text.
@@ -120,10 +129,12 @@ package enum ConfigLoader {
             guard isGood else {
                 return .failure(
                     message: "failed to verify flags: \(ConfigReport.count(problems))\n" + details
-                        + "See 'etcd-swift --help'; 'etcd-swift config check' checks again.\n",
+                        + "Correct the settings, and run 'etcd-swift config check'; "
+                        + "see troubleshooting.md#configuration-errors\n",
                     exitCode: 1)
             }
-            // These may be mistakes, so they are logged with their corrections.
+            // The remaining problems are warnings. They may be mistakes, so they are logged with
+            // their corrections.
             let warnings = problems.map {
                 ConfigNotice(
                     .warning, setting: $0.setting,

@@ -1,8 +1,10 @@
-//  A URL in a setting, checked as in etcd. Its text is kept, because member ids depend on it.
+//  A URL in a setting, validated as in etcd. Its text is kept, because member IDs are computed from
+//  it.
 
 import Glibc
 import RuntimeCore
 
+/// A listen or advertise URL, such as `https://10.0.0.1:2380` or `unix://PATH`.
 package struct ConfigURL: Sendable, Hashable, Comparable, CustomStringConvertible {
     package enum Scheme: String, Sendable, Hashable {
         case http, https, unix, unixs
@@ -14,9 +16,9 @@ package struct ConfigURL: Sendable, Hashable, Comparable, CustomStringConvertibl
     /// The text as given, with the scheme in lower case. Other members compare and hash it.
     package let text: String
     package let scheme: Scheme
-    /// Without the brackets of an IPv6 address.
+    /// The host name or IP address, without the brackets of an IPv6 address.
     package let host: String
-    /// 0 for a `unix` URL without a port.
+    /// The port; 0 for a `unix` URL without one.
     package let port: UInt16
     /// The file of a `unix` URL; empty for others.
     package let path: String
@@ -27,7 +29,9 @@ package struct ConfigURL: Sendable, Hashable, Comparable, CustomStringConvertibl
         left.text.utf8.lexicographicallyPrecedes(right.text.utf8)
     }
 
-    /// - Throws: etcd's error messages.
+    /// Parses a URL.
+    ///
+    /// - Throws: an error with etcd's message.
     package init(_ given: String) throws(ValueError) {
         let text = given.trimmingBlanks
         let parts = URLParts(text)
@@ -88,7 +92,8 @@ package struct ConfigURL: Sendable, Hashable, Comparable, CustomStringConvertibl
     private var shownHost: String { host.contains(":") ? "[\(host)]" : host }
 
     package var hostIsIP: Bool { ConfigURL.isIP(host) }
-    /// A wildcard address listens on all interfaces; other members cannot connect to it.
+    /// Whether the host is `0.0.0.0` or `::`. Such an address listens on all interfaces, but other
+    /// members cannot connect to it.
     package var hostIsWildcard: Bool { host == "0.0.0.0" || host == "::" }
     package var hostIsLoopback: Bool {
         host == "localhost" || host == "::1" || (host.hasPrefix("127.") && hostIsIP)
@@ -108,7 +113,7 @@ package struct ConfigURL: Sendable, Hashable, Comparable, CustomStringConvertibl
         return !addresses(self).isDisjoint(with: addresses(other))
     }
 
-    /// Whether the host must be resolved. As in etcd, not for `localhost`.
+    /// Whether the host is a name that must be resolved. As in etcd, `localhost` is not resolved.
     package var hostNeedsAddress: Bool { !scheme.isUnix && !hostIsIP && host != "localhost" }
 
     /// Returns the shortest text of an IPv6 address, or the IPv4 text of a mapped one; other hosts
@@ -147,7 +152,8 @@ extension ConfigURL {
         guard parts.hasAuthority || scheme?.isUnix == true && parts.path.hasPrefix("/") else {
             throw wrongScheme
         }
-        // A special character has cut the password short, and later errors would quote its parts.
+        // An unescaped character such as `/` is in the password. The errors below would quote parts
+        // of that password.
         let shown = Secrets.hidden(in: text)
         if parts.user == nil, shown != text {
             throw ValueError("parse \"\(shown)\": \(Secrets.encodingRule)")
@@ -165,7 +171,7 @@ extension ConfigURL {
 extension StringProtocol {
     var withoutQuotes: String { String(filter { $0 != "\"" && $0 != "'" }) }
 
-    /// Without surrounding whitespace and line ends.
+    /// The text without surrounding whitespace and line breaks.
     package var trimmingBlanks: String {
         var text = Substring(self)
         while let last = text.last, last.isWhitespace { text.removeLast() }

@@ -4,7 +4,7 @@
 /// The assignments of a KEY=VALUE file.
 struct KeyValueFile {
     struct Entry: Hashable {
-        /// As written, such as `ETCD_NAME`.
+        /// The key as written, such as `ETCD_NAME`.
         let key: String
         let value: String
         /// The first line of the assignment, starting at 1.
@@ -62,7 +62,8 @@ struct KeyValueFile {
         ["PASSWORD", "USER", "SECRET"].contains { name.uppercased().contains($0) }
     }
 
-    /// Returns an invalid line without what follows the name of a password, a user or a key.
+    /// Returns an invalid line for an error message. If it names a password, a user or a secret,
+    /// the rest of the line is masked.
     private static func hidden(line: String) -> String {
         let words = line.split { " \t=:".contains($0) }
         let name = words.first { isSecret($0) }
@@ -71,8 +72,8 @@ struct KeyValueFile {
         return line[...name.endIndex] + Secrets.mask
     }
 
-    /// Quotes are special only before the first unquoted character. Returns `nil` if one is not
-    /// closed.
+    /// Reads a value. Quotes are special only before the first unquoted character. Returns `nil` if
+    /// a quote is not closed.
     private mutating func value() -> [UInt8]? {
         var value: [UInt8] = []
         while let byte = rest.first, !KeyValueFile.isLineEnd(byte) {
@@ -87,8 +88,8 @@ struct KeyValueFile {
         return value
     }
 
-    /// A backslash escapes the next character; before a line end it removes the line end. Trailing
-    /// blanks are removed.
+    /// Reads an unquoted value. A backslash escapes the next character, and joins lines if it is
+    /// the last one. Trailing spaces are removed.
     private mutating func unquoted() -> [UInt8] {
         var text: [UInt8] = []
         var length = 0
@@ -105,7 +106,8 @@ struct KeyValueFile {
         return Array(text.prefix(length))
     }
 
-    /// In double quotes, a backslash is special only before a special character or a line end.
+    /// Reads a quoted value; returns `nil` if the quote is not closed. In double quotes, a
+    /// backslash escapes only a line break and the characters in `special`.
     private mutating func quoted(by quote: UInt8) -> [UInt8]? {
         _ = next()
         var text: [UInt8] = []
@@ -160,8 +162,9 @@ struct KeyValueFile {
         line.hasPrefix("#") || line.hasPrefix(";")
     }
 
-    /// Whether a file has this format and not YAML: its first significant line is a heading or has
-    /// `=` before any `:`.
+    /// Returns whether a file has the KEY=VALUE format and is not YAML. It has if its first line
+    /// that is not a comment is a heading, or has `=` before any `:`. Returns `nil` if there is no
+    /// such line.
     static func recognizes(_ text: String) -> Bool? {
         for line in text.split(whereSeparator: \.isNewline) {
             let trimmed = line.trimmingBlanks

@@ -6,7 +6,7 @@ struct MemberArguments {
     /// The flags that are settings, each with the name or alias that was written. `value` is `nil`
     /// for a boolean without `=`.
     var flags: [(flag: ToolFlag, value: String?)] = []
-    /// With the messages of Go's flag package; the first one is the one that etcd reports.
+    /// The errors, with the messages of Go's flag package. etcd would report only the first.
     var errors: [String] = []
     /// The first argument that does not belong to a flag.
     var stray: String?

@@ -3,7 +3,7 @@
 
 package enum Secrets {
     package static let mask = "***"
-    /// Replaces an error that would quote a part of a password.
+    /// The message that replaces an error which would quote a part of a password.
     static let encodingRule = "special characters in the user and password of a URL need %-encoding"
 
     /// Returns any text with the user and password of each URL in it masked.
@@ -45,7 +45,7 @@ package enum Secrets {
 }
 
 extension Setting {
-    /// Settings of other kinds than `urls` that have addresses.
+    /// The settings whose kind is not `urls`, but whose values contain URLs or addresses.
     private static let addresses: Set<String> = [
         "backup-s3-endpoint", "backup-url", "discovery", "discovery-endpoints", "discovery-proxy",
         "distributed-tracing-address", "initial-cluster",
@@ -53,17 +53,17 @@ extension Setting {
 
     var hasAddresses: Bool { kind == .urls || Setting.addresses.contains(name) }
 
-    /// Returns a value without secrets.
+    /// Returns a value of this setting with its secrets masked.
     func shown(_ text: String) -> String {
         switch name {
         case "discovery-password", "discovery-user": Secrets.mask
-        // `name:password`, as etcdctl takes it, is a likely mistake.
+        // Users may write `name:password` here by mistake, as for etcdctl.
         case "join-user" where text.contains(":"): Secrets.mask
         default: hasAddresses ? Secrets.hidden(inAddress: text) : Secrets.hidden(in: text)
         }
     }
 
-    /// Returns a command line without secrets.
+    /// Returns a member's command line with its secrets masked.
     package static func shown(commandLine words: [String]) -> [String] {
         var shown: [String] = []
         var pending: Setting?
@@ -92,7 +92,7 @@ extension Setting {
 }
 
 extension Settings {
-    /// Returns a message without the secrets of these settings, which it may quote.
+    /// Returns a message with any secrets masked that it quotes from these settings.
     func hidingSecrets(in message: String) -> String {
         var message = message
         for setting in Setting.all where setting.hasAddresses && isSet(setting.name) {

@@ -1,7 +1,9 @@
 //  Reads the file of --config-file in either format.
 
 extension SettingSources {
-    /// - Returns: whether the file replaces flags and variables.
+    /// Reads the settings from the text of a configuration file.
+    ///
+    /// - Returns: true for a YAML file, which replaces all flags and variables.
     mutating func readFile(_ path: String, _ text: String) -> Bool {
         let looksLikeYAML = [".yml", ".yaml", ".json"].contains { path.hasSuffix($0) }
         defer { checkKeys(path, text) }
@@ -13,8 +15,8 @@ extension SettingSources {
         return true
     }
 
-    /// Names copied characters in the indentation, the key or the separator of a line, with which
-    /// its setting is not recognized. Values are checked with their settings.
+    /// Warns about typographic characters in the indentation, the key or the separator of a line,
+    /// because they keep the setting from being recognized. `SourceRules` checks the values.
     private mutating func checkKeys(_ path: String, _ text: String) {
         let lines = text.split(omittingEmptySubsequences: false, whereSeparator: \.isNewline)
         for (number, line) in zip(1..., lines) {
@@ -126,8 +128,9 @@ extension SettingSources {
 }
 
 extension Setting {
-    /// Parses a value of a YAML file like a flag's, except that integers are nanoseconds for
-    /// durations, and that etcd replaces an empty choice and a validity of 0 by the default.
+    /// Parses a value from a YAML file. The syntax is that of flags, with etcd's exceptions: an
+    /// integer is a duration in nanoseconds, and an empty choice or a certificate validity of 0
+    /// means the default.
     func readYAML(_ entry: YAMLFile.Entry) throws(ValueError) -> SettingValue {
         switch (kind, entry.integer) {
         case (.duration, let number?): .nanoseconds(number)

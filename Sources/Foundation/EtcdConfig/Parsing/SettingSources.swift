@@ -6,7 +6,7 @@ struct SettingSources {
     var settings = Settings()
     var notices: [ConfigNotice] = []
     var problems: [ConfigProblem] = []
-    /// Errors of the command line itself, which have a different exit code.
+    /// The errors in the syntax of the command line. They exit with 2, and `problems` with 1.
     var flagErrors: [String] = []
     private let arguments: MemberArguments
     private let environment: [String: String]
@@ -23,7 +23,9 @@ struct SettingSources {
         return environment["ETCD_CONFIG_FILE"].flatMap { $0.isEmpty ? nil : $0 }
     }
 
-    /// - Parameter contents: reads a file; its error is reported.
+    /// Reads all settings from the file, the variables and the flags.
+    ///
+    /// - Parameter contents: returns the content of a file. Its error becomes a problem.
     mutating func read(contents: (String) throws -> [UInt8]) {
         for name in arguments.ignored {
             warn(name, "flag is no longer supported - ignoring", ["flag-name": name])
@@ -115,8 +117,8 @@ struct SettingSources {
         }
     }
 
-    /// Does not report the value, which may be a password, such as `ETCD_ROOT_PASSWORD` of other
-    /// images.
+    /// Warns about an unknown `ETCD_*` variable. The value is not logged, because it may be a
+    /// password, such as `ETCD_ROOT_PASSWORD` of other container images.
     private mutating func reportUnknownVariable(_ variable: String) {
         if Setting.otherVariables.contains(variable) {
             if variable == "ETCD_VERSION" {
@@ -153,7 +155,8 @@ struct SettingSources {
         settings.assign(value, to: setting.name, origin: origin, spelling: spelling)
     }
 
-    /// Like etcd 3.6, rejects a setting under its new name and an experimental one.
+    /// Reports an error if a setting is given under both its new and its experimental name, as etcd
+    /// 3.6 does.
     private mutating func checkRepetition(
         of setting: Setting, _ origin: SettingOrigin, _ spelling: String
     ) {
@@ -200,9 +203,9 @@ struct SettingSources {
         problem(setting.name, message + advice.text, corrections: advice.lines)
     }
 
-    /// Returns what is wrong with an invalid value, as lines to append to its error, and the
-    /// corrected line if there is one. Compose files, for example, pass quotes in a list of
-    /// variables on to the program.
+    /// Returns advice about an invalid value: lines to append to its error, and the corrected
+    /// setting if there is one. For example, Compose passes the quotes in a list of variables on to
+    /// the program.
     private func advice(
         _ value: String, _ setting: Setting, _ origin: SettingOrigin
     ) -> (text: String, lines: [String]) {

@@ -9,9 +9,9 @@ struct YAMLFile {
         let text: String
         /// The value if it is an integer, such as `5`, `0x10` or `8e9`.
         var integer: Int64?
-        /// The value is missing or `null`.
+        /// Whether the value is missing or `null`.
         var isNull = false
-        /// Starts at 1.
+        /// The number of the line in the file, starting at 1.
         let line: Int
         /// The reason why no setting can have this value. If there is one, `text` is only a
         /// placeholder.
@@ -19,11 +19,13 @@ struct YAMLFile {
     }
 
     private(set) var entries: [Entry] = []
-    /// Valid YAML that is probably a mistake, with line numbers.
+    /// Warnings about valid YAML that is probably a mistake, such as a duplicate key.
     let warnings: [String]
     /// The total length of keys and texts so far. Aliases can make it many times the file size.
     private var size = 0
 
+    /// Parses a file.
+    ///
     /// - Throws: the parser's error, or an error if the file is not a map.
     init(_ text: String) throws(ValueError) {
         let parser = YAMLParser(text)
@@ -39,7 +41,7 @@ struct YAMLFile {
         case .mapping(let mapping): try flatten(mapping, below: "")
         case .scalar(let text, isPlain: true) where YAMLFile.isNull(text): break
         default:
-            throw ValueError("the file holds neither KEY=VALUE lines nor a YAML map of settings")
+            throw ValueError("the file is neither KEY=VALUE lines nor a YAML map of settings")
         }
     }
 
@@ -97,7 +99,8 @@ struct YAMLFile {
         return Double(digits).flatMap { Int64(exactly: $0) }
     }
 
-    /// YAML's other names for true and false.
+    /// Parses a YAML boolean, which may also be `yes`, `no`, `on` or `off`. Returns `nil` for other
+    /// texts.
     static func bool(_ text: String) -> Bool? {
         switch text.lowercased() {
         case "true", "yes", "on", "y": true
@@ -114,13 +117,14 @@ extension YAMLNode {
 }
 
 extension Setting {
-    /// Returns whether a YAML key is that of a setting, or of a map of settings.
+    /// Returns whether a YAML key names a setting, or a map that contains settings.
     static func isKnown(yamlKey key: String) -> Bool {
         let prefix = key.lowercased() + "."
         return with(yamlKey: key) != nil || byYAMLKey.keys.contains { $0.hasPrefix(prefix) }
     }
 
-    /// Returns the setting for a YAML key, including the maps that contain it. Case-insensitive.
+    /// Returns the setting for a dotted YAML key such as `client-transport-security.cert-file`.
+    /// Ignores case.
     static func with(yamlKey key: String) -> (name: String, setting: Setting)? {
         byYAMLKey[key.lowercased()]
     }

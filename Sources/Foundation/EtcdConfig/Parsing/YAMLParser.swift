@@ -14,7 +14,7 @@ struct YAMLNode {
     }
 
     let content: Content
-    /// The number of levels below this one.
+    /// The depth of nesting below this node; 0 for a scalar.
     let height: Int
 }
 
@@ -25,7 +25,8 @@ struct YAMLMapping {
     private(set) var pairs: [Pair] = []
     private var positions: [String: Int] = [:]
 
-    /// - Returns: the line of the replaced pair with the same key, if any.
+    /// Adds a pair, or replaces the pair with the same key. Returns the line of the replaced pair,
+    /// if any.
     @discardableResult
     mutating func set(_ pair: Pair) -> Int? {
         guard let position = positions[pair.key] else {
@@ -42,9 +43,9 @@ struct YAMLMapping {
 final class YAMLParser {
     private struct Event {
         let type: yaml_event_type_t
-        /// Starts at 1.
+        /// The number of the line in the file, starting at 1.
         let line: Int
-        /// The text of a scalar, the name of an alias.
+        /// The text of a scalar, or the name of an alias.
         var text = ""
         var isPlain = false
         var isBinary = false
@@ -56,7 +57,7 @@ final class YAMLParser {
     private let input: UnsafeMutableBufferPointer<UInt8>
     private var anchors: [String: YAMLNode] = [:]
     private var mergedPairs = 0
-    /// Valid YAML that is probably a mistake, with line numbers.
+    /// Warnings about valid YAML that is probably a mistake, such as a duplicate key.
     private(set) var warnings: [String] = []
 
     init(_ text: String) {
@@ -73,7 +74,7 @@ final class YAMLParser {
         input.deallocate()
     }
 
-    /// - Returns: `nil` if the text contains no document.
+    /// Parses the first document. Returns `nil` if the text contains none.
     func document() throws(ValueError) -> YAMLNode? {
         _ = try next()  // The start of the stream.
         guard try next().type == YAML_DOCUMENT_START_EVENT else { return nil }
@@ -116,7 +117,8 @@ final class YAMLParser {
         return node
     }
 
-    /// As in etcd, the last of several equal keys is used, including merged ones.
+    /// Reads a mapping. As in etcd, the last of several equal keys counts, including keys that `<<`
+    /// merges.
     private func mapping(depth: Int) throws(ValueError) -> YAMLMapping {
         var mapping = YAMLMapping()
         while let event = try next(before: YAML_MAPPING_END_EVENT) {

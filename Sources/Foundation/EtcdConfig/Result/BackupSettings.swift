@@ -1,8 +1,8 @@
-//  Scheduled backups (`--backup-url`), and where backups are.
+//  The settings of scheduled backups (`--backup-url`), and the location of backups.
 
 package struct BackupSettings: Sendable, Hashable {
     package let location: BackupLocation
-    /// In whole seconds; never 0.
+    /// The time between backups. It is a whole number of seconds, and never 0.
     package let intervalNanoseconds: Int64
     package let retention: BackupRetention
     package let s3: S3Settings
@@ -21,7 +21,7 @@ package struct BackupSettings: Sendable, Hashable {
 /// A directory or a prefix in an S3-compatible store.
 package enum BackupLocation: Sendable, Hashable, CustomStringConvertible {
     case directory(String)
-    /// The prefix has no slash at its ends; it may be empty.
+    /// An S3 bucket and a prefix in it. The prefix has no slash at its ends, and may be empty.
     case bucket(String, prefix: String)
 
     /// Parses `file:///path` or `s3://bucket/prefix`.
@@ -52,7 +52,7 @@ package enum BackupLocation: Sendable, Hashable, CustomStringConvertible {
     }
 }
 
-/// Which backups are kept after a new one.
+/// Which backups to keep when old ones are deleted after a new backup.
 package enum BackupRetention: Sendable, Hashable {
     case all
     case newest(Int)
@@ -71,9 +71,10 @@ package enum BackupRetention: Sendable, Hashable {
     }
 }
 
-/// How to reach an S3-compatible store. Empty values stand for the variables of AWS's tools.
+/// How to connect to an S3-compatible store. For an empty value, the environment variable of AWS's
+/// tools is used.
 package struct S3Settings: Sendable, Hashable {
-    /// Such as `https://minio.example.com:9000`.
+    /// The URL of the store, such as `https://minio.example.com:9000`.
     package let endpoint: String
     package let region: String
     package let credentialsFile: String
@@ -87,7 +88,7 @@ package struct S3Settings: Sendable, Hashable {
         self.credentialsFile = credentialsFile
     }
 
-    /// Rejects a URL with a user, a password or a query, without quoting them.
+    /// Throws if a URL has a user, a password or a query. The error does not quote them.
     package static func rejectKeys(in url: String) throws(ValueError) {
         let shown = Secrets.hidden(inAddress: url)
         if shown == url || url.hasPrefix("file:///") { return }

@@ -10,9 +10,9 @@ package enum DiscoverySettings: Sendable, Hashable {
 
     package struct Service: Sendable, Hashable {
         package let url: String
-        /// Empty for the proxy of the environment variables.
+        /// The HTTP proxy for the service. If it is empty, variables such as `HTTP_PROXY` apply.
         package let proxy: String
-        /// If the cluster is full, start a proxy of the v2 API.
+        /// Whether to run as a proxy of the v2 API if the cluster is already full.
         package let fallsBackToProxy: Bool
     }
 
@@ -23,21 +23,22 @@ package enum DiscoverySettings: Sendable, Hashable {
         package let requestMilliseconds: UInt64
         package let keepAliveMilliseconds: UInt64
         package let keepAliveTimeoutMilliseconds: UInt64
-        /// Connect to endpoints without a scheme without TLS, unless there are TLS files for them.
+        /// Whether to connect without TLS to endpoints that have no scheme, unless TLS files are
+        /// set.
         package let insecureTransport: Bool
         package let skipsVerification: Bool
         // File paths; empty if not set.
         package let certFile: String
         package let keyFile: String
         package let trustedCAFile: String
-        /// Empty for no authentication.
+        /// The user name; empty for no authentication.
         package let user: String
         package let password: String
     }
 }
 
 extension Settings {
-    /// `nil` if no method of discovery is set.
+    /// The configured discovery method; `nil` if there is none.
     var discovery: DiscoverySettings? {
         if hasText("discovery") {
             return .service(
@@ -75,7 +76,8 @@ extension Settings {
             trustedCAFile: text("discovery-cacert"), user: user, password: password)
     }
 
-    /// The token from which ids are computed: that of the discovery service if one is used.
+    /// The token from which member and cluster IDs are computed: the discovery token if there is
+    /// one, and otherwise `--initial-cluster-token`.
     var clusterToken: String {
         switch discovery {
         case .service(let service): service.url

@@ -1,19 +1,20 @@
 //  How a member without data joins a running cluster (`--join`).
 
 package struct JoinSettings: Sendable, Hashable {
-    /// Client URLs of members of the cluster; empty if they are to come from the peers.
+    /// The client URLs of the cluster to join. If this is empty, the member asks its peers for
+    /// them.
     package var endpoints: [String]
-    /// Empty for no login.
+    /// The user who adds the member; empty for no authentication.
     package let user: String
     package let passwordFile: String
-    /// Name or id of the lost member that this one replaces; empty for none.
+    /// The name or ID of the lost member that this member replaces; empty for none.
     package var replaces: String
     /// Whether the member becomes a voter as soon as it has caught up.
     package var promotes: Bool
 }
 
 extension Settings {
-    /// `nil` without `--join`.
+    /// The settings for joining; `nil` without `--join`.
     var join: JoinSettings? { urls("join").isEmpty ? nil : joining }
 
     var joining: JoinSettings {

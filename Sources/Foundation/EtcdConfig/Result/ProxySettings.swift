@@ -8,7 +8,7 @@ package struct ProxySettings: Sendable, Hashable {
     package let mode: Mode
     package let failureWaitMilliseconds: UInt64
     package let refreshMilliseconds: UInt64
-    // 0 for no limit.
+    // The timeout for connecting to a member. For this and the next two timeouts, 0 means no limit.
     package let dialMilliseconds: UInt64
     package let writeMilliseconds: UInt64
     package let readMilliseconds: UInt64

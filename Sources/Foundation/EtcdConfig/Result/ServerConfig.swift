@@ -2,6 +2,8 @@
 
 package import RuntimeCore
 
+/// The complete configuration of a member or a v2 proxy, after validation and with all defaults
+/// applied.
 package struct ServerConfig: Sendable, Hashable {
     package struct ClusterEntry: Sendable, Hashable {
         package let name: String
@@ -65,9 +67,9 @@ package struct ServerConfig: Sendable, Hashable {
     /// When to rotate a log file, and how to keep old ones.
     package struct LogRotation: Sendable, Hashable {
         package var maxBytes: UInt64 = 100 << 20
-        /// 0 keeps them all.
+        /// The number of days for which old log files are kept; 0 keeps all.
         package var maxAgeDays = 0
-        /// 0 keeps them all.
+        /// The number of old log files that are kept; 0 keeps all.
         package var maxBackups = 0
         package var usesLocalTime = false
         package var compresses = false
@@ -84,7 +86,7 @@ package struct ServerConfig: Sendable, Hashable {
     // Member
     package let name: String
     package let dataDirectory: String
-    /// Empty for the default directory in the data directory.
+    /// The WAL directory; empty if the WAL is in the data directory.
     package let walDirectory: String
     package let snapshotCount: UInt64
     package let snapshotCatchupEntries: UInt64
@@ -94,25 +96,27 @@ package struct ServerConfig: Sendable, Hashable {
     package let leaderPriority: Int8
     package let changesLeaderProactively: Bool
     package let repairsItself: Bool
-    /// The most repairs in 24 hours.
+    /// The maximum number of automatic repairs in 24 hours.
     package let repairLimit: Int
-    /// The pause between two passes of the scrub; 0 for no scrub.
+    /// The pause between two background scans for corruption; 0 turns them off.
     package let scrubMilliseconds: UInt64
-    /// 0 keeps all.
+    /// The number of snapshot files to keep; 0 keeps all.
     package let maxSnapshots: UInt64
-    /// 0 keeps all.
+    /// The number of WAL files to keep; 0 keeps all.
     package let maxWALs: UInt64
     package let maxRequestBytes: UInt64
     package let maxLearners: Int
-    /// The release of etcd whose version the member reports, and whose behaviour it has, unless
-    /// `holdsVersion` selects an older one.
+    /// The etcd release that the member reports and behaves like. If `holdsVersion` is set, the
+    /// member may act as an older release.
     package let serverVersion: SemanticVersion
-    /// Whether the member runs as the release of its cluster, and never raises the cluster version.
+    /// Whether the member acts as the release of its existing cluster, and so never raises the
+    /// cluster version.
     package let holdsVersion: Bool
     package let quotaBackendBytes: Int64
-    /// Free space in the database from which on a start defragments it; 0 for never.
+    /// The database is defragmented at startup if that frees at least this many bytes; 0 turns it
+    /// off.
     package let defragmentThresholdBytes: UInt64
-    /// `nil` without scheduled backups.
+    /// The settings of scheduled backups; `nil` if they are off.
     package let backup: BackupSettings?
 
     // v3 keys
@@ -120,7 +124,8 @@ package struct ServerConfig: Sendable, Hashable {
         case off
         case periodic(milliseconds: UInt64)
         case revisions(Int64)
-        /// When space is needed, all revisions that are older than this.
+        /// Compacts the revisions that are older than this, but only when the space quota runs
+        /// short.
         case quota(milliseconds: UInt64)
     }
 
@@ -131,11 +136,11 @@ package struct ServerConfig: Sendable, Hashable {
     package let commitOperations: Int
     package let maxTxnOperations: Int
     package let watchProgressMilliseconds: UInt64
-    /// 0 disables the check.
+    /// The time between etcd's periodic corruption checks; 0 turns them off.
     package let corruptCheckMilliseconds: UInt64
-    /// The time between comparisons with the majority; 0 for none.
+    /// The time between comparisons of this member's keys with the majority; 0 turns them off.
     package let compareMilliseconds: UInt64
-    /// 0 disables the check.
+    /// The time between comparisons of the hashes of compacted data; 0 turns them off.
     package let compactHashCheckMilliseconds: UInt64
 
     // Authentication
@@ -153,7 +158,7 @@ package struct ServerConfig: Sendable, Hashable {
     // gRPC
     package let maxConcurrentStreams: UInt32
     package let keepAliveMinMilliseconds: UInt64
-    /// 0 disables pings.
+    /// The time between pings to gRPC clients; 0 turns them off.
     package let keepAliveIntervalMilliseconds: UInt64
     package let keepAliveTimeoutMilliseconds: UInt64
     package let enableGateway: Bool
@@ -170,19 +175,19 @@ package struct ServerConfig: Sendable, Hashable {
     package let socketReusePort: Bool
 
     // Cluster
-    /// In the given order. A member with several URLs has several entries.
+    /// The members to bootstrap with, in the given order. There is one entry for each peer URL.
     package let initialCluster: [ClusterEntry]
     package let isNewCluster: Bool
-    /// Whether a member without data asks its peers if it is to form a cluster or to join one.
+    /// Whether a member without data asks its peers if it must bootstrap a cluster or join one
+    /// (`--initial-cluster-state auto`).
     package let formsOrJoins: Bool
-    /// The token of the discovery service if one is used.
+    /// The token from which IDs are computed. With a discovery service, it is the discovery token.
     package let initialClusterToken: String
-    /// The discovery method if the members do not come from `initialCluster`, which then contains
-    /// only this one.
+    /// The discovery method, or `nil`. With discovery, `initialCluster` contains only this member.
     package let discovery: DiscoverySettings?
-    /// `nil` unless the member joins, or has joined, a running cluster with `--join`.
+    /// The settings of `--join`; `nil` if that flag is not set.
     package var join: JoinSettings? { joining.endpoints.isEmpty ? nil : joining }
-    /// The settings of any join, also of one without `--join`.
+    /// The settings for joining a cluster, which also apply when a member rejoins without `--join`.
     package let joining: JoinSettings
     package let strictReconfigCheck: Bool
     package let preVote: Bool
@@ -194,21 +199,22 @@ package struct ServerConfig: Sendable, Hashable {
     // TLS
     package let clientTLS: TLSSettings
     package let peerTLS: TLSSettings
-    /// The validity of self-signed certificates; never 0 if one is needed.
+    /// The years for which generated certificates are valid; never 0 if one is needed.
     package let selfSignedCertYears: UInt64
 
     // Service
     package let enableV2: Bool
-    /// `--enable-v2` was given: the v2 API requires no credentials while only v3 users are enabled.
+    /// Whether `--enable-v2` was set to true explicitly. The v2 API then needs no credentials,
+    /// unless v2 authentication is enabled.
     package let isV2Open: Bool
-    /// Origins of web pages besides the member's own; `*` for every origin.
+    /// The origins of other web pages that may send requests; `*` allows every origin.
     package let cors: [String]
-    /// Empty or `*` for every host.
+    /// The host names accepted in requests without TLS; empty or `*` accepts every name.
     package let hostWhitelist: [String]
     package let console: Console
-    /// `nil` for no audit log.
+    /// The settings of the audit log; `nil` if it is off.
     package let audit: AuditSettings?
-    /// 0 for no limit.
+    /// The maximum number of requests per second for each user; 0 means no limit.
     package let userRate: UInt64
     package let prefixRates: [PrefixRate]
     package let allowsCoreDumps: Bool
@@ -217,19 +223,19 @@ package struct ServerConfig: Sendable, Hashable {
     package let metrics: MetricsDetail
     package let warningApplyMilliseconds: UInt64
     package let warningUnaryNanoseconds: UInt64
-    /// `nil` without distributed tracing.
+    /// The settings of distributed tracing; `nil` if it is off.
     package let tracing: TracingSettings?
 
     // Log
     package let logLevel: LogLevel
     package let logFormat: LogFormat
     package let logOutputs: [LogOutput]
-    /// `nil` without rotation.
+    /// The settings of log rotation; `nil` if it is off.
     package let logRotation: LogRotation?
 }
 
 extension ServerConfig {
-    /// `initial-cluster` as in logs: sorted `name=url` entries with commas.
+    /// `initialCluster` as log messages show it: sorted `name=url` entries, comma separated.
     package var initialClusterText: String {
         initialCluster.map { "\($0.name)=\($0.url.text)" }.sorted().joined(separator: ",")
     }

@@ -21,20 +21,21 @@ package struct TLSSettings: Sendable, Hashable {
     package var allowedCommonNames: [String] = []
     package var allowedHostNames: [String] = []
     package var skipsClientSANVerification = false
-    /// Use a self-signed certificate in the data directory, created if missing. Never with
-    /// certificate files.
+    /// Whether to use a self-signed certificate in the data directory, which is created if it is
+    /// missing. It is never true if certificate files are set.
     package var isGenerated = false
-    /// For TLS 1.2, in the given order; only supported ones. Empty for the library's default.
+    /// The supported cipher suites for TLS 1.2 among those given, in their order. If it is empty,
+    /// the library's defaults apply.
     package var cipherSuites: [String] = []
     package var minimumVersion = Version.tls12
     package var maximumVersion = Version.tls13
 
     package init() {}
 
-    /// Without a certificate, no TLS listener is possible.
+    /// Whether no certificate is configured. The member then cannot listen with TLS.
     package var isEmpty: Bool { certFile.isEmpty && keyFile.isEmpty && !isGenerated }
 
-    /// In the format of etcd's log.
+    /// The settings in the format of etcd's log messages.
     package var text: String {
         "cert = \(certFile), key = \(keyFile), client-cert=\(clientCertFile), "
             + "client-key=\(clientKeyFile), trusted-ca = \(trustedCAFile), "
@@ -44,7 +45,7 @@ package struct TLSSettings: Sendable, Hashable {
 
 /// The names for --cipher-suites, which are those of Go.
 enum CipherSuite {
-    /// Supported by this program.
+    /// The suites for TLS 1.2 that this program supports.
     static let available: Set<String> = [
         "TLS_RSA_WITH_AES_128_CBC_SHA", "TLS_RSA_WITH_AES_256_CBC_SHA",
         "TLS_RSA_WITH_AES_128_GCM_SHA256", "TLS_RSA_WITH_AES_256_GCM_SHA384",
@@ -69,7 +70,7 @@ enum CipherSuite {
         "TLS_ECDHE_ECDSA_WITH_AES_128_CBC_SHA256", "TLS_ECDHE_RSA_WITH_AES_128_CBC_SHA256",
     ]
 
-    /// Deprecated names.
+    /// Deprecated names of suites, each with its current name.
     static let aliases = [
         "TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305": "TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256",
         "TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305": "TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256",

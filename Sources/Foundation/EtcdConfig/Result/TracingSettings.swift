@@ -1,11 +1,12 @@
 //  Distributed tracing (`--enable-distributed-tracing`).
 
 package struct TracingSettings: Sendable, Hashable {
-    /// Where to send spans. Without TLS, as in etcd.
+    /// The OpenTelemetry collector that receives the spans. As in etcd, the connection does not use
+    /// TLS.
     package let collector: ConfigURL
     package let serviceName: String
-    /// Empty for none.
+    /// The name of this member in traces; may be empty.
     package let instanceID: String
-    /// Sampled calls per million, of those whose clients do not trace them.
+    /// The number of calls per million to trace, among those that their clients do not trace.
     package let samplesPerMillion: Int
 }

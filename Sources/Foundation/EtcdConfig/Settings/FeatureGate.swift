@@ -14,7 +14,8 @@ package enum FeatureGate: String, Sendable, CaseIterable {
     case stopGRPCServiceOnDefrag = "StopGRPCServiceOnDefrag"
     case txnModeWriteWithSharedBuffer = "TxnModeWriteWithSharedBuffer"
 
-    /// The maturity, as in the metric `etcd_server_feature_enabled`.
+    /// How mature a feature is. The raw values are the labels of the metric
+    /// `etcd_server_feature_enabled`.
     package enum Stage: String, Sendable {
         case alpha = "ALPHA"
         case beta = "BETA"
@@ -29,10 +30,10 @@ package enum FeatureGate: String, Sendable, CaseIterable {
 
     package var isEnabledByDefault: Bool { stage == .beta && self != .allBeta }
 
-    /// The gate that sets all others of the same stage, unless they are set themselves.
+    /// The gate that sets this one, unless this one is set explicitly: `AllAlpha` or `AllBeta`.
     var group: FeatureGate { stage == .alpha ? .allAlpha : .allBeta }
 
-    /// The flag of etcd 3.4 to 3.6 for the same feature.
+    /// The flag that etcd 3.4 to 3.6 has for the same feature; `nil` if there is none.
     package var formerFlag: String? {
         switch self {
         case .compactHashCheck: "experimental-compact-hash-check-enabled"
@@ -48,18 +49,18 @@ package enum FeatureGate: String, Sendable, CaseIterable {
     /// One sentence for the manual.
     package var help: String {
         switch self {
-        case .allAlpha: "Set all gates of stage alpha that are not set themselves."
-        case .allBeta: "Set all gates of stage beta that are not set themselves."
+        case .allAlpha: "Set all alpha gates that are not set explicitly."
+        case .allBeta: "Set all beta gates that are not set explicitly."
         case .compactHashCheck: "Compare compacted data with other members."
-        case .fastLeaseKeepAlive: "Renew leases without waiting for entries to be applied."
-        case .initialCorruptCheck: "Compare data with the other members before serving."
+        case .fastLeaseKeepAlive: "Handle keep-alives without waiting for entries to be applied."
+        case .initialCorruptCheck: "Compare data with the other members before serving clients."
         case .leaseCheckpoint: "Keep the remaining time of leases when the leader changes."
         case .leaseCheckpointPersist:
             "Keep the remaining time of leases on disk; requires LeaseCheckpoint."
-        case .priorityRequest: "Accept revocations of leases when other writes are rejected."
+        case .priorityRequest: "Accept lease revocations while other writes are rejected."
         case .setMemberLocalAddr:
-            "Connect to members from the first address in --initial-advertise-peer-urls that is "
-                + "not a loopback one."
+            "Connect to other members from the first non-loopback address in "
+                + "--initial-advertise-peer-urls."
         case .stopGRPCServiceOnDefrag:
             "Report NOT_SERVING to gRPC health checks during a defragmentation."
         case .txnModeWriteWithSharedBuffer: "Let write transactions share the read buffer."
@@ -69,7 +70,7 @@ package enum FeatureGate: String, Sendable, CaseIterable {
     /// Why the feature cannot be disabled in this program; `nil` if it can.
     package var reasonAlwaysOn: String? {
         switch self {
-        case .fastLeaseKeepAlive: "renewals never wait"
+        case .fastLeaseKeepAlive: "keep-alives never wait"
         case .priorityRequest: "revocations always have priority"
         case .txnModeWriteWithSharedBuffer: "this program has only one implementation"
         default: nil

@@ -4,20 +4,22 @@ extension Setting {
     static let backup: [Setting] = [
         Setting(
             "backup-url", .string, "", .member,
-            "Where to save backups of the cluster: file:///PATH or s3://BUCKET/PREFIX."),
-        Setting("backup-interval", .duration, "1h", .member, "Time from one backup to the next."),
+            "Where to save scheduled backups: file:///PATH or s3://BUCKET/PREFIX. Empty turns them "
+                + "off."),
+        Setting("backup-interval", .duration, "1h", .member, "Time between scheduled backups."),
         Setting(
             "backup-retention", .string, "168", .member,
-            "Number of backups to keep, or their age, such as 720h (0 keeps all)."),
+            "Number of backups to keep, or their maximum age, such as 720h. 0 keeps all."),
         Setting(
             "backup-s3-endpoint", .string, "", .member,
-            "URL of the S3-compatible store (empty for AWS_ENDPOINT_URL, or Amazon's)."),
+            "URL of the S3-compatible store. If empty, AWS_ENDPOINT_URL or Amazon S3 is used."),
         Setting(
             "backup-s3-region", .string, "", .member,
-            "Region of the bucket (empty for AWS_REGION, or us-east-1)."),
+            "Region of the S3 bucket. If empty, AWS_REGION or us-east-1 is used."),
         Setting(
             "backup-s3-credentials-file", .string, "", .member,
-            "File with the keys of the store, in the format of AWS (empty for the AWS_* variables)."
+            "AWS credentials file for the S3 store. If empty, AWS_ACCESS_KEY_ID and the related "
+                + "variables are used."
         ),
     ]
 }

@@ -4,46 +4,48 @@ extension Setting {
     static let clustering: [Setting] = [
         Setting(
             "initial-advertise-peer-urls", .urls, "http://localhost:2380", .clustering,
-            "URLs under which other members reach this one."),
+            "URLs at which the other members connect to this member."),
         Setting(
             "initial-cluster", .string, "${name}=${initial-advertise-peer-urls}", .clustering,
-            "All members of the cluster as NAME=URL, comma separated; used at the first start only."
+            "All members as NAME=URL, comma separated. Applies only to an empty data directory."
         ),
         Setting(
             "initial-cluster-state", .choice(["new", "existing", "auto"]), "new", .clustering,
-            "'new' forms a cluster, 'existing' joins one; 'auto' asks the members of "
-                + "--initial-cluster, and forms, joins or replaces its former self."),
+            "How a member without data starts: 'new' bootstraps a cluster, 'existing' joins one, "
+                + "and 'auto' asks the other members whether to bootstrap, join or replace its "
+                + "old membership."),
         Setting(
             "initial-cluster-token", .string, "etcd-cluster", .clustering,
-            "Token that distinguishes clusters whose members have equal addresses."),
+            "Unique name for the bootstrap, which separates clusters that use the same addresses."),
         Setting(
             "advertise-client-urls", .urls, "http://localhost:2379", .clustering,
-            "URLs under which clients reach this member; required with --listen-client-urls."),
+            "URLs at which clients connect to this member. Required with --listen-client-urls."),
         Setting(
             "strict-reconfig-check", .bool, "true", .clustering,
             "Reject membership changes that would lose the quorum."),
         Setting(
             "pre-vote", .bool, "true", .clustering,
-            "Run a pre-vote first, so that a returning member does not disrupt the cluster."),
+            "Use Raft's pre-vote, so that a member that reconnects does not cause an election."),
         Setting(
             "enable-v2", .bool, "true", .clustering,
-            "Serve the v2 API. If set to true explicitly, it needs no credentials of v3 users."),
+            "Serve the v2 API. Setting it to true explicitly also exempts the v2 API from v3 "
+                + "authentication."),
         Setting(
             "v2-deprecation",
             .choice([
                 "not-yet", "write-only", "write-only-skip-check", "write-only-drop-data", "gone",
             ]),
             "write-only", .clustering, "Stage of the v2 API's removal.",
-            support: .accepted("the v2 API stays; --enable-v2=false turns it off"),
+            support: .accepted("the v2 API is always available; --enable-v2=false turns it off"),
             deprecation: "--v2-deprecation is deprecated and scheduled for removal in v3.8. The "
                 + "default value is enforced, ignoring user input."),
         Setting(
             "auto-compaction-mode", .string, "periodic", .clustering,
-            "How the keys' history is compacted: periodic, revision, or quota (only when half of "
-                + "the quota is in use)."),
+            "When old revisions are compacted: periodic (by age), revision (by count), or quota "
+                + "(by age, but only once half of the quota is in use)."),
         Setting(
             "auto-compaction-retention", .string, "0", .clustering,
-            "How much of the keys' history is always kept: an age, or a number of revisions; 0 "
+            "How much history automatic compaction keeps: an age, or a number of revisions. 0 "
                 + "keeps all.",
             aliases: ["experimental-auto-compaction-retention"]),
     ]
@@ -51,19 +53,20 @@ extension Setting {
     static let discovery: [Setting] = [
         Setting(
             "discovery", .string, "", .clustering,
-            "URL of a v2 discovery service to form the cluster with."),
+            "URL of a v2 discovery service, with its token, for the bootstrap."),
         Setting(
             "discovery-fallback", .choice(["exit", "proxy"]), "proxy", .clustering,
-            "What to do if the cluster of a v2 discovery service is full; with others, exit."),
+            "What to do if v2 discovery finds that the cluster is full: exit, or run as a v2 proxy."
+        ),
         Setting(
             "discovery-proxy", .string, "", .clustering,
-            "HTTP proxy for the discovery service."),
+            "HTTP proxy for requests to the v2 discovery service."),
         Setting(
             "discovery-srv", .string, "", .clustering,
-            "DNS domain whose SRV records name the members."),
+            "DNS domain whose SRV records list the members, for the bootstrap."),
         Setting(
             "discovery-srv-name", .string, "", .clustering,
-            "Suffix of the DNS service name."),
+            "Suffix of the SRV service name, for several clusters in one domain."),
         Setting(
             "discovery-token", .string, "", .clustering, "Token of the v3 discovery service.",
             yaml: .at("discovery-config.token")),
@@ -73,35 +76,35 @@ extension Setting {
             yaml: .at("discovery-config.client.endpoints")),
         tuning(
             "discovery-dial-timeout", .duration, "2s", "client.dial-timeout",
-            "Time for connecting to the v3 discovery service."),
+            "Timeout for connecting to the v3 discovery service."),
         tuning(
             "discovery-request-timeout", .duration, "5s", "client.request-timeout",
-            "Time for one request to the v3 discovery service."),
+            "Timeout of one request to the v3 discovery service."),
         tuning(
             "discovery-keepalive-time", .duration, "2s", "client.keepalive-time",
             "Time between pings to the v3 discovery service."),
         tuning(
             "discovery-keepalive-timeout", .duration, "6s", "client.keepalive-timeout",
-            "Timeout of such a ping."),
+            "Timeout of a ping to the v3 discovery service."),
         tuning(
             "discovery-insecure-transport", .bool, "true", "client.secure.insecure-transport",
-            "Talk to the v3 discovery service without TLS."),
+            "Connect to the v3 discovery service without TLS."),
         tuning(
             "discovery-insecure-skip-tls-verify", .bool, "false",
             "client.secure.insecure-skip-tls-verify",
             "Do not verify the v3 discovery service's certificate."),
         tuning(
             "discovery-cert", .string, "", "client.secure.cert",
-            "Certificate for the v3 discovery service."),
+            "Client certificate to present to the v3 discovery service."),
         tuning(
             "discovery-key", .string, "", "client.secure.key",
             "Private key for --discovery-cert."),
         tuning(
             "discovery-cacert", .string, "", "client.secure.cacert",
-            "Authorities that sign the v3 discovery service's certificate."),
+            "CA certificates that verify the v3 discovery service."),
         tuning(
             "discovery-user", .string, "", "client.auth.username",
-            "User of the v3 discovery service, or user:password."),
+            "User name for the v3 discovery service, or user:password."),
         tuning(
             "discovery-password", .string, "", "client.auth.password",
             "Password of --discovery-user."),

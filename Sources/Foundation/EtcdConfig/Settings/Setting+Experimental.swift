@@ -5,31 +5,34 @@ extension Setting {
     static let integrity: [Setting] = [
         Setting(
             "corrupt-check-time", .duration, "0s", .experimental,
-            "Time between comparisons of the members' data (0 for none).",
+            "Time between etcd's corruption checks, which compare the members' data. 0 turns them "
+                + "off.",
             aliases: ["experimental-corrupt-check-time"]),
         Setting(
             "compare-interval", .duration, "1h", .experimental,
-            "Time between comparisons of this member's keys with the majority (0 for none)."),
+            "Time between checks for data inconsistency, which compare this member's keys with the "
+                + "majority. 0 turns them off."),
         Setting(
             "compact-hash-check-time", .duration, "1m", .experimental,
-            "Time between comparisons of the members' compacted data.",
+            "Time between comparisons of the members' compacted data, with the gate "
+                + "CompactHashCheck.",
             aliases: ["experimental-compact-hash-check-time"]),
         Setting(
             "compaction-batch-limit", .int, "0", .experimental,
-            "Most revisions that one step of a compaction removes (0 is 1000).",
+            "Maximum number of revisions that one step of a compaction deletes. 0 means 1000.",
             aliases: ["experimental-compaction-batch-limit"]),
         Setting(
             "compaction-sleep-interval", .duration, "0s", .experimental,
-            "Pause between the steps of a compaction (0 is 10ms).",
+            "Pause between the steps of a compaction. 0 means 10ms.",
             aliases: ["experimental-compaction-sleep-interval"]),
         Setting(
             "watch-progress-notify-interval", .duration, "0s", .experimental,
-            "Time between progress messages to v3 watchers (0 is 10m).",
+            "Time between progress notifications to v3 watchers. 0 means 10m.",
             aliases: ["experimental-watch-progress-notify-interval"]),
         Setting(
             "downgrade-check-time", .duration, "5s", .experimental,
             "Time between checks whether a downgrade is complete.",
-            support: .accepted("the leader checks it with the versions, every 4s"),
+            support: .accepted("the leader always checks this every 4s"),
             aliases: ["experimental-downgrade-check-time"]),
     ]
 
@@ -53,17 +56,17 @@ extension Setting {
         gate.formerFlag.map {
             Setting(
                 $0, .bool, String(gate.isEnabledByDefault), .experimental,
-                "Older form of --feature-gates=\(gate.rawValue)=true.")
+                "Deprecated form of --feature-gates=\(gate.rawValue)=true.")
         }
     }
 
     static let unsafe: [Setting] = [
         Setting(
             "force-new-cluster", .bool, "false", .unsafe,
-            "Keep the data and create a new cluster with this member only."),
+            "For disaster recovery: keep the data, and remove all other members from the cluster."),
         Setting(
             "unsafe-no-fsync", .bool, "false", .unsafe,
-            "Do not wait for the disk: a power failure loses acknowledged data.",
-            support: .accepted("this release always waits for the disk")),
+            "Skip fsync, so that a power failure loses acknowledged writes.",
+            support: .accepted("this release always calls fsync")),
     ]
 }

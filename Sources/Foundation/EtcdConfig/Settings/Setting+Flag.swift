@@ -1,7 +1,7 @@
 //  The settings as flags, for the parser and for completions.
 
 extension ToolFlag {
-    /// All flags of a member except `--help`. Those that are obsolete are hidden.
+    /// All flags of a member except `--help`. Deprecated aliases and ignored flags are hidden.
     static let ofMember: [ToolFlag] = {
         var flags: [ToolFlag] = [
             .text("config-file", "Read the settings from this file."),
@@ -27,7 +27,7 @@ extension Setting {
             && (name.hasSuffix("-file") || name.hasSuffix("-dir") || others.contains(name))
     }
 
-    /// The values that shells offer.
+    /// The values that shell completion offers for this setting.
     fileprivate var choices: [String] {
         if let words = Setting.wordsOfTexts[name] { return words }
         switch kind {
@@ -38,7 +38,8 @@ extension Setting {
         }
     }
 
-    /// The valid values of string settings that only the rules of the validation check.
+    /// The valid values of some string settings, for completion. The parser accepts any text for
+    /// these settings, and the validation checks it.
     private static let wordsOfTexts: [String: [String]] = [
         "log-level": ServerConfig.LogLevel.allCases.map(\.rawValue),
         "log-format": ServerConfig.LogFormat.allCases.map(\.rawValue),

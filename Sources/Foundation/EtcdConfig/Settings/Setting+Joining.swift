@@ -4,20 +4,21 @@ extension Setting {
     static let joining: [Setting] = [
         Setting(
             "join", .urls, "", .clustering,
-            "Client URLs of a running cluster; a member without data adds itself to it."),
+            "Client URLs of a running cluster. A member without data adds itself to that cluster."),
         Setting(
             "join-user", .string, "", .clustering,
-            "User with the role root as which a member joins or replaces itself, "
-                + "if the cluster has users."),
+            "User with the role root, for joining or rejoining a cluster that has authentication "
+                + "enabled."),
         Setting(
             "join-password-file", .string, "", .clustering,
             "File with the password of --join-user."),
         Setting(
             "replace", .string, "", .clustering,
-            "Name or id of a lost member, which is removed when this one can take its place; with "
-                + "--join."),
+            "With --join: name or ID of a lost member, which is removed when this member can take "
+                + "its place."),
         Setting(
             "auto-promote-learners", .bool, "true", .clustering,
-            "Make a member that has added itself a voter as soon as it has caught up."),
+            "Promote a learner that has added itself to a voting member as soon as it has caught "
+                + "up."),
     ]
 }

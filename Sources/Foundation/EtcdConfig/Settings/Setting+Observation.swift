@@ -8,51 +8,56 @@ extension Setting {
             support: .accepted("this program has no Go profiles")),
         Setting(
             "metrics", .string, "basic", .profiling,
-            "Detail of the metrics: basic, or extensive for histograms of gRPC calls."),
+            "Level of detail of the metrics: basic, or extensive to add latency histograms of gRPC "
+                + "calls."),
         Setting(
             "listen-metrics-urls", .urls, "", .profiling,
-            "Further URLs on which only metrics and health are served."),
+            "Additional URLs to listen on that serve only metrics and health checks."),
         Setting(
             "core-dumps", .bool, "false", .profiling,
-            "Let a crash write a core dump, which contains values, passwords and private keys."),
+            "Allow a core dump after a crash. It contains values, passwords and private keys."),
         Setting(
             "console", .choice(["off", "read-only", "read-write"]), "read-only", .profiling,
-            "Web page for people at /console/ on the client URLs: off, read-only, or read-write."),
+            "Mode of the web console at /console/ on the client URLs: off, read-only or read-write."
+        ),
         Setting(
             "warning-apply-duration", .duration, "100ms", .profiling,
-            "Time of applying an entry beyond which a warning is logged.",
+            "Log a warning if applying an entry takes longer than this.",
             aliases: ["experimental-warning-apply-duration"]),
         Setting(
             "warning-unary-request-duration", .duration, "300ms", .profiling,
-            "Time of a v3 request beyond which a warning is logged (0 for the default).",
+            "Log a warning if a v3 request takes longer than this. 0 means 300ms.",
             aliases: ["experimental-warning-unary-request-duration"]),
     ]
 
     static let logging: [Setting] = [
-        Setting("logger", .string, "zap", .logging, "Form of the log; only zap is left."),
+        Setting("logger", .string, "zap", .logging, "Logger to use; only zap is supported."),
         Setting(
             "log-outputs", .list, "default", .logging,
-            "Where the log goes, comma separated: default, stderr, stdout, systemd/journal, paths.",
+            "Where to write the log, comma separated: default, stderr, stdout, systemd/journal or "
+                + "file paths.",
             aliases: ["log-output"]),
         Setting(
             "log-level", .string, "info", .logging,
             "Lowest level that is logged: debug, info, warn, error, panic or fatal."),
-        Setting("log-format", .string, "json", .logging, "Form of a log line: json or console."),
+        Setting(
+            "log-format", .string, "json", .logging, "Format of log messages: json or console."),
         Setting(
             "enable-log-rotation", .bool, "false", .logging,
-            "Rotate the log file when it is full; --log-outputs must be a single file."),
+            "Rotate the log file when it is full. --log-outputs must name exactly one file."),
         Setting(
             "log-rotation-config-json", .string,
             #"{"maxsize": 100, "maxage": 0, "maxbackups": 0, "localtime": false, "#
                 + #""compress": false}"#,
             .logging,
-            "For --enable-log-rotation, as JSON: megabytes of a file, days and number of old files "
-                + "that are kept (0 keeps all), local time in their names, gzip."),
+            "Log rotation settings as JSON: maxsize in megabytes, maxage in days and maxbackups (0 "
+                + "keeps all), localtime for file names, and compress for gzip."),
         Setting(
             "debug", .bool, "false", .logging,
-            "Older form of --log-level=debug, which it overrules."),
+            "Deprecated form of --log-level=debug. It overrides --log-level."),
         Setting(
-            "log-package-levels", .string, "", .logging, "Levels for single packages of etcd.",
+            "log-package-levels", .string, "", .logging,
+            "Log levels for individual Go packages of etcd.",
             support: .accepted("it names packages that this program does not have; use --log-level")
         ),
     ]
@@ -69,7 +74,7 @@ extension Setting {
         traced("instance-id", .string, "", "Name of this member in traces."),
         traced(
             "sampling-rate", .int, "0",
-            "Traced calls per million, besides those that their clients trace."),
+            "Number of calls per million to trace, in addition to those that clients trace."),
     ]
 
     private static func traced(
@@ -83,7 +88,8 @@ extension Setting {
     static let proxy: [Setting] = [
         Setting(
             "proxy", .choice(["off", "readonly", "on"]), "off", .proxy,
-            "Run as a proxy of the v2 API instead of a member: on, or readonly for GET alone."),
+            "Run as a proxy of the v2 API instead of a member: off, on, or readonly to allow only "
+                + "GET."),
         proxyTime("failure-wait", "5000", "before a failed endpoint is retried"),
         proxyTime("refresh-interval", "30000", "between requests for the member list"),
         proxyTime("dial-timeout", "1000", "for connecting to an endpoint; 0 for no limit"),

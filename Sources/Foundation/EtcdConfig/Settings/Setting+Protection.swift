@@ -4,16 +4,19 @@ extension Setting {
     static let protection: [Setting] = [
         Setting(
             "audit-log", .string, "", .auth,
-            "Audit log file for client requests, one JSON object per line (empty for none)."),
+            "File for the audit log of client requests, one JSON object per line. Empty turns it "
+                + "off."),
         Setting(
             "audit-log-events", .choice(["all", "writes", "denied"]), "all", .auth,
-            "What the audit log holds: all requests, those that may change something, or those "
-                + "denied; the latter are always included."),
+            "Which requests the audit log records: all, writes or denied. Denied requests are "
+                + "always recorded."),
         Setting(
             "rate-limit-per-user", .uint(bits: 32), "0", .auth,
-            "Requests a second that each user, or each address without one, may make (0 for any)."),
+            "Maximum requests per second for each user, or for each client address without a user. "
+                + "0 means no limit."),
         Setting(
             "rate-limit-per-prefix", .list, "", .auth,
-            "Requests a second for keys with a prefix, such as /jobs/=100, comma separated."),
+            "Maximum requests per second for keys with a prefix, such as /jobs/=100, comma "
+                + "separated."),
     ]
 }

@@ -2,89 +2,105 @@
 
 extension Setting {
     static let security: [Setting] = [
-        client("cert-file", .string, "", "Certificate of the client listeners."),
-        client("key-file", .string, "", "Private key of the client listeners."),
+        client("cert-file", .string, "", "TLS certificate that this member presents to clients."),
+        client("key-file", .string, "", "Private key for --cert-file."),
         client(
             "client-cert-file", .string, "",
-            "Certificate that this member shows when it is itself the client."),
+            "TLS certificate that this member presents when it connects to a client URL."),
         client("client-key-file", .string, "", "Private key for --client-cert-file."),
-        client("client-cert-auth", .bool, "false", "Require certificates of clients."),
-        client("trusted-ca-file", .string, "", "Authorities that sign the clients' certificates."),
+        client(
+            "client-cert-auth", .bool, "false", "Require clients to present a certificate (mTLS)."),
+        client("trusted-ca-file", .string, "", "CA certificates that verify client certificates."),
         Setting(
             "ca-file", .string, "", .security,
-            "Older form of --trusted-ca-file.",
+            "Deprecated name of --trusted-ca-file.",
             yaml: .at("client-transport-security.ca-file")),
         Setting(
             "client-crl-file", .string, "", .security,
-            "Revoked certificates of clients: a list in DER or PEM, read again when it changes.",
+            "Certificate revocation list (CRL) for clients, in DER or PEM. Reloaded when it "
+                + "changes.",
             yaml: .nowhere),
         client(
             "client-cert-allowed-hostname", .list, "",
-            "Host names, one of which a client's certificate must have.", key: "allowed-hostname"),
+            "Accept only client certificates that are valid for one of these host names.",
+            key: "allowed-hostname"),
         client(
             "client-cert-allowed-cn", .list, "",
-            "Common names, one of which a client's certificate must have (no flag of etcd).",
+            "Accept only client certificates with one of these common names. Not in etcd.",
             key: "allowed-cn"),
         client(
             "client-skip-client-san-verification", .bool, "false",
-            "Do not compare certificates on metrics listeners with addresses (no flag of etcd).",
+            "On metrics URLs, do not check a client's address against its certificate. etcd has no "
+                + "such flag.",
             key: "skip-client-san-verification"),
-        client("auto-tls", .bool, "false", "Serve clients with a generated certificate."),
+        client(
+            "auto-tls", .bool, "false", "Generate a self-signed certificate for the client URLs."),
         Setting(
             "cipher-suites", .list, "", .security,
-            "Cipher suites for TLS 1.2 by IANA name, comma separated (empty for a good choice)."
+            "Cipher suites for TLS 1.2 by IANA name, comma separated. If empty, the defaults are "
+                + "used."
         ),
         Setting(
             "tls-min-version", .string, "TLS1.2", .security,
-            "Lowest version of TLS: TLS1.2 or TLS1.3."),
+            "Minimum TLS version: TLS1.2 or TLS1.3."),
         Setting(
             "tls-max-version", .string, "", .security,
-            "Highest version of TLS: TLS1.2 or TLS1.3 (empty for the highest there is)."),
+            "Maximum TLS version: TLS1.2 or TLS1.3. If empty, the highest supported version is "
+                + "allowed."),
         Setting(
             "self-signed-cert-validity", .uint(bits: 64), "1", .security,
-            "Years for which generated certificates are valid."),
+            "Number of years for which generated certificates are valid."),
         Setting(
             "cors", .list, "", .security,
-            "Other origins whose web pages may send requests, comma separated (* for all)."),
+            "Origins of other web pages that may send requests (CORS), comma separated; * allows "
+                + "all."),
         Setting(
             "host-whitelist", .list, "", .security,
-            "Host names accepted in requests without TLS, comma separated (* for all; empty for "
-                + "all, but from browsers only the member's own)."),
+            "Host names accepted in requests without TLS, comma separated; * allows all. If empty, "
+                + "only browsers are restricted, to the member's own names."),
     ]
 
     static let peerSecurity: [Setting] = [
-        peer("peer-cert-file", .string, "", "Certificate of the peer listeners."),
-        peer("peer-key-file", .string, "", "Private key of the peer listeners."),
+        peer(
+            "peer-cert-file", .string, "",
+            "TLS certificate that this member presents on its peer URLs."),
+        peer("peer-key-file", .string, "", "Private key for --peer-cert-file."),
         peer(
             "peer-client-cert-file", .string, "",
-            "Certificate that this member shows to other members.", key: "client-cert-file"),
+            "TLS certificate that this member presents when it connects to other members.",
+            key: "client-cert-file"),
         peer(
             "peer-client-key-file", .string, "", "Private key for --peer-client-cert-file.",
             key: "client-key-file"),
         peer(
-            "peer-client-cert-auth", .bool, "false", "Require certificates of other members.",
+            "peer-client-cert-auth", .bool, "false",
+            "Require other members to present a certificate (mTLS).",
             key: "client-cert-auth"),
         peer(
             "peer-trusted-ca-file", .string, "",
-            "Authorities that sign the members' certificates."),
+            "CA certificates that verify the certificates of other members."),
         Setting(
             "peer-ca-file", .string, "", .security,
-            "Older form of --peer-trusted-ca-file.",
+            "Deprecated name of --peer-trusted-ca-file.",
             yaml: .at("peer-transport-security.ca-file")),
         Setting(
             "peer-crl-file", .string, "", .security,
-            "Revoked certificates of members: a list in DER or PEM, read again when it changes.",
+            "Certificate revocation list (CRL) for members, in DER or PEM. Reloaded when it "
+                + "changes.",
             yaml: .nowhere),
         peer(
             "peer-cert-allowed-cn", .list, "",
-            "Common names, one of which a member's certificate must have.", key: "allowed-cn"),
+            "Accept only peer certificates with one of these common names.", key: "allowed-cn"),
         peer(
             "peer-cert-allowed-hostname", .list, "",
-            "Host names, one of which a member's certificate must have.", key: "allowed-hostname"),
-        peer("peer-auto-tls", .bool, "false", "Serve members with a generated certificate."),
+            "Accept only peer certificates that are valid for one of these host names.",
+            key: "allowed-hostname"),
+        peer(
+            "peer-auto-tls", .bool, "false", "Generate a self-signed certificate for the peer URLs."
+        ),
         Setting(
             "peer-skip-client-san-verification", .bool, "false", .security,
-            "Do not compare members' certificates with their addresses.",
+            "Do not check the address of a connecting member against its certificate.",
             aliases: ["experimental-peer-skip-client-san-verification"],
             yaml: .at("peer-transport-security.skip-client-san-verification")),
     ]
@@ -108,11 +124,11 @@ extension Setting {
     static let auth: [Setting] = [
         Setting(
             "auth-token", .string, "simple", .auth,
-            "Kind of authentication token: simple, jwt,sign-method=METHOD with pub-key, priv-key "
-                + "and ttl, or nothing for no tokens."),
+            "Type of authentication token: simple, or jwt,sign-method=METHOD with the options "
+                + "pub-key, priv-key and ttl. Empty turns tokens off."),
         Setting(
             "bcrypt-cost", .uint(bits: 64), "10", .auth,
-            "Cost of hashing passwords of the v3 API, 4 to 31."),
+            "bcrypt cost for hashing passwords of the v3 API, from 4 to 31."),
         Setting(
             "auth-token-ttl", .uint(bits: 64), "300", .auth,
             "Seconds for which a simple token is valid after its last use."),

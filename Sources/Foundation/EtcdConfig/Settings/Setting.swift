@@ -37,28 +37,31 @@ package enum SettingSection: String, Sendable, CaseIterable {
     case unsafe = "Unsafe features"
 }
 
-/// How this program supports a setting. No setting is ignored without a warning.
+/// To what extent this program supports a setting. No setting is ignored without a warning.
 package enum SettingSupport: Sendable, Hashable {
     case supported
-    /// Not supported: any value but the default is an error.
+    /// Not supported, for the given reason. Any value but the default is an error.
     case unsupported(String)
-    /// Accepted without effect: any value but the default causes a warning.
+    /// Accepted but without effect, for the given reason. Any value but the default causes a
+    /// warning.
     case accepted(String)
 }
 
+/// The definition of one setting of a member: its name, type, default and description.
 package struct Setting: Sendable, Hashable {
     /// The flag without dashes; also the YAML key unless `yamlKey` says otherwise.
     package let name: String
     package let kind: SettingKind
-    /// The default as a flag's text; only `${name}.etcd` is computed.
+    /// The default value, written as for a flag. Defaults that contain `${…}`, such as
+    /// `${name}.etcd`, are computed from other settings.
     package let standard: String
     package let section: SettingSection
-    /// One sentence for `--help` and the manual.
+    /// The description for `--help` and the manual.
     package let help: String
     package var support: SettingSupport
     /// Deprecated names; their use causes a warning.
     package var aliases: [String]
-    /// etcd's warning if the setting is set, such as for one that it will remove.
+    /// The deprecation warning that etcd logs if this setting is set; `nil` if there is none.
     package var deprecation: String?
     /// The key in a YAML file, such as `client-transport-security.cert-file`; `nil` if etcd does
     /// not read the setting from a file.
@@ -90,7 +93,7 @@ package struct Setting: Sendable, Hashable {
         case nowhere
     }
 
-    /// `ETCD_` and the name in upper case with underscores.
+    /// The name of the environment variable, such as `ETCD_DATA_DIR` for `data-dir`.
     package var variable: String { Setting.variable(for: name) }
 
     package static func variable(for name: String) -> String {
@@ -123,7 +126,8 @@ package struct Setting: Sendable, Hashable {
     /// Returns the setting with this name or alias.
     package static func named(_ name: String) -> Setting? { byName[name] }
 
-    /// Returns the setting for this variable, and the name or alias in it.
+    /// Returns the setting for an environment variable, and the name or alias that the variable
+    /// spells.
     package static func with(variable: String) -> (name: String, setting: Setting)? {
         byVariable[variable]
     }
@@ -131,7 +135,7 @@ package struct Setting: Sendable, Hashable {
 
 extension Setting {
     /// Flags of etcd 0.4 that all later releases accept and ignore. They never take the next
-    /// argument as value.
+    /// argument as their value.
     package static let ignoredFlags: Set<String> = [
         "cluster-active-size", "cluster-remove-delay", "cluster-sync-interval", "config", "force",
         "max-result-buffer", "max-retry-attempts", "peer-heartbeat-interval",
@@ -139,8 +143,8 @@ extension Setting {
         "test.outputdir",
     ]
 
-    /// The aliases that must not be set together with the new name. Left out are those that
-    /// etcd 3.5 accepts beside their new names.
+    /// The deprecated aliases that are an error if the setting's new name is set, too. The
+    /// exceptions are those for which etcd 3.5 accepts both names.
     static let exclusiveAliases = Set(all.flatMap(\.aliases)).subtracting([
         "experimental-auto-compaction-retention", "experimental-backend-bbolt-freelist-type",
         "log-output",

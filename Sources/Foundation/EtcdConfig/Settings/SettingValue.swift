@@ -39,7 +39,7 @@ extension Setting {
         }
     }
 
-    /// - Throws: an error that quotes no part of a password.
+    /// Parses a list of URLs. The error never quotes a part of a password.
     private func urls(_ text: String) throws(ValueError) -> [ConfigURL] {
         if let urls = try? ConfigURL.list(text) { return urls }
         _ = try ConfigURL.list(shown(text))
@@ -50,14 +50,15 @@ extension Setting {
         do {
             return try GoSyntax.unsigned(text, bits: bits)
         } catch {
-            // etcd parses this width with another function, whose error contains more details.
+            // etcd parses numbers of fewer than 64 bits with another function, whose error has more
+            // details.
             guard bits < 64 else { throw error }
             let reason = error == .range ? "value out of range" : "invalid syntax"
             throw ValueError("strconv.ParseUint: parsing \"\(text)\": \(reason)")
         }
     }
 
-    /// The default value. Computed defaults are returned as their text.
+    /// The default value. A computed default is returned unexpanded, such as `${name}.etcd`.
     package var standardValue: SettingValue {
         do {
             return try read(standard)
@@ -82,7 +83,7 @@ extension SettingValue {
         }
     }
 
-    /// Such as `1h30m`, without parts that are zero.
+    /// Formats a duration without the units that are zero, such as `1h30m`.
     static func durationText(_ nanoseconds: Int64) -> String {
         if nanoseconds == 0 { return "0s" }
         var rest = nanoseconds.magnitude

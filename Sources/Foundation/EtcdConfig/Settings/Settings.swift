@@ -17,7 +17,7 @@ package enum SettingOrigin: Sendable, Hashable {
         }
     }
 
-    /// Whether both are flags, both variables, or both from a file.
+    /// Returns whether both values come from the same kind of source, ignoring path and line.
     func isLike(_ other: SettingOrigin) -> Bool {
         switch (self, other) {
         case (.flag, .flag), (.variable, .variable), (.keyValueFile, .keyValueFile),
@@ -30,6 +30,8 @@ package enum SettingOrigin: Sendable, Hashable {
     var isYAML: Bool { if case .yamlFile = self { true } else { false } }
 }
 
+/// The values of the settings that were given, each with its source. All others have their
+/// defaults.
 package struct Settings: Sendable {
     struct Assignment: Sendable, Hashable {
         let value: SettingValue
@@ -39,7 +41,7 @@ package struct Settings: Sendable {
     }
 
     private var assignments: [String: Assignment] = [:]
-    /// The format of corrections for settings without a value.
+    /// The syntax in which to suggest a setting that the user has not set: flag, variable or file.
     var preferredForm: SettingOrigin = .flag
 
     func isSet(_ name: String) -> Bool { assignments[name] != nil }
@@ -60,13 +62,13 @@ package struct Settings: Sendable {
 
     func text(_ name: String) -> String { value(name).text }
 
-    /// Whether a setting was given with more than blanks.
+    /// Returns whether a setting was given, with a value that is not blank.
     func hasText(_ name: String) -> Bool { isSet(name) && !text(name).trimmingBlanks.isEmpty }
 
     /// Whether `--initial-cluster-state` is `new`.
     var isNewCluster: Bool { text("initial-cluster-state") == "new" }
 
-    /// Whether `--initial-cluster-state` is `auto`. `--join` takes precedence.
+    /// Whether `--initial-cluster-state` is `auto` and `--join` is not set.
     var formsOrJoins: Bool { text("initial-cluster-state") == "auto" && join == nil }
 
     func flag(_ name: String) -> Bool {
@@ -89,8 +91,8 @@ package struct Settings: Sendable {
         return UInt64(max(0, number))
     }
 
-    /// Rounded up, because 0 has a special meaning for many settings. At most 139 years, so that a
-    /// deadline fits into the nanoseconds of a clock.
+    /// Returns a duration in milliseconds. It is rounded up, because 0 has a special meaning for
+    /// many settings. It is at most 139 years, so that a deadline in nanoseconds does not overflow.
     func milliseconds(_ name: String) -> UInt64 {
         min((nanoseconds(name) + 999_999) / 1_000_000, 1 << 42)
     }
@@ -110,9 +112,10 @@ package struct Settings: Sendable {
         return values
     }
 
-    /// Returns the line that sets `name` to `text`.
+    /// Returns the flag, variable or line of a file that sets `name` to `text`, for a suggested
+    /// correction.
     ///
-    /// - Parameter origin: the format; by default that of the current value.
+    /// - Parameter origin: whose syntax to use; by default, that of the setting's current source.
     func line(_ name: String, _ text: String, as origin: SettingOrigin? = nil) -> String {
         switch origin ?? (isSet(name) ? self.origin(name) : preferredForm) {
         case .standard, .flag:
@@ -127,7 +130,8 @@ package struct Settings: Sendable {
         }
     }
 
-    /// Returns the line that sets `name`, in the format of `model` if only that setting was given.
+    /// Returns the line that sets `name` to `text`. If `name` is not set but the setting `model`
+    /// is, uses the syntax of `model`'s source.
     func line(_ name: String, _ text: String, like model: String) -> String {
         line(name, text, as: !isSet(name) && isSet(model) ? origin(model) : nil)
     }

@@ -6,14 +6,14 @@ final class ConfigDiagnostics {
     private(set) var notices: [ConfigNotice]
     private let settings: Settings
 
-    /// Begins with what was found while the settings were read.
+    /// Starts with the problems and notices that were found while the settings were read.
     init(_ sources: SettingSources) {
         problems = sources.problems
         notices = sources.notices
         settings = sources.settings
     }
 
-    /// Reports a problem that prevents the start.
+    /// Reports an error, which keeps the member from starting.
     ///
     /// - Parameters:
     ///   - value: a valid value of `setting`, which is shown as a corrected line.
@@ -27,7 +27,8 @@ final class ConfigDiagnostics {
             ConfigProblem(.error, setting: setting, message, corrections: lines + corrections))
     }
 
-    /// Reports a probable mistake with which the member starts, like `error`.
+    /// Reports a probable mistake that does not keep the member from starting. The parameters are
+    /// those of `error`.
     func warning(
         _ setting: String, _ message: String, suggesting value: String? = nil,
         corrections: [String] = []
@@ -37,7 +38,8 @@ final class ConfigDiagnostics {
         }
     }
 
-    /// Runs `checks`, and reports their errors as warnings if etcd starts in spite of them.
+    /// Runs `checks`. If `etcdStarts` is true, their errors become warnings, because a
+    /// configuration that etcd accepts must work here, too.
     func tolerating<Value>(if etcdStarts: Bool, _ checks: () -> Value) -> Value {
         let known = problems.count
         let value = checks()
@@ -47,7 +49,7 @@ final class ConfigDiagnostics {
         return value
     }
 
-    /// Adds a message for the log of the start, which does not count as a problem.
+    /// Adds a message that is logged at startup, and does not count as a problem.
     func note(
         _ level: ConfigNotice.Level, _ setting: String, _ message: String,
         _ fields: KeyValuePairs<String, String> = [:]

@@ -1,19 +1,21 @@
 //  What the checks need to know about the host, passed in so that they have no side effects.
 
+/// The facts about the machine that the validation needs. Tests replace them.
 package struct ConfigHost {
     /// Returns the address of the default route's interface.
     package var defaultAddress: () -> String?
-    /// Whether a member has already run with these directories: then cluster settings are ignored.
+    /// Returns whether these directories already hold a member's data. The bootstrap settings are
+    /// then ignored.
     package var isInitialized: (_ dataDirectory: String, _ walDirectory: String) -> Bool
     /// Environment entries without `=`.
     package var invalidVariables: [String]
     /// Returns the addresses of a host name, or an empty list. Called only if names must be
     /// compared, possibly several times for one name.
     package var resolve: (_ host: String) -> [String]
-    /// Whether certificates that a CA of the first file has signed are valid for the CAs of the
-    /// second. An empty path stands for those of the system.
+    /// Returns whether the CAs in the file `trusted` accept certificates signed by a CA in the file
+    /// `issuers`. An empty path means the system's CAs.
     package var sharesAuthority: (_ issuers: String, _ trusted: String) -> Bool
-    /// `nil` outside our image.
+    /// The files of the container; `nil` if the program does not run in our container image.
     package var container: (any ContainerFiles)?
 
     package init(

@@ -1,9 +1,9 @@
-//  Errors and warnings about a configuration, and notices for the start-up log.
+//  Errors and warnings about a configuration, and notices to log at startup.
 
 /// An error or warning, with the corrected lines.
 package struct ConfigProblem: Sendable, Hashable {
     package enum Severity: Sendable, Hashable {
-        /// etcd would start with it, but it is probably a mistake.
+        /// The member starts, as etcd would, but the setting is probably a mistake.
         case warning
         case error
     }
@@ -26,7 +26,7 @@ package struct ConfigProblem: Sendable, Hashable {
     }
 }
 
-/// A message for the start-up log.
+/// A message about the configuration that is logged at startup.
 package struct ConfigNotice: Sendable, Hashable {
     package enum Level: Sendable, Hashable {
         case info, warning
@@ -41,7 +41,7 @@ package struct ConfigNotice: Sendable, Hashable {
     /// The name of the setting, or of the unknown variable or key.
     package let setting: String
     package let message: String
-    /// Fields with empty values are removed.
+    /// The fields of the log message, without those whose value is empty.
     package let fields: [Field]
 
     package init(

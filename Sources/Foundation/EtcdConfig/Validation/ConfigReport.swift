@@ -24,7 +24,7 @@ enum ConfigReport {
         return parts.isEmpty ? "no problems" : parts.joined(separator: ", ")
     }
 
-    /// Returns the warnings of the start-up log that are not problems.
+    /// Returns a line `note: …` for each notice of the level `warning`.
     static func warnings(_ notices: [ConfigNotice]) -> String {
         notices.filter { $0.level == .warning }.map { notice in
             let fields = notice.fields.filter { !$0.value.isEmpty }

@@ -1,10 +1,10 @@
 //  Checks all settings and reports all problems at once. The rules are in the folder `Rules`, one
 //  type for each topic.
 
-/// The configuration that the settings give, with all their problems.
+/// The result of validating the settings: the configuration, and all problems found.
 struct ConfigValidation {
     let settings: Settings
-    /// Valid only if no problem is an error.
+    /// The configuration. It may be used only if no problem is an error.
     let config: ServerConfig
     let problems: [ConfigProblem]
     let notices: [ConfigNotice]
@@ -36,7 +36,7 @@ struct CheckedSettings {
     let localAddress: String
     let tracing: TracingSettings?
 
-    /// Runs the rules. Their order is the order in which the user reads the problems.
+    /// Runs all rules. The problems are reported in the order of the rules.
     fileprivate init(_ settings: Settings, host: ConfigHost, _ findings: ConfigDiagnostics) {
         let member = ConfiguredMember(settings, host: host)
         self.member = member

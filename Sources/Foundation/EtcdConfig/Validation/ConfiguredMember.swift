@@ -1,16 +1,17 @@
-//  What the settings and the host say about this member, for the rules that share it.
+//  Facts about this member, derived from the settings and the host, that several rules need.
 
 struct ConfiguredMember {
     let name: String
     let dataDirectory: String
-    /// Empty if the log is in the data directory.
+    /// The WAL directory; empty if the WAL is in the data directory.
     let walDirectory: String
-    /// `nil` outside our image.
+    /// How the data directory was chosen in our container image; `nil` outside that image.
     let imageDirectory: ImageDirectory?
-    /// Whether the member has run before, so that the settings of a first start are ignored.
+    /// Whether the data directory already holds a member's data. The bootstrap settings are then
+    /// ignored.
     let isInitialized: Bool
-    /// Whether this process starts a proxy. A data directory with a member's log starts that
-    /// member, regardless of `--proxy`.
+    /// Whether this process runs as a v2 proxy. If the data directory holds a member's WAL, that
+    /// member starts regardless of `--proxy`.
     let isProxy: Bool
     private let listenURLs: [ConfigURL]
     private let host: ConfigHost
@@ -34,7 +35,7 @@ struct ConfiguredMember {
     /// Returns the addresses of a host name. May wait for a name server.
     func resolve(_ hostName: String) -> [String] { host.resolve(hostName) }
 
-    /// The address at which other hosts probably reach this one, for corrections.
+    /// The address at which other hosts probably reach this host, for suggested corrections.
     var reachableHost: String {
         let url = listenURLs.first { $0.hostIsIP && !$0.hostIsWildcard && !$0.hostIsLoopback }
         return url?.host ?? defaultAddress() ?? "ADDRESS-OF-THIS-HOST"

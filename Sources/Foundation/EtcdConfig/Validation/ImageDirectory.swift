@@ -1,32 +1,38 @@
-//  Where the member of our image keeps its data, so that it can take the place of other images.
+//  Finds the data directory in our container image, so that the image can replace other etcd
+//  images.
 
 /// What `ImageDirectory` needs to know about the files of a container. Paths are absolute, and need
 /// not exist.
 package protocol ContainerFiles {
     var workingDirectory: String { get }
-    /// Returns a text that is equal for two paths of one data directory; `nil` if it has no member.
+    /// Returns an identifier of the member data in `directory`, or `nil` if there is none. Two
+    /// paths to the same directory give the same identifier.
     func member(in directory: String) -> String?
-    /// Whether files at this path outlive the container.
+    /// Returns whether the path is on a volume, so that its files outlive the container.
     func isOnVolume(_ path: String) -> Bool
     /// Whether this process could create files at this path.
     func isWritable(_ path: String) -> Bool
 }
 
-/// The data directory that the settings mean in the image which ours has replaced.
+/// The data directory of a member in our container image, which may have replaced another etcd
+/// image.
 ///
-/// Images differ in their working directories, and Bitnami's has a fixed data directory. So the
-/// place that holds data is taken, or else the first one that is on a volume. This is not left to
-/// the entrypoint, because compose files replace that, or start the member from a shell.
+/// The same settings mean different paths in different images: their working directories differ,
+/// and Bitnami's has a fixed data directory. This type chooses the candidate that holds data, or
+/// else the first one on a volume. The entrypoint script cannot do this, because Compose files
+/// often replace or bypass it.
 struct ImageDirectory {
-    /// Those of etcd until 3.5.6 and of Kubernetes, of later etcd, and of Bitnami.
+    /// The working directories of other images: `/` (etcd up to 3.5.6, and Kubernetes), that of
+    /// later etcd images, and Bitnami's.
     private static let workingDirectories = ["", "/var/lib/etcd", "/opt/bitnami/etcd"]
     private static let bitnami = "/bitnami/etcd/data"
 
     let data: String
-    /// Empty without `--wal-dir`.
+    /// The WAL directory; empty without `--wal-dir`.
     let log: String
     private let placesWithData: [String]
-    /// The absolute path of the settings, if it is not used.
+    /// The configured data directory, if it is an absolute path and another directory is used
+    /// instead.
     private let ignored: String?
     private let files: any ContainerFiles
 
@@ -72,7 +78,7 @@ struct ImageDirectory {
         for path in [data, log] where !path.isEmpty && !files.isOnVolume(path) {
             findings.note(
                 .warning, "data-dir",
-                "the data is on no volume, and is lost when the container is removed",
+                "the data is not on a volume, and is lost when the container is removed",
                 ["path": path, "recommended": "mount a volume at \(path)"])
         }
     }

@@ -101,7 +101,7 @@ extension Settings {
         return ServerConfig.AuditSettings(path: path, events: events ?? .all)
     }
 
-    /// Like etcd, uses the default for 0.
+    /// Returns the value of a setting, or its default if the value is 0, as etcd does.
     private func unlessZero(_ name: String) -> UInt64 {
         let number = unsigned(name)
         guard number == 0, case .unsigned(let standard)? = Setting.named(name)?.standardValue else {

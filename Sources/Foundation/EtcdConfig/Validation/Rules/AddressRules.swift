@@ -10,7 +10,7 @@ struct AddressRules {
     let member: ConfiguredMember
     let findings: ConfigDiagnostics
 
-    /// Returns the URLs that this member advertises.
+    /// Checks the listen and advertise URLs, and returns the URLs that this member advertises.
     func check() -> (peers: [ConfigURL], clients: [ConfigURL]) {
         let peers = advertised("initial-advertise-peer-urls", listening: "listen-peer-urls")
         let clients = advertised("advertise-client-urls", listening: "listen-client-urls")
@@ -41,7 +41,8 @@ struct AddressRules {
         url.scheme.isUnix || url.hostIsIP || url.host == "localhost"
     }
 
-    /// Returns the text of the URL, or of a similar one that can be bound.
+    /// Returns the URL if the member can listen on it, and otherwise the same URL with the host
+    /// `0.0.0.0`.
     private func bindable(_ url: ConfigURL) -> String {
         isBindable(url) ? url.text : "\(url.scheme.rawValue)://0.0.0.0:\(url.port)"
     }

@@ -8,13 +8,14 @@ struct AuthRules {
     private static let costs: ClosedRange<UInt64> = 4...31
     private static let standardCost = 10
     private static let standardTTLSeconds: UInt64 = 300
-    /// About three hundred years; larger values would overflow.
+    /// The maximum TTL of a token, about 300 years. Larger values would overflow.
     private static let ttlSecondsMax: UInt64 = 10_000_000_000
 
     let settings: Settings
     let findings: ConfigDiagnostics
 
-    /// Rejects the same values as etcd, with its message and the reason.
+    /// Parses `--auth-token`. It rejects the same values as etcd, with etcd's message followed by
+    /// the reason.
     func tokens() -> ServerConfig.AuthTokens {
         let text = settings.text("auth-token")
         let parts = text.split(separator: ",", omittingEmptySubsequences: false).map(String.init)
@@ -79,7 +80,8 @@ struct AuthRules {
         return .none
     }
 
-    /// As in etcd, an invalid cost is not an error.
+    /// Returns `--bcrypt-cost`. As in etcd, an invalid cost causes a warning, and the default is
+    /// used.
     func bcryptCost() -> Int {
         let cost = settings.unsigned("bcrypt-cost")
         if Self.costs.contains(cost) { return Int(cost) }

@@ -4,7 +4,7 @@ struct BackupRules {
     let settings: Settings
     let findings: ConfigDiagnostics
 
-    /// Returns `nil` without backups, and after an error.
+    /// Returns the backup settings; `nil` if backups are off or a setting is invalid.
     func check() -> BackupSettings? {
         let url = settings.text("backup-url")
         if url.isEmpty { return nil }
@@ -29,7 +29,8 @@ struct BackupRules {
             location: location, intervalSeconds: seconds, retention: retention, s3: s3)
     }
 
-    /// Returns what `read` does, or `nil` after reporting its error for the setting `name`.
+    /// Returns the result of `read`. If it throws, reports the error for the setting `name` and
+    /// returns `nil`.
     private func value<Value>(_ name: String, _ read: () throws(ValueError) -> Value) -> Value? {
         do throws(ValueError) {
             return try read()

@@ -9,7 +9,8 @@ struct ClusterRules {
     let peerURLs: [ConfigURL]
     let findings: ConfigDiagnostics
 
-    /// Returns the entries of the initial cluster, or only the local ones if none are given.
+    /// Checks the bootstrap settings, and returns the entries of `--initial-cluster`. If that is
+    /// not set, returns entries for this member alone.
     func check() -> [ClusterEntry] {
         checkBootstrapChoice()
         DiscoveryRules(settings: settings, member: member, findings: findings).check()
@@ -18,7 +19,8 @@ struct ClusterRules {
         let own = peerURLs.map { ClusterEntry(name: member.name, url: $0) }
         let text = settings.isSet("initial-cluster") ? settings.text("initial-cluster") : ""
         let given = text.withoutQuotes
-        // Like etcd, a member that has a log does not need the setting.
+        // As in etcd, a member that already has a WAL ignores the setting, so errors are only
+        // warnings.
         let parsed = findings.tolerating(if: member.isInitialized) { parse(text) }
         guard !given.trimmingBlanks.isEmpty else { return own }
         if member.isInitialized {
@@ -60,7 +62,7 @@ struct ClusterRules {
 
     // MARK: Syntax
 
-    /// Returns `nil` if an entry is invalid.
+    /// Parses `--initial-cluster`. Reports each invalid entry, and returns `nil` if there is one.
     private func parse(_ text: String) -> [ClusterEntry]? {
         let given = text.withoutQuotes
         let corrected = corrected(given)

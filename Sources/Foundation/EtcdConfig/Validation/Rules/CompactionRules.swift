@@ -4,7 +4,7 @@ struct CompactionRules {
     let settings: Settings
     let findings: ConfigDiagnostics
 
-    /// Returns `off` after an error.
+    /// Returns the configured automatic compaction; `off` after an error.
     func check() -> ServerConfig.Compaction {
         let mode = settings.text("auto-compaction-mode")
         guard ["", "periodic", "revision", "quota"].contains(mode) else {
@@ -17,13 +17,15 @@ struct CompactionRules {
         if mode == "quota", compaction == .off {
             findings.error(
                 "auto-compaction-retention",
-                "--auto-compaction-mode quota needs the age of the history that is always kept",
+                "--auto-compaction-mode quota needs --auto-compaction-retention, the age of the "
+                    + "history to keep",
                 suggesting: "10m")
         }
         return compaction
     }
 
-    /// As in etcd, an integer is a number of revisions or hours; any other text is a duration.
+    /// Parses `--auto-compaction-retention`. As in etcd, an integer is a number of revisions or of
+    /// hours, and any other text is a duration.
     ///
     /// - Returns: `nil` if the text is neither.
     private func retention(mode: String) -> ServerConfig.Compaction? {
@@ -61,7 +63,8 @@ struct CompactionRules {
         guard mode == "revision", nanoseconds > 0 else {
             return .keeping(nanoseconds: nanoseconds, mode: mode)
         }
-        // A guess that the operator meant a time would delete history that etcd has kept.
+        // The operator probably meant a time. But acting on that guess would delete history that
+        // etcd has kept.
         findings.warning(
             "auto-compaction-retention",
             "--auto-compaction-mode revision counts revisions: as in etcd, \(written) keeps "

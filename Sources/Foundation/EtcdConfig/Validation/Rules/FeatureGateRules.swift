@@ -61,8 +61,8 @@ struct FeatureGateRules {
         }
     }
 
-    /// Returns the address from which to connect to other members with the gate
-    /// `SetMemberLocalAddr`; empty for the system's choice.
+    /// Returns the source address for connections to other members under the gate
+    /// `SetMemberLocalAddr`. An empty text lets the system choose.
     func localAddress(among peerURLs: [ConfigURL]) -> String {
         let url = peerURLs.first { $0.hostIsIP && !$0.hostIsLoopback && !$0.hostIsWildcard }
         if let url {

@@ -37,7 +37,9 @@ struct JoinRules {
         }
         if !join.replaces.isEmpty, !join.promotes {
             findings.error(
-                "auto-promote-learners", "--replace needs a member that becomes a voter",
+                "auto-promote-learners",
+                "--replace needs --auto-promote-learners, because the new member must become a "
+                    + "voting member",
                 suggesting: "true")
         }
         if member.isInitialized {
@@ -57,7 +59,8 @@ struct JoinRules {
             "--join-user and --join-password-file must be set together")
     }
 
-    /// Rejects a loopback address for members on other hosts: they could not send their data.
+    /// Rejects a loopback peer URL if the cluster is on other hosts, because its members could not
+    /// connect to that URL.
     private func checkReachable(from members: [ConfigURL]) {
         guard members.contains(where: { !$0.scheme.isUnix && !$0.hostIsLoopback }),
             let url = peerURLs.first(where: \.hostIsLoopback)

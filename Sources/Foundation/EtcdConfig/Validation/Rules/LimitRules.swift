@@ -72,7 +72,7 @@ struct LimitRules {
         if request > ConfigBounds.requestBytesMax {
             findings.note(
                 .warning, "max-request-bytes",
-                "the request limit is reduced to the maximum of a log record",
+                "the request limit is reduced to the maximum size of a WAL record",
                 [
                     "max-request-bytes": String(request),
                     "used": String(ConfigBounds.requestBytesMax),
@@ -91,13 +91,13 @@ struct LimitRules {
     }
 }
 
-/// Limits for single settings.
+/// Upper limits for the values of settings.
 enum ConfigBounds {
     static let electionMillisecondsMax: UInt64 = 50_000
     static let requestBytesAdvised: UInt64 = 10 << 20
     static let quotaBytesAdvised: Int64 = 8 << 30
-    /// What fits into a log record together with the fields that the member adds. A larger request
-    /// would be accepted and then stop all members that write it.
+    /// The largest request that fits into a WAL record, together with the fields that the member
+    /// adds. A larger request would be accepted, and then stop every member that tries to write it.
     static let requestBytesMax = UInt64(Limits.walRecordBytesMax - 64 << 10)
     /// The maximum number of hours in a duration.
     static let retentionHoursMax = Int64.max / 3_600_000_000_000

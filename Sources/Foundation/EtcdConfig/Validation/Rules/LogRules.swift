@@ -53,7 +53,7 @@ struct LogRules {
         return ServerConfig.LogFormat(rawValue: format) ?? .json
     }
 
-    /// Returns `nil` without rotation, and after an error.
+    /// Returns the settings of log rotation; `nil` if it is off or they are invalid.
     private func rotation() -> ServerConfig.LogRotation? {
         guard settings.flag("enable-log-rotation") else {
             let isChanged =
@@ -105,7 +105,7 @@ struct LogRules {
         return logOutputs
     }
 
-    /// Without duplicates; never empty.
+    /// The destinations of the log, without duplicates. The list is never empty.
     private var logOutputs: [ServerConfig.LogOutput] {
         let outputs = settings.list("log-outputs").map { name -> ServerConfig.LogOutput in
             switch name {
@@ -121,7 +121,7 @@ struct LogRules {
 }
 
 extension ServerConfig.LogLevel {
-    /// Accepts the spellings that etcd does.
+    /// Parses a log level in any spelling that etcd accepts.
     fileprivate init?(written text: String) {
         switch text.lowercased() {
         case "": self = .info
@@ -139,9 +139,11 @@ extension ServerConfig.LogOutput {
 }
 
 extension ServerConfig.LogRotation {
-    /// Parses the value as etcd does: missing keys and a size of 0 have their defaults.
+    /// Parses `--log-rotation-config-json` as etcd does: missing keys and a size of 0 have their
+    /// defaults.
     ///
-    /// - Parameter ignored: receives unknown fields and negative numbers, with which etcd starts.
+    /// - Parameter ignored: receives a description of each unknown key and negative number. They
+    ///   are not errors, because etcd starts with them.
     fileprivate init(json: String, ignored: inout [String]) throws(ValueError) {
         self.init()
         guard json.trimmingBlanks.hasPrefix("{") else {

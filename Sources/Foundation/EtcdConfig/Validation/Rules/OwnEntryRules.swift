@@ -10,6 +10,8 @@ struct OwnEntryRules {
     let peerURLs: [ConfigURL]
     let findings: ConfigDiagnostics
 
+    /// Checks that `entries` list this member with its advertised peer URLs.
+    ///
     /// - Parameter given: the text of `entries`, for messages and corrections.
     func check(_ entries: [ClusterEntry], given: String) {
         var ownName = member.name
@@ -47,8 +49,9 @@ struct OwnEntryRules {
         return names
     }
 
-    /// Returns the entry that this member probably is: the one with its address, otherwise one
-    /// whose name differs by a typing error. A different number or host is not a typing error.
+    /// Returns the name of the entry that was probably meant for this member: the entry with its
+    /// address, or else one whose name differs by a typo. A different number or host does not count
+    /// as a typo.
     private func likelyName(_ entries: [ClusterEntry]) -> String? {
         let byAddress = entries.first { entry in
             peerURLs.contains { isSamePlace($0, entry.url) }
@@ -69,7 +72,7 @@ struct OwnEntryRules {
         var unmatched = configured
         var extra: [ConfigURL] = []
         for url in peerURLs {
-            // With `auto`, a member finds its former self by the text of the URL.
+            // With `auto`, a member finds its old membership by the exact text of the URL.
             let position = unmatched.firstIndex {
                 settings.formsOrJoins ? $0.text == url.text : isSamePlace($0, url)
             }
@@ -84,7 +87,7 @@ struct OwnEntryRules {
             findings.warning(
                 "initial-advertise-peer-urls",
                 "--initial-advertise-peer-urls and --initial-cluster can only be compared once "
-                    + "\(pending) has an address; the start waits for it")
+                    + "\(pending) has an address; the member waits until the name resolves")
             return
         }
         let advertised = peerURLs.map(\.text).joined(separator: ",")
@@ -109,13 +112,14 @@ struct OwnEntryRules {
         if settings.isNewCluster || settings.formsOrJoins {
             findings.error("initial-advertise-peer-urls", message, corrections: corrections)
         } else {
-            // The cluster knows the address from the request that added the member; etcd does not
-            // compare it.
+            // Only a warning: the cluster already knows the address from `member add`, and etcd
+            // does not compare it either.
             findings.warning("initial-advertise-peer-urls", message, corrections: corrections)
         }
     }
 
-    /// Returns an unresolved host if the two lists may be equal once it is resolved.
+    /// Returns a host name that does not resolve yet, if the two lists of URLs may turn out equal
+    /// once it does.
     private func unresolvedHost(_ left: [ConfigURL], _ right: [ConfigURL]) -> String? {
         func places(_ urls: [ConfigURL]) -> [String] {
             urls.map { "\($0.scheme) \($0.port)" }.sorted()
@@ -124,8 +128,9 @@ struct OwnEntryRules {
         return (left + right).first { $0.hostNeedsAddress && member.resolve($0.host).isEmpty }?.host
     }
 
-    /// Assumes that the list that matches the listening ports is correct, or `initial-cluster` if
-    /// both or none do.
+    /// Returns the corrected line for a mismatch between the advertised URLs and
+    /// `--initial-cluster`. It trusts the setting that matches the listening ports, or
+    /// `--initial-cluster` if both or neither do.
     private func mismatchCorrection(
         _ configured: [ConfigURL], _ ownName: String, _ given: String
     ) -> String {

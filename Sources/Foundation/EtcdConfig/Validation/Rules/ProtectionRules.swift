@@ -1,4 +1,4 @@
-//  Rules for the rate limits, and warnings about ways around the restrictions of clients.
+//  Rules for the rate limits, and warnings about settings that let clients bypass authentication.
 
 struct ProtectionRules {
     let settings: Settings
@@ -29,7 +29,7 @@ struct ProtectionRules {
         }
     }
 
-    /// The prefix may contain an equals sign.
+    /// Parses `PREFIX=RATE`; returns `nil` if it is invalid. The prefix may contain an equals sign.
     private static func rate(_ item: String) -> ServerConfig.PrefixRate? {
         guard let equals = item.lastIndex(of: "="), equals > item.startIndex,
             let perSecond = UInt32(item[item.index(after: equals)...]), perSecond > 0
@@ -73,7 +73,7 @@ extension Settings {
 }
 
 extension ServerConfig {
-    /// Why the peer port must be protected, for messages.
+    /// The part of warnings that explains why the peer port must be protected.
     package static let peerPortPower =
         "any client of that port can act as a member, change keys and disable authentication"
 

@@ -6,6 +6,8 @@ struct SourceRules {
     let member: ConfiguredMember
     let findings: ConfigDiagnostics
 
+    /// Checks all settings that were given.
+    ///
     /// - Parameter invalidVariables: the entries of the environment without `=`.
     func check(invalidVariables: [String]) {
         for entry in invalidVariables {
@@ -18,7 +20,8 @@ struct SourceRules {
         for setting in given { checkSupport(of: setting) }
     }
 
-    /// Reports a member without a name, or without a certain and lasting place for its data.
+    /// Warns about a default name, a default data directory, and data that is not on a container's
+    /// volume.
     func checkDefaults() {
         if member.name == "default", !member.isProxy {
             findings.note(.warning, "name", "the member has the default name; set a unique --name")
@@ -31,7 +34,8 @@ struct SourceRules {
         member.imageDirectory?.check(findings)
     }
 
-    /// Warns about quotes, a comment or copied characters in a valid value. etcd starts with them.
+    /// Warns if a valid value contains quotes, a comment or typographic characters. These are not
+    /// errors, because etcd starts with them.
     private func checkExtras(of setting: Setting) {
         let text = settings.text(setting.name)
         let repair = ValueRepair(text, of: setting)
@@ -45,7 +49,9 @@ struct SourceRules {
         findings.warning(
             setting.name,
             "\(extras): \(setting.shown(text))"
-                + (hasData ? "; the member has its data under this name, so move them, too" : ""),
+                + (hasData
+                    ? "; the member's data is stored under this name, so move it when you correct "
+                        + "the setting" : ""),
             suggesting: setting.shown(repair.text))
     }
 
@@ -70,7 +76,7 @@ struct SourceRules {
 }
 
 extension Setting {
-    /// Whether a value disables the feature like the default does.
+    /// Returns whether `value` turns an unsupported feature off, as its default does.
     fileprivate func isDisabled(by value: SettingValue) -> Bool {
         switch value {
         case .text(""), .list([]), .urls([]): support != .supported

@@ -83,7 +83,7 @@ struct TLSRules {
         }
         tls.cipherSuites = suites(names)
         guard !names.isEmpty, tls.cipherSuites.isEmpty else { return }
-        // Only TLS 1.3 remains, unless an error was already reported.
+        // None of the listed suites is for TLS 1.2, so only TLS 1.3 can be used.
         if maximum == .tls12 {
             return findings.warning(
                 "cipher-suites", "--cipher-suites has no suite for TLS1.2; using the default ones")
@@ -91,7 +91,7 @@ struct TLSRules {
         tls.minimumVersion = .tls13
     }
 
-    /// Returns `nil`, the library's default, for an empty text.
+    /// Parses the TLS version in the setting `name`. Returns `nil` if it is empty or invalid.
     private func version(_ name: String) -> TLSSettings.Version? {
         let text = settings.text(name)
         if text.isEmpty { return nil }
@@ -160,7 +160,7 @@ struct TLSRules {
         return quoted.count == 1 ? quoted[0] : "[\(quoted.joined(separator: " "))]"
     }
 
-    /// Requires both files of a pair or none.
+    /// Reports a certificate without its key, or a key without its certificate.
     private func checkPairs(_ tls: TLSSettings, _ prefix: String) {
         if tls.certFile.isEmpty != tls.keyFile.isEmpty {
             findings.error(
@@ -222,7 +222,7 @@ struct TLSRules {
             corrections: [lineWithoutTLS(name)])
     }
 
-    /// Returns the setting `name` with the plain-text schemes of its URLs, as a correction.
+    /// Returns a corrected line for the setting `name`, in which its URLs do not use TLS.
     private func lineWithoutTLS(_ name: String) -> String {
         let urls = settings.urls(name).map(\.withoutTLS)
         return settings.line(name, urls.joined(separator: ","))
