@@ -589,7 +589,10 @@ folder(
         tests("EtcdCommandLineTests", ["EtcdCommandLine"]),
         tests(
             "EtcdCtlTests",
-            ["EtcdCommandLine", "EtcdConfig", "EtcdCtl", "EtcdProto", "EtcdTools", "RuntimeCore"]),
+            [
+                "EtcdCommandLine", "EtcdConfig", "EtcdCtl", "EtcdDiagnosis", "EtcdDiscovery",
+                "EtcdHelmHook", "EtcdProto", "EtcdProxy", "EtcdTools", "RuntimeCore",
+            ]),
         tests(
             "EtcdToolsTests",
             [

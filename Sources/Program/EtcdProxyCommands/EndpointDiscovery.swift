@@ -6,16 +6,18 @@ import EtcdProxy
 import Logging
 
 struct EndpointDiscovery: Sendable {
-    /// Empty: no DNS discovery.
+    /// The domain whose SRV records are looked up; empty turns DNS discovery off.
     let domain: String
-    /// A part of the service's name; may be empty.
+    /// The suffix of the SRV service name, as in `_etcd-client-NAME._tcp`; may be empty.
     let name: String
-    /// Whether to accept endpoints without a check.
+    /// Whether to accept all discovered endpoints, also those without TLS, without connecting to
+    /// them first.
     let isInsecure: Bool
-    /// A PEM file, or empty.
+    /// The path of a PEM file with the CAs that sign the endpoints' certificates; may be empty.
     let trustedCAFile: String
 
-    /// Returns the usable endpoints.
+    /// Returns the discovered endpoints. Unless `isInsecure` is set, skips those without TLS and
+    /// those that fail a test connection.
     func find(_ logger: Logger) async throws(ValueError) -> [(
         target: GatewayTarget, isSecure: Bool
     )] {

@@ -17,10 +17,10 @@ import RuntimeCore
 import RuntimePosix
 
 package enum GRPCProxyCommand {
-    /// The grace period for responses in progress.
+    /// How long a shutdown waits for responses in progress.
     private static let drainMilliseconds: UInt64 = 2_000
 
-    /// Runs until it receives a signal.
+    /// Runs the proxy until the process receives a signal to stop.
     ///
     /// - Parameter arguments: the arguments after `grpc-proxy`.
     /// - Returns: the exit code.
@@ -113,7 +113,7 @@ package enum GRPCProxyCommand {
             metadata: ["address": "\(options.listenAddress)"])
     }
 
-    /// The TLS settings for clients; `nil` for plain text.
+    /// Returns the TLS settings for connections from clients; `nil` if they do not use TLS.
     private static func listenerTLS(
         _ options: GRPCProxyOptions, _ listener: ServerConfig, host: String, _ logger: Logger
     ) throws -> ListenerTLS? {
@@ -135,7 +135,7 @@ package enum GRPCProxyCommand {
         ) { rejections.note($0, side: "client") }
     }
 
-    /// The endpoints of the members, and how to connect to them.
+    /// Returns the endpoints of the members, and the settings for connections to them.
     private static func cluster(
         _ options: GRPCProxyOptions, _ logger: Logger
     ) async throws -> ClientSettings {

@@ -13,7 +13,7 @@ import RuntimeCore
 import RuntimePosix
 
 package enum GatewayCommand {
-    /// Runs until it receives a signal.
+    /// Runs the gateway until the process receives a signal to stop.
     ///
     /// - Parameter arguments: the arguments after `gateway`.
     /// - Returns: the exit code.
@@ -76,7 +76,8 @@ package enum GatewayCommand {
 
     // MARK: Targets
 
-    /// Rejects a gateway that forwards to itself: the first client would use up all descriptors.
+    /// Throws if the gateway would forward to itself. The first client would then use up all file
+    /// descriptors.
     private static func checkLoop(
         _ targets: [GatewayTarget], _ address: String, _ host: String, _ port: UInt16
     ) throws {

@@ -7,12 +7,12 @@ import NIOCore
 import NIOHTTP1
 import NIOPosix
 
-/// Connects to a target. With a CA file, the target must have a certificate of one of its CAs;
-/// without one, as in etcd, the TCP connection is sufficient.
+/// A test connection to an endpoint. With a CA file, the endpoint must present a certificate signed
+/// by one of these CAs. Without a CA file, a TCP connection is enough, as in etcd.
 struct GatewayTargetCheck: Sendable {
     private static let timeout = TimeAmount.seconds(5)
 
-    /// A PEM file, or empty.
+    /// The path of a PEM file with CA certificates; may be empty.
     let trustedCAFile: String
 
     /// Returns the error, or `nil` if the target is usable.

@@ -1,4 +1,4 @@
-//  A running proxy of the v2 API: its components, with their start and stop.
+//  A running proxy of the v2 API: creates its components, starts them and stops them.
 
 import EtcdAdmissionIO
 package import EtcdConfig
@@ -17,15 +17,17 @@ import NIOCore
 import RuntimeCore
 import RuntimePosix
 
+/// A running proxy of the v2 API, which forwards client requests to the members of a cluster.
 package final class ProxyService: Sendable {
-    /// The grace period for responses in progress. Long polls end only when their clients
-    /// disconnect, so a stop does not wait for them.
+    /// How long a shutdown waits for responses in progress. It cannot wait for all of them, because
+    /// a long poll ends only when its client disconnects.
     private static let drainMilliseconds: UInt64 = 2_000
     /// The number of idle connections per member, which the event loops share equally.
     private static let idleConnectionsMax = 256
-    /// The timeout of a request for the member list, without the time to connect.
+    /// The timeout of a request for the member list, not counting the time to connect.
     private static let responseMilliseconds: UInt64 = 2_000
-    /// The maximum length of a form, which is Go's and therefore that of a member.
+    /// The maximum size of a form in a request body. A member has the same limit, which comes from
+    /// Go.
     private static let formBytesMax = 10 << 20
 
     private let membership: ProxyMembership
@@ -40,10 +42,11 @@ package final class ProxyService: Sendable {
 
     // MARK: Start
 
-    /// Starts the proxy. Clients are served when this returns.
+    /// Starts the proxy. It serves clients when this returns.
     ///
-    /// - Parameter peerURLs: peer URLs of the members if already known; otherwise from the settings
-    ///   or the discovery service. The cluster file of an earlier run takes precedence.
+    /// - Parameter peerURLs: the peer URLs of the members, if the caller knows them. Otherwise they
+    ///   come from the settings or the discovery service. The URLs that an earlier run has saved
+    ///   take precedence over both.
     package init(
         starting config: ServerConfig, peerURLs: [String]? = nil, systemd: ServiceManager,
         logger: Logger
@@ -150,13 +153,14 @@ package final class ProxyService: Sendable {
                 read: time(config.proxy.readMilliseconds)))
     }
 
-    /// The kernel gives up after two minutes.
+    /// Returns the timeout for connecting. It is at most two minutes, after which the kernel gives
+    /// up anyway.
     private static func dialMilliseconds(_ times: ProxySettings) -> UInt64 {
         let limit: UInt64 = 120_000
         return times.dialMilliseconds == 0 ? limit : min(times.dialMilliseconds, limit)
     }
 
-    /// Returns `nil` for 0.
+    /// Converts milliseconds to a time amount. Returns `nil` for 0, which means no limit.
     private static func time(_ milliseconds: UInt64) -> TimeAmount? {
         milliseconds == 0 ? nil : .milliseconds(Int64(min(milliseconds, 1 << 40)))
     }

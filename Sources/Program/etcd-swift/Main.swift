@@ -7,10 +7,10 @@ import RuntimePosix
 
 @main
 struct Main {
-    /// Not async: the runtime would then end the main thread, and `/proc` would show a defunct
-    /// process.
+    /// Runs the program, and never returns. It is not `async`, because the Swift runtime would then
+    /// end the main thread, and `/proc` would show a defunct process.
     static func main() {
-        // A file or socket with the number of a closed standard stream would receive its output.
+        // Fills closed standard streams. Otherwise a file could get their number, and their output.
         for descriptor in STDIN_FILENO...STDERR_FILENO where fcntl(descriptor, F_GETFD) < 0 {
             _ = open("/dev/null", O_RDWR)
         }

@@ -3,16 +3,16 @@
 import CProcess
 import Glibc
 
-/// Which of etcd's programs this one stands for. Installations add versions, platforms and
-/// extensions to the names, as in `etcdctl3`, `etcdutl.exe` or `etcd-3.7`.
+/// Which of etcd's programs this executable acts as: `etcd`, `etcdctl` or `etcdutl`. The name is
+/// matched loosely, because installations change it, as in `etcdctl3`, `etcdutl.exe` or `etcd-3.7`.
 enum ProgramRole {
     case server, client, utility
 
     /// The system's limit for a chain of symbolic links.
     private static let linksMax = 40
 
-    /// Uses `program`, the name from the system. If that says nothing, as with a link `e` to
-    /// `etcdctl`, the names of the links that lead to the executable decide.
+    /// Returns the role for `program`, which is `argv[0]`. If that name matches no role, as with a
+    /// link `e` to `etcdctl`, follows the symbolic links to the executable and tries their names.
     static func ofProcess(program: String) -> ProgramRole {
         if let role = ProgramRole(path: program) { return role }
         var path = process_executed_path().map { String(cString: $0) } ?? program

@@ -11,7 +11,10 @@ import EtcdTools
 import Glibc
 import RuntimePosix
 
+/// The table of subcommands, with the function that runs each of them.
 enum Subcommand {
+    /// A function that runs one subcommand.
+    ///
     /// - Parameters:
     ///   - program: the program's name.
     ///   - arguments: the arguments after the subcommand.
@@ -42,7 +45,7 @@ enum Subcommand {
     /// Runs the command for the program name or the first argument.
     ///
     /// - Parameters:
-    ///   - program: the name from the system, with or without a path.
+    ///   - program: `argv[0]`, with or without a path.
     ///   - arguments: the arguments without the program name.
     /// - Returns: the exit code, or `nil` to start a member.
     static func run(program: String, arguments: [String]) async -> Int32? {
@@ -76,7 +79,7 @@ enum Subcommand {
         }
         if arguments.first == "help", let topic = arguments.dropFirst().first {
             let words = Array(arguments.dropFirst(2)) + ["--help"]
-            // The client reads the arguments of the process, and has a command `help` itself.
+            // The client has its own command `help`, so it gets the arguments unchanged.
             if CommandLineAdvice.clientCommands.contains(topic) {
                 return await client.run(arguments: arguments, calledAs: "\(name) ctl")
             }
@@ -91,7 +94,7 @@ enum Subcommand {
     /// The lines that `--verbose` adds to the version.
     private static var linkedLibraries: String {
         let lines = String(cString: process_linked_libraries())
-        return lines.isEmpty ? "Only a program of scripts/build.sh lists its libraries.\n" : lines
+        return lines.isEmpty ? "Only builds by scripts/build.sh list their libraries.\n" : lines
     }
 
     private static func tool(_ command: String) -> Body {

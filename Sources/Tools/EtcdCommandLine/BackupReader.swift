@@ -4,15 +4,18 @@ package import EtcdConfig
 package import EtcdProto
 package import RuntimeCore
 
+/// A function that reads keys from a backup, with the flags that it needs. `EtcdTools` implements
+/// it.
 package struct BackupReader: Sendable {
     package struct Query: Sendable {
         /// A path or a URL.
         package var source: String
-        /// The keys, with their revision or 0 for the last one; `nil` for all v2 keys.
+        /// The v3 keys to read, and their revision or 0 for the last one. `nil` reads all v2 keys
+        /// instead.
         package var range: RangeRequest?
-        /// Selects the newest backup of a URL until this time.
+        /// If `source` is a URL, selects the newest backup made at or before this time.
         package var time: WallTime?
-        /// The id of the cluster that is to be changed, in hexadecimal.
+        /// The ID of the cluster into which the keys will be written, in hexadecimal.
         package var cluster = ""
 
         package init(source: String, range: RangeRequest?, time: WallTime?) {
@@ -22,12 +25,12 @@ package struct BackupReader: Sendable {
         }
     }
 
-    /// What a backup records about the cluster that has made it.
+    /// What a backup records about the cluster that made it.
     package struct Origin: Sendable {
-        /// Its last revision; 0 for v2 keys.
+        /// The last revision in the backup; 0 for v2 keys.
         package var revision: Int64 = 0
         package let members: Set<UInt64>
-        /// The text of a `LineageID`.
+        /// The cluster's lineage, as the text of a `LineageID`.
         package let history: String
 
         package init(members: Set<UInt64>, history: String) {
@@ -39,10 +42,10 @@ package struct BackupReader: Sendable {
     package struct Content: Sendable {
         /// The path or the URL of the file.
         package let file: String
-        /// 0 for v2 keys.
+        /// The revision at which the keys were read; 0 for v2 keys.
         package let revision: Int64
-        /// A v2 directory has a slash at its end. A v2 key has the lease 1 if it or a directory
-        /// above it has a TTL.
+        /// The keys and their values. For v2 keys, the name of a directory ends with a slash, and
+        /// `lease` is 1 if the key or a directory above it has a TTL.
         package let pairs: [KeyValue]
         package let origin: Origin
 

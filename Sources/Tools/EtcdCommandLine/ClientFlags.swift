@@ -9,9 +9,11 @@ import NIOCore
 
 package enum ClientFlags {
     private static let variablePrefix = "ETCDCTL_"
-    /// gRPC's Go library sends no PINGs in shorter intervals.
+    /// The shortest interval between pings. gRPC's Go library, which etcdctl uses, has the same
+    /// minimum.
     private static let shortestKeepAlive = TimeAmount.seconds(10)
-    /// For `--dial-timeout=0`: the time that gRPC's Go library gives one attempt.
+    /// The timeout for `--dial-timeout=0`. gRPC's Go library limits one connection attempt to this
+    /// time.
     private static let unlimitedDialTimeout = TimeAmount.seconds(20)
 
     package static let all: [ToolFlag] = [
@@ -66,13 +68,13 @@ package enum ClientFlags {
         }
     }
 
-    /// Returns the settings for calls to the endpoints. Prompts for a missing password.
+    /// Returns the client settings that the flags describe. Prompts for a missing password.
     ///
-    /// - Parameter endpoints: instead of `--endpoints`.
+    /// - Parameter endpoints: if not `nil`, used instead of `--endpoints`.
     package static func settings(
         _ invocation: ToolInvocation, endpoints: [String]? = nil
     ) throws(ToolError) -> ClientSettings {
-        // The user and password in a URL have no effect, and results show the endpoints.
+        // Masks credentials in the URLs. They are not used, and the output shows the endpoints.
         let endpoints = (endpoints ?? invocation.list("endpoints"))
             .map { Secrets.hidden(in: $0.trimmingBlanks) }
         if endpoints.allSatisfy(\.isEmpty) {
@@ -122,9 +124,10 @@ package enum ClientFlags {
         return options
     }
 
-    /// Returns `nil` without a name or a password.
+    /// Returns the credentials, or `nil` if the name or the password is empty. May prompt for the
+    /// password.
     ///
-    /// - Parameter given: `NAME` or, without a password, `NAME:PASSWORD`.
+    /// - Parameter given: `NAME`, or `NAME:PASSWORD` if `password` is empty.
     package static func user(
         _ given: String, password: String
     ) throws(ToolError) -> ClientSettings.User? {

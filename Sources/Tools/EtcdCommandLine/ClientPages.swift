@@ -1,4 +1,5 @@
-//  The HTTP pages of a client port, such as `/metrics` and `/health`. They need no login.
+//  Reads the HTTP pages of a client port, such as `/metrics` and `/health`. They need no
+//  authentication.
 
 package import EtcdClient
 package import EtcdHTTPClient
@@ -6,7 +7,8 @@ package import EtcdTLS
 package import NIOCore
 import NIOPosix
 
-/// Reads pages with the certificates and proxies of a client. Callable from any task.
+/// An HTTP client that uses the certificates and proxies of `ClientSettings`. Callable from any
+/// task.
 package struct ClientPages: Sendable {
     private static let bytesMax = 16 << 20
 
@@ -24,7 +26,7 @@ package struct ClientPages: Sendable {
         http = HTTPClient(loops: loop, tls: try TLSContext(options))
     }
 
-    /// Returns the response, whatever its status; `nil` if there is none.
+    /// Returns the response, whatever its status; `nil` if the request fails or times out.
     package func get(_ target: String, at endpoint: String) async -> HTTPClientResponse? {
         let origin = settings.origin(endpoint)
         var request = HTTPClientRequest(origin: origin, target: target)

@@ -6,9 +6,10 @@ import NIOPosix
 import RuntimeCore
 import RuntimePosix
 
-/// One line on standard error, which is rewritten until the operation ends. It appears two seconds
-/// after the first operation of the process began, and only on a terminal. Other output replaces it
-/// until the next update.
+/// A progress indicator: one line on standard error, which is rewritten until the operation ends.
+///
+/// It appears only on a terminal, and only from two seconds after the process began its first
+/// operation. Other output erases the line until its next update.
 package final class ProgressLine: Sendable {
     private struct State {
         var done = 0
@@ -32,9 +33,11 @@ package final class ProgressLine: Sendable {
     private let state: Locked<State>
     private let updates = Locked<RepeatedTask?>(nil)
 
+    /// Starts to show the progress of an operation. Call `finish` at its end.
+    ///
     /// - Parameters:
-    ///   - total: the amount at the end; 0 if it is not known.
-    ///   - done: returns the amount; without it, `advance` sets it.
+    ///   - total: the amount of work in all; 0 if it is not known.
+    ///   - done: returns the amount done so far. If it is `nil`, call `advance` instead.
     package convenience init(
         _ action: String, of total: Int = 0, unit: String = "",
         done: (@Sendable () -> Int)? = nil
@@ -89,7 +92,7 @@ package final class ProgressLine: Sendable {
 
     // MARK: Text
 
-    /// Such as `saving the snapshot: 30 % of 100 MB, 10 MB/s, 7s left`.
+    /// The current line, such as `saving the snapshot: 30 % of 100 MB, 10 MB/s, 7s left`.
     var text: String { state.withLock { text($0) } }
 
     private func text(_ state: State) -> String {
@@ -119,9 +122,10 @@ package final class ProgressLine: Sendable {
 }
 
 extension ProgressLine {
-    /// Shows the line while `body` runs. The amount is that of the files that it reads or copies.
+    /// Shows the line while `body` runs. The progress is the number of bytes of files that `body`
+    /// has read or copied.
     ///
-    /// - Parameter total: their size; 0 if it is not known.
+    /// - Parameter total: the size of these files; 0 if it is not known.
     package static func during<Result, Failure: Error>(
         _ action: String, of total: Int = 0, _ body: () throws(Failure) -> Result
     ) throws(Failure) -> Result {
@@ -130,7 +134,7 @@ extension ProgressLine {
         return try body()
     }
 
-    /// Shows the line while `body` waits for other machines.
+    /// Shows the line while `body` waits for a response over the network.
     package static func duringRequest<Result, Failure: Error>(
         _ action: String, _ body: () async throws(Failure) -> Result
     ) async throws(Failure) -> Result {

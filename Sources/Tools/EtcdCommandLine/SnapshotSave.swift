@@ -12,13 +12,14 @@ import NIOPosix
 import RuntimeCore
 import RuntimePosix
 
+/// The download of a running member's database into a backup file.
 package struct SnapshotSave {
     private static let digestBytes = 32
-    /// The file is flushed to the device in steps of this size. A single sync at the end would
-    /// delay the log of a member on the same disk, by half a second for 400 MB.
+    /// After each step of this size, the kernel is told to start writing the file. A single fsync
+    /// at the end would delay the WAL of a member on the same disk, by half a second for 400 MB.
     private static let stepBytes = 1 << 20
 
-    /// The path of the backup; until it is complete, its name ends with `.part`.
+    /// The path of the backup. The download goes to this path plus `.part`, and is then renamed.
     private let path: String
     private let settings: ClientSettings
     private let deadline: NIODeadline?
@@ -35,7 +36,8 @@ package struct SnapshotSave {
     /// Downloads the database, verifies its digest and makes the file durable. After a failure, no
     /// new file exists.
     ///
-    /// - Returns: the release whose schema the database has; empty for servers before 3.6.
+    /// - Returns: the etcd release whose storage schema the database has; empty for servers before
+    ///   3.6.
     package func run() async throws(ToolError) -> String {
         let client: Client
         do throws(TLSError) {
@@ -73,7 +75,7 @@ package struct SnapshotSave {
         from client: Client, into output: any File, _ progress: ProgressLine
     ) async throws -> String {
         var digest = SHA256()
-        // Only the last bytes are the digest, so they are held back.
+        // The last 32 bytes are the digest itself, so the newest bytes are not hashed yet.
         var heldBack: [UInt8] = []
         var position = 0
         var step = 0
@@ -98,8 +100,8 @@ package struct SnapshotSave {
         }
         guard heldBack == Array(digest.finalize()) else {
             throw ToolError(
-                "the snapshot of \(settings.endpoints[0]) was damaged in transit: its sha256 does "
-                    + "not match")
+                "the snapshot of \(settings.endpoints[0]) was corrupted in transit: its sha256 "
+                    + "does not match; save it again")
         }
         return version
     }
@@ -114,7 +116,7 @@ extension SnapshotSave {
             return try await save(invocation, settings: try ClientFlags.settings(invocation))
         })
 
-    /// - Returns: the exit code.
+    /// Runs `snapshot save` with the file name in `invocation`, and returns the exit code.
     package static func save(
         _ invocation: ToolInvocation, settings: ClientSettings
     ) async throws(ToolError) -> Int32 {
@@ -130,8 +132,8 @@ extension SnapshotSave {
         }
         let path = invocation.arguments[0]
         ToolOutput.note("fetching snapshot", ["endpoint": settings.endpoints[0]])
-        // A member may be restarting. As in etcd, only a timeout that was given limits the
-        // transfer.
+        // Waits up to `--command-timeout` for a member that is restarting. As in etcd, that timeout
+        // limits the transfer itself only if the flag was given.
         var settings = settings
         let timeout = TimeAmount.nanoseconds(invocation.nanoseconds("command-timeout"))
         settings.outageTimeout = timeout

@@ -1,13 +1,14 @@
-//  The commands that a tool suggests: they can be pasted, and reach the same cluster.
+//  Builds the commands that a tool suggests. The user can paste them, and they connect to the same
+//  cluster.
 
 package import EtcdConfig
 package import RuntimeCore
 
 extension ToolInvocation {
-    /// Returns the given flags that choose the cluster and the user, each after a blank, without
-    /// passwords.
+    /// Returns the connection flags that the user gave, without passwords, such as `" --endpoints
+    /// a:2379 --user root"`.
     ///
-    /// - Parameter endpoint: instead of the given ones.
+    /// - Parameter endpoint: if not `nil`, replaces the value of `--endpoints`.
     package func connectionFlags(endpoint: String? = nil) -> String {
         ["endpoints", "discovery-srv", "cacert", "cert", "key", "user"].filter(isGiven).map {
             name in
@@ -18,20 +19,23 @@ extension ToolInvocation {
         }.joined()
     }
 
-    /// Returns a command of this program.
+    /// Returns a complete command line: the program's name, `words` and the connection flags.
     ///
-    /// - Parameter endpoints: those in use, for a command that takes only one.
+    /// - Parameter endpoints: the endpoints in use, if the suggested command accepts only one. It
+    ///   then gets the first.
     package func suggestion(_ words: String, among endpoints: [String] = []) -> String {
         let single = endpoints.count > 1 ? endpoints[0] : nil
         let line = "\(calledAs ?? program) \(words)\(connectionFlags(endpoint: single))"
-        // A flag must not be given beside its variable.
+        // The endpoints came from the variable, and etcdctl rejects a flag whose variable is set,
+        // too.
         guard let single, !isGiven("endpoints") else { return line }
         return "ETCDCTL_ENDPOINTS=\(Bytes(single).shellText) \(line)"
     }
 }
 
 extension Bytes {
-    /// This key for a shell, in quotes if necessary. Bytes that cannot be shown need bash or zsh.
+    /// These bytes as one word of a shell command, quoted if necessary. Unprintable bytes use the
+    /// form `$'\x00'`, which needs bash or zsh.
     package var shellText: String {
         let text = text
         guard Bytes(text) == self, !array.contains(where: { $0 < 32 || $0 == 127 }) else {

@@ -9,7 +9,7 @@ package enum ToolExit {
     package static let badConnection: Int32 = 2
     /// The standard input of `txn` or `watch` is invalid.
     package static let badInput: Int32 = 3
-    /// etcd's tools end with a panic if they cannot lock a database.
+    /// The database is locked. etcd's tools panic in this case, and Go then exits with 2.
     package static let locked: Int32 = 2
     package static let badFeature: Int32 = 4
     package static let interrupted: Int32 = 5
@@ -18,9 +18,9 @@ package enum ToolExit {
 
 /// Why a command failed. The message has no `Error:` prefix.
 package struct ToolError: Error, Sendable, Equatable {
-    /// What to do about files that a member has locked.
+    /// The advice in errors about files that a running member has locked.
     package static let stopAdvice =
-        "stop the member that runs on it first"
+        "stop the member that uses it first"
         + (Platform.current.toolAdvice.map { "; \($0)" } ?? "")
 
     package let message: String

@@ -16,7 +16,8 @@ package enum ToolInput {
         }
     }
 
-    /// Reads a line without its end, byte by byte, so that a program started later finds the rest.
+    /// Reads a line, and returns it without the line break. It reads byte by byte, so that a child
+    /// process can read the rest of the input.
     ///
     /// - Returns: `nil` at the end of the input; text after the last line break is lost.
     package static func line() -> [UInt8]? {
@@ -36,7 +37,7 @@ package enum ToolInput {
         }
     }
 
-    /// Writes `prompt`, and reads a line that the terminal does not show.
+    /// Writes `prompt`, and reads a line with the terminal's echo turned off.
     package static func password(_ prompt: String) -> String {
         ToolOutput.write(prompt)
         var saved = termios()

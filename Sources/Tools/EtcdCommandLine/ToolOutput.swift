@@ -7,23 +7,23 @@ import RuntimeCore
 import RuntimePosix
 
 package enum ToolOutput {
-    /// Returns to the start of the line and clears it.
+    /// The escape sequence that moves the cursor to the start of the line and erases the line.
     private static let clear = "\r\u{1B}[K"
-    /// Whether the terminal shows the line of an operation in progress.
+    /// Whether the terminal currently shows a progress line.
     private static let showsProgress = Locked(false)
 
     package static func write(_ text: String) { write(Array(text.utf8)) }
 
     package static func write(_ bytes: [UInt8]) { write(bytes, to: STDOUT_FILENO) }
 
-    /// For output whose loss must not go unnoticed, as on a full disk.
+    /// Writes to standard output, and throws if that fails, for example on a full disk.
     package static func writeWhole(_ bytes: [UInt8]) throws(ToolError) {
         showProgress(nil)
         if send(bytes, to: STDOUT_FILENO) { return }
         throw ToolError("cannot write the output: \(String(cString: strerror(errno)))")
     }
 
-    /// Masks the user and password of every URL.
+    /// Writes to standard error, with the user and password of every URL masked.
     package static func writeError(_ text: String) {
         write(Array(Secrets.hidden(in: text).utf8), to: STDERR_FILENO)
     }
@@ -58,8 +58,8 @@ package enum ToolOutput {
         }.joined(separator: ",\(blank)")
     }
 
-    /// Replaces the line of the operation in progress; `nil` removes it. A text that is too long
-    /// for the terminal is cut off, because a second line could not be removed.
+    /// Shows `line` as the progress line; `nil` erases it. A text that is wider than the terminal
+    /// is cut off, because a wrapped line could not be erased.
     static func showProgress(_ line: String?) {
         showsProgress.withLock { isShown in
             if let line {
@@ -76,8 +76,8 @@ package enum ToolOutput {
         send(bytes, to: descriptor)
     }
 
-    /// Returns false after an error such as a full disk. Ends this process, like other programs, if
-    /// the reader of its output has ended.
+    /// Writes all bytes. Returns false after an error such as a full disk. If standard output is a
+    /// closed pipe, ends this process with SIGPIPE, as other Unix tools do.
     @discardableResult
     private static func send(_ bytes: [UInt8], to descriptor: Int32) -> Bool {
         var bytes = bytes[...]

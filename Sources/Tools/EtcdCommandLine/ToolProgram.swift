@@ -1,8 +1,9 @@
-//  A program of etcd's tools: runs the command of a command line, and reports its errors.
+//  Runs a command-line tool: finds the command, parses its flags, and reports errors.
 
 package import EtcdConfig
 
-/// A tree of commands with the help texts, messages and exit codes of cobra.
+/// A tree of commands with the help texts, messages and exit codes of cobra, the Go library that
+/// etcd's tools use.
 package struct ToolProgram: Sendable {
     private let root: ToolCommand
     /// Whether help texts begin with the description of the command.
@@ -13,9 +14,9 @@ package struct ToolProgram: Sendable {
     /// How the user has called the root command, if not by its name; such as `etcd-swift ctl`.
     package var calledAs: String?
 
-    /// What follows an error in the command line.
+    /// What is printed after the error about an invalid command line.
     package enum ErrorStyle: Sendable {
-        /// One line that names the help, so that the error stays on the screen.
+        /// One line that points to `--help`, so that the error stays on the screen.
         case brief
         /// The usage, as in etcdctl.
         case usage
@@ -33,9 +34,9 @@ package struct ToolProgram: Sendable {
             return 0
         })
 
-    /// Adds the command `help`.
+    /// Creates a program with the commands of `root` and the command `help`.
     ///
-    /// - Parameter helpGroup: the heading of `help` in the list of commands.
+    /// - Parameter helpGroup: the heading under which the list of commands shows `help`.
     package init(root: ToolCommand, helpGroup: String = "") {
         var root = root
         root.subcommands.append(

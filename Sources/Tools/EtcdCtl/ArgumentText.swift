@@ -3,10 +3,10 @@
 import Glibc
 import RuntimeCore
 
-/// Converts between bytes and text without loss.
+/// Converts between bytes and `String` without loss.
 ///
-/// A byte that is not part of valid UTF-8 becomes one of the 256 last private characters of
-/// Unicode, and so do the bytes of these characters themselves.
+/// A byte that is not part of valid UTF-8 is represented by a private-use character, U+10FE00 plus
+/// the byte. If the input contains such a character itself, its bytes are escaped in the same way.
 enum ArgumentText {
     private static let escapes: UInt32 = 0x10_FE00
 

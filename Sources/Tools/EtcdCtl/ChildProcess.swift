@@ -7,22 +7,24 @@ import NIOCore
 import RuntimeCore
 import RuntimePosix
 
-/// As with etcd's programs, a command reads from `/dev/null`, shares the output, the terminal and
-/// the descriptors that this process has inherited.
+/// Runs another program. As with etcd's tools, the program reads from `/dev/null`. It shares this
+/// process's output, terminal and inherited file descriptors.
 enum ChildProcess {
     /// Why a process was not successful, with Go's text.
     struct Failure: Error, CustomStringConvertible {
         let description: String
-        /// The exit code of the process; 255 if a signal has ended it; otherwise 1.
+        /// The exit code of the process. It is 255 if a signal ended the process, and 1 if there is
+        /// no exit code for another reason.
         var exitCode = ToolExit.failure
         /// Whether the process was started.
         var hasRun = false
     }
 
-    /// Call at the start of this process, before it opens a file or a socket.
+    /// Sets up the signals, and notes the inherited file descriptors. Call it before this process
+    /// opens a file or a socket.
     static func prepare() {
         process_note_inherited_descriptors()
-        // If the signal is ignored, the system discards the exit status of children.
+        // If SIGCHLD is ignored, the system discards the exit status of child processes.
         signal(SIGCHLD, SIG_DFL)
         // Go ignores these. They may be sent to the process group, and meant for the command.
         for number in [SIGUSR1, SIGUSR2, SIGALRM] { signal(number, SIG_IGN) }
@@ -161,7 +163,8 @@ enum ChildProcess {
         }
     }
 
-    /// Returns a text of the C library with a small first letter, unless it starts with an acronym.
+    /// Returns a message of the C library as Go writes it: with a lower-case first letter, unless
+    /// it starts with an acronym.
     fileprivate static func goText(_ original: UnsafeMutablePointer<CChar>) -> String {
         let text = String(cString: original)
         guard text.dropFirst().first?.isLowercase == true else { return text }

@@ -4,9 +4,10 @@ import EtcdCommandLine
 import EtcdDiscovery
 
 enum ClientRecords {
-    /// Returns the endpoints with TLS, or the others if there are none.
+    /// Looks up the client endpoints of a domain. Returns those with TLS, or those without if none
+    /// has TLS.
     ///
-    /// - Parameter name: a part of the service's name; may be empty.
+    /// - Parameter name: the suffix of the SRV service name; may be empty.
     static func endpoints(domain: String, name: String) async throws(ToolError) -> [String] {
         var found: [String] = []
         var failures: [String] = []
@@ -25,7 +26,7 @@ enum ClientRecords {
         return found[0].hasPrefix("https://") ? secure(found) : found
     }
 
-    /// Returns the endpoints with TLS, and reports the others.
+    /// Returns the endpoints with TLS, and prints a warning about each endpoint without.
     static func secure(_ endpoints: [String]) -> [String] {
         endpoints.filter { endpoint in
             let isSecure = !endpoint.hasPrefix("http://")

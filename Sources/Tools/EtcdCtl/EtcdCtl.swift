@@ -9,11 +9,12 @@ package struct EtcdCtl: Sendable {
     private let v2Backup: ToolCommand
     private let backups: BackupReader
 
-    /// Takes what reads the files of a member, and is therefore implemented in `EtcdTools`.
+    /// Creates the client. The parameters are the parts that read a member's files, which
+    /// `EtcdTools` implements.
     ///
     /// - Parameters:
     ///   - v2Backup: the command `backup` of the v2 API.
-    ///   - backups: for `undo --from-backup`.
+    ///   - backups: reads backups for `undo --from-backup`.
     package init(v2Backup: ToolCommand, backups: BackupReader) {
         self.v2Backup = v2Backup
         self.backups = backups

@@ -17,12 +17,14 @@ package enum DiagnoseCommand {
     /// - Returns: 0 without a finding of the severity `problem`, otherwise 1.
     package static func run(program: String, arguments: [String]) async -> Int32 {
         let root = ToolCommand(use: program, short: "", subcommands: [command])
-        return await ToolProgram(root: root).run(["diagnose"] + arguments)
+        var tool = ToolProgram(root: root)
+        tool.describesCommands = true
+        return await tool.run(["diagnose"] + arguments)
     }
 
-    private static let command = ToolCommand(
+    static let command = ToolCommand(
         use: "diagnose",
-        short: "Names what is wrong with a cluster or a data directory, and the next command",
+        short: "Finds problems in a cluster or a data directory",
         flags: [
             .text(
                 "write-out", "set the output format (json, simple)", shorthand: "w",
@@ -31,11 +33,12 @@ package enum DiagnoseCommand {
             .text("wal-dir", "its WAL directory (use --data-dir if none given)"),
             .text(
                 "config-file",
-                "settings file of the stopped member: its data directory, quota and certificates"),
+                "configuration file of a stopped member, to examine that member"),
             .boolean(
-                "compare", "compare the keys of all members, also if they use more than 256 MiB"),
+                "compare", "compare the keys of all members, even if they use more than 256 MiB"),
         ] + ClientFlags.all,
-        argumentsMax: 0, body: { try await diagnose($0) })
+        argumentsMax: 0, body: { try await diagnose($0) }
+    ).documented()
 
     private static func diagnose(_ given: ToolInvocation) async throws(ToolError) -> Int32 {
         var invocation = given

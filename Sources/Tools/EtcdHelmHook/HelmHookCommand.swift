@@ -16,10 +16,12 @@ package enum HelmHookCommand {
     /// - Returns: 0 if the change may be applied.
     package static func run(program: String, arguments: [String]) async -> Int32 {
         let root = ToolCommand(use: program, short: "", subcommands: [command])
-        return await ToolProgram(root: root).run(["helm-hook"] + arguments)
+        var tool = ToolProgram(root: root)
+        tool.describesCommands = true
+        return await tool.run(["helm-hook"] + arguments)
     }
 
-    private static let command = ToolCommand(
+    static let command = ToolCommand(
         use: "helm-hook STATEFULSET",
         short: "Checks and prepares the change of a release to this StatefulSet, given as JSON",
         flags: [
@@ -38,7 +40,8 @@ package enum HelmHookCommand {
             } catch {
                 throw ToolError((error as? Objection).map { "refused: \($0.reason)" } ?? "\(error)")
             }
-        })
+        }
+    ).documented()
 }
 
 /// Changes nothing until all checks have passed.

@@ -1,4 +1,4 @@
-//  Reads keys of a backup for `undo --from-backup` of the client.
+//  Reads the keys of a backup for the client's command `undo --from-backup`.
 
 import EtcdBackend
 import EtcdBackup
@@ -13,10 +13,11 @@ import Raft
 import RuntimeCore
 import RuntimePosix
 
-/// Not part of `EtcdCtl`, because it needs the storage of a member.
+/// The implementation of `BackupReader`. It is not part of `EtcdCtl`, so that the client does not
+/// depend on the storage modules.
 package enum BackupKeys {
-    /// By how much a backup that nobody confirms may be older than the requested time: twice the
-    /// default of `--backup-interval`.
+    /// How much older than the requested time a backup may be if `--yes` skips the confirmation. It
+    /// is twice the default of `--backup-interval`.
     private static let distanceSecondsMax = 2 * 3600
 
     package static let reader = BackupReader(
@@ -52,12 +53,14 @@ package enum BackupKeys {
         let isURL = BackupSource.isURL(source)
         if !isURL, (try? PosixFileSystem().info(source))?.isDirectory == true {
             throw ToolError(
-                "\(source) is a directory; name a file, or give its URL as file:///PATH")
+                "\(source) is a directory; give the path of a backup file, or the directory's URL "
+                    + "as file:///PATH")
         }
         if !isURL || source.hasSuffix(".db") {
             if query.time != nil {
                 throw ToolError(
-                    "a time selects a backup of a URL such as file:///PATH; a file has no times",
+                    "a time can only select a backup from a URL such as file:///PATH; for a file, "
+                        + "give --to a revision or omit --to",
                     exitCode: ToolExit.badArguments)
             }
             let name = String(source.split(separator: "/").last ?? "")
@@ -79,11 +82,11 @@ package enum BackupKeys {
         let line = try BackupSource.line(invocation.text("line"), of: all, in: source)
         if invocation.text("line").isEmpty, line.newest.name.cluster != query.cluster {
             throw ToolError(
-                "the backups in \(source) are of cluster \(line.newest.name.cluster), but this is "
-                    + "\(query.cluster); to use them, give --line \(line.id) or name a file")
+                "the backups in \(source) are of cluster \(line.newest.name.cluster), but this "
+                    + "cluster is \(query.cluster); to use them anyway, add --line \(line.id)")
         }
         if let revision = query.range?.revision, revision > 0 {
-            // Later backups are more likely to have compacted it.
+            // Takes the first backup that has the revision. A later one may have compacted it.
             guard let backup = line.backups.first(where: { $0.name.revision >= revision }) else {
                 throw ToolError(
                     "the newest backup in \(source) ends at revision \(line.newest.name.revision)")
@@ -105,7 +108,9 @@ package enum BackupKeys {
         return (store, backup.file)
     }
 
-    /// - Parameter range: `nil` for all v2 keys.
+    /// Reads keys from the database file at `path`.
+    ///
+    /// - Parameter range: the v3 keys to read; `nil` reads all v2 keys instead.
     private static func content(
         of path: String, name: String, _ range: RangeRequest?
     ) throws -> BackupReader.Content {
@@ -117,7 +122,7 @@ package enum BackupKeys {
             history: LineageRecord(in: backend).lineage.id.text)
         guard let range else {
             guard let pairs = try V2KeysRecords.keys(in: backend) else {
-                throw ToolError("\(name) has no v2 keys; the backups of etcd lack them")
+                throw ToolError("\(name) has no v2 keys; backups made by etcd do not contain them")
             }
             return BackupReader.Content(file: name, revision: 0, pairs: pairs, origin: origin)
         }

@@ -1,4 +1,4 @@
-//  Backups at a URL, as the tools select them.
+//  Selects one of the backups at a URL, by backup line and time.
 
 import EtcdBackup
 import EtcdBackupPolicy
@@ -16,16 +16,16 @@ struct BackupSource {
         .text("backup-s3-region", "Region of the bucket (default: $AWS_REGION)"),
         .text(
             "backup-s3-credentials-file",
-            "File with the keys of the store (default: $AWS_ACCESS_KEY_ID and others)"),
+            "File with the S3 credentials (default: $AWS_ACCESS_KEY_ID and the related variables)"),
     ]
     static let lineFlag = ToolFlag.text(
-        "line", "Which line of history, if the URL has backups of several")
+        "line", "ID of the backup line to use, if the URL has several (see snapshot list)")
     /// The flags of `snapshot restore` that etcdutl does not have.
     static let restoreFlags =
         [
             .text(
                 "at",
-                "Which backup of a URL to restore: the newest one until this time, such as "
+                "With a URL, restore the newest backup made at or before this time, such as "
                     + "2026-12-22T07:00Z",
                 initial: latest),
             lineFlag,
@@ -33,10 +33,10 @@ struct BackupSource {
 
     let store: any BackupStore
     let file: StoredFile
-    /// The highest revision of all backups in the store, in any line of history.
+    /// The highest revision of all backups in the store, in any backup line.
     let highestRevision: Int64
 
-    /// Distinguishes URLs from paths.
+    /// Returns whether the text is a URL and not a file path.
     static func isURL(_ text: String) -> Bool { text.contains("://") }
 
     static func store(
@@ -54,10 +54,10 @@ struct BackupSource {
         }
     }
 
-    /// Finds the file of the URL, or the backup that `--at` selects.
+    /// Finds the file that the URL names, or the backup that `--at` selects.
     ///
-    /// - Parameter isShared: whether several members restore the same backup. Then it must be
-    ///   named, because a newer one may appear before the last of them has read it.
+    /// - Parameter isShared: whether several members restore this backup. The latest backup is then
+    ///   refused, because a newer one may appear before the last member has read it.
     init(_ url: String, _ invocation: ToolInvocation, isShared: Bool) async throws(ToolError) {
         let time = invocation.text("at")
         do {
@@ -79,8 +79,8 @@ struct BackupSource {
             }
             if isShared, time == Self.latest {
                 throw ToolError(
-                    "every member of --initial-cluster must restore the same backup; name it: "
-                        + "\(store.url)/\(backup.name)")
+                    "every member of --initial-cluster must restore the same backup; give each of "
+                        + "them this file: \(store.url)/\(backup.name)")
             }
             file = backup.file
         } catch {
@@ -88,7 +88,7 @@ struct BackupSource {
         }
     }
 
-    /// Returns the line with this id, or the only one if `id` is empty.
+    /// Returns the backup line with this ID, or the only backup line if `id` is empty.
     static func line(
         _ id: String, of backups: [StoredBackup], in url: String
     ) throws(ToolError) -> BackupLine {
@@ -103,12 +103,14 @@ struct BackupSource {
         }
         throw ToolError(
             (id.isEmpty
-                ? "\(url) has backups of \(lines.count) lines of history"
+                ? "\(url) has \(lines.count) backup lines"
                 : "\(url) has no backups of the line \(id)")
-                + "; choose a line, or name a file:" + choices.joined())
+                + "; choose a line, or give the URL of a backup file:" + choices.joined())
     }
 
-    /// - Throws: if the names do not prove which backup is meant.
+    /// Returns the newest backup made at or before `time`, or `nil` if all backups are newer.
+    ///
+    /// - Throws: if the time is invalid, or if the times in the backups' names are out of order.
     static func select(_ time: String, from line: BackupLine) throws(ToolError) -> StoredBackup? {
         let backups = line.backups
         if time == latest { return backups.last }
@@ -125,7 +127,7 @@ struct BackupSource {
         if let earlier = backups[..<place].first(where: { $0.name.time > limit.wallTime }) {
             throw ToolError(
                 "a clock was wrong: \(earlier.name) was made before \(backups[place].name), so "
-                    + "--at cannot select a backup; name a file")
+                    + "--at cannot select a backup; give the URL of a backup file")
         }
         return backups[place]
     }

@@ -1,4 +1,4 @@
-//  Checks a data directory and reports errors with their location: `check`. Not in etcd.
+//  `check`: reports corruption in a data directory, with its location. etcd has no such command.
 
 import EtcdCommandLine
 import EtcdConfig
@@ -11,11 +11,12 @@ import RuntimeCore
 
 enum CheckCommand {
     static let command = ToolCommand(
-        use: "check", short: "Checks the log, snapshots and database of a data directory",
+        use: "check",
+        short: "Checks the WAL, snapshots and database of a data directory for corruption",
         flags: [
             .text(
                 "data-dir",
-                "Required. Checks a data directory not in use by etcd, without changing it.",
+                "Required. Data directory of a stopped member. Nothing in it is changed.",
                 isRequired: true),
             .text("wal-dir", "Path to the WAL directory (use --data-dir if none given)"),
         ], argumentsMax: 0,
@@ -38,7 +39,7 @@ enum CheckCommand {
         var lines = summary(survey)
         for finding in survey.findings { lines.append(line(finding)) }
         switch survey.damages {
-        case 0: lines.append("\(survey.directory.root) is sound")
+        case 0: lines.append("\(survey.directory.root) has no problems")
         case 1: lines.append("\(survey.directory.root) has 1 problem")
         default: lines.append("\(survey.directory.root) has \(survey.damages) problems")
         }
@@ -46,7 +47,7 @@ enum CheckCommand {
         return lines.map { $0 + "\n" }.joined()
     }
 
-    /// Returns a summary with one line per component.
+    /// Returns one line each about the member, its WAL, its snapshot and its database.
     static func summary(_ survey: DataDirectoryInspection) -> [String] {
         var lines: [String] = []
         if let log = survey.log {
@@ -57,7 +58,7 @@ enum CheckCommand {
             }
             let count = log.segments.count
             lines.append(
-                "log: \(count) segment\(count == 1 ? "" : "s"), entries \(log.firstIndex) to "
+                "WAL: \(count) segment\(count == 1 ? "" : "s"), entries \(log.firstIndex) to "
                     + "\(log.lastIndex), last term \(log.lastTerm), committed up to "
                     + "\(log.hardState.commit)")
         }
@@ -75,7 +76,7 @@ enum CheckCommand {
     }
 
     private static func line(_ finding: FileProblem) -> String {
-        var text = finding.severity == .corruption ? "damaged: " : "note: "
+        var text = finding.severity == .corruption ? "corrupted: " : "note: "
         text += finding.path
         if let offset = finding.offset { text += " at byte \(offset)" }
         if let index = finding.index { text += ", entry \(index)" }

@@ -12,7 +12,8 @@ import Raft
 import RuntimeCore
 import RuntimePosix
 
-/// The state of a data directory as a starting member would find it, with all its errors.
+/// The state of a data directory as a starting member would find it, with all problems of its
+/// files.
 package struct DataDirectoryInspection {
     struct Database: Sendable, Equatable {
         let path: String
@@ -25,25 +26,28 @@ package struct DataDirectoryInspection {
 
     let directory: DataDirectory
     private(set) var log: WALInspection?
-    /// The snapshot that a start would use.
+    /// The snapshot that the member would use at startup.
     private(set) var snapshot: (path: String, metadata: SnapshotMetadata)?
     private(set) var database: Database?
     package private(set) var findings: [FileProblem] = []
-    /// The repair that loses the least data; `nil` if there is no damage, or nothing to repair.
+    /// The repair that loses the least data; `nil` if nothing is corrupted, or if no repair is
+    /// possible.
     package private(set) var remedy: Remedy?
     private var isRemoved = false
     private let files = PosixFileSystem()
-    /// The file of the newest snapshot that the log records, if it does not exist.
+    /// The newest snapshot that the WAL refers to, if its file is missing.
     private var missingSnapshot: (path: String, index: LogIndex)?
 
     var damages: Int { findings.count { $0.severity == .corruption } }
 
-    /// Whether a member could start: at most files that it does not read are damaged.
+    /// Whether a member could start. It can if only files that it does not read are corrupted.
     var canStart: Bool {
         remedy?.canStart
             ?? !findings.contains { $0.severity == .corruption && !$0.path.hasSuffix(".snap") }
     }
 
+    /// Reads and checks all files.
+    ///
     /// - Throws: if the directory does not exist or a member is using it.
     package init(_ directory: DataDirectory) throws(ToolError) {
         self.directory = directory
@@ -62,7 +66,9 @@ package struct DataDirectoryInspection {
         try checkStart()
         let repair = RepairFiles(directory, in: files)
         if let corruption = repair.record.corruption {
-            add(.corruption, directory.admission, "the member has recorded damage: \(corruption)")
+            add(
+                .corruption, directory.admission,
+                "the member has recorded corruption: \(corruption)")
         }
         guard damages > 0, !isRemoved, log != nil || database != nil else { return }
         remedy = Remedy(
@@ -75,7 +81,7 @@ package struct DataDirectoryInspection {
         findings.append(FileProblem(severity, path: path, index: index, text))
     }
 
-    // MARK: Log
+    // MARK: WAL
 
     private mutating func readLog() throws(ToolError) {
         do throws(WALError) {
@@ -88,7 +94,7 @@ package struct DataDirectoryInspection {
             guard error.kind == .missing else { throw ToolError(error) }
             add(
                 .corruption, directory.log,
-                "there is no log: no member has run here, or it is elsewhere")
+                "there is no WAL: no member has run here, or it used --wal-dir")
         }
     }
 
@@ -115,10 +121,11 @@ package struct DataDirectoryInspection {
                     $0.index == metadata.index && $0.term == metadata.term
                 }
                 if !isNoted {
-                    add(.note, path, "not recorded in the log; a start ignores it")
+                    add(.note, path, "not recorded in the WAL; the member ignores this snapshot")
                 } else if file.data.isEmpty {
                     add(
-                        .note, path, "sent by etcd 3.8; a start takes the members from the database"
+                        .note, path,
+                        "sent by etcd 3.8; at startup the member list is read from the database"
                     )
                 } else if snapshot == nil {
                     snapshot = (path, metadata)
@@ -160,7 +167,9 @@ package struct DataDirectoryInspection {
                 let received = DatabaseRecords.receivedPath(
                     snapshot.metadata.index, in: directory.snapshots)
                 if try files.info(received) != nil {
-                    add(.note, received, "a received database; a start uses it if it is newer")
+                    add(
+                        .note, received,
+                        "a database received from the leader; used at startup if it is newer")
                     if try files.info(path) == nil { path = received }
                 }
             }
@@ -168,7 +177,8 @@ package struct DataDirectoryInspection {
                 add(
                     snapshot == nil ? .note : .corruption, path,
                     "the database is missing"
-                        + (snapshot == nil ? "; a start creates it from the log" : ""))
+                        + (snapshot == nil
+                            ? "; the member rebuilds it from the WAL at startup" : ""))
                 return
             }
         } catch {
@@ -193,7 +203,7 @@ package struct DataDirectoryInspection {
     private mutating func readContent(_ backend: Backend, _ found: inout Database) {
         found.applied = DatabaseRecords.appliedIndex(in: backend)
         if let corruption = V2KeysRecords.corruption(in: backend) {
-            add(.note, found.path, "\(corruption); a start cannot use them")
+            add(.note, found.path, "\(corruption); the member cannot use these keys")
         }
         do throws(MVCCError) {
             found.revision = try backend.openStore().reader.currentRevision
@@ -204,7 +214,8 @@ package struct DataDirectoryInspection {
 
     // MARK: Consistency
 
-    /// Adds the reason for which a start would reject files that are intact on their own.
+    /// Checks that the files fit together. A member refuses to start with files that are each
+    /// intact, but do not belong together.
     private mutating func checkStart() throws(ToolError) {
         var needsSnapshotFiles = true
         if canStart {
@@ -221,6 +232,7 @@ package struct DataDirectoryInspection {
         guard let (path, index) = missingSnapshot else { return }
         add(
             needsSnapshotFiles ? .corruption : .note, path, index: index,
-            "recorded in the log, but missing" + (needsSnapshotFiles ? "" : "; a start needs none"))
+            "recorded in the WAL, but missing"
+                + (needsSnapshotFiles ? "" : "; the member does not need it"))
     }
 }

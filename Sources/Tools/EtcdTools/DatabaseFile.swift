@@ -12,7 +12,7 @@ import RuntimePosix
 
 /// How long a command waits for another process to release a database: `--timeout`.
 package struct LockTimeout: Sendable {
-    /// Fails at once.
+    /// Does not wait.
     package static let none = LockTimeout(nanoseconds: 1)
 
     /// The timeout; 0 waits indefinitely.
@@ -31,7 +31,7 @@ extension Backend {
         try ProgressLine.during("\(action) \(path)", of: views.inUseBytes, body)
     }
 
-    /// Reads the index of all keys.
+    /// Opens the key store. This reads the whole database to build the index of keys.
     package func openStore() throws(MVCCError) -> MVCCStore {
         try showingProgress("reading") { () throws(MVCCError) in
             try MVCCStore.open(backend: self)
@@ -40,7 +40,7 @@ extension Backend {
 }
 
 extension DataDirectory {
-    /// Shows the progress of an operation that reads the whole log.
+    /// Shows the progress of an operation that reads the whole WAL.
     func showingProgress<Result, Failure: Error>(
         _ action: String, _ body: () throws(Failure) -> Result
     ) throws(Failure) -> Result {
@@ -76,7 +76,7 @@ package enum DatabaseFile {
         }
     }
 
-    /// Throws an error unless there is a file.
+    /// Throws if `path` does not exist or is a directory.
     static func checkPresent(
         _ path: String, in files: PosixFileSystem = PosixFileSystem()
     ) throws(ToolError) {
@@ -95,7 +95,7 @@ package enum DatabaseFile {
         }
     }
 
-    /// Repeats `open` until no other process has locked the file.
+    /// Retries `open` while another process has locked the file, until the timeout.
     private static func whenFree(
         _ path: String, _ timeout: LockTimeout, _ open: () throws(BackendError) -> Backend
     ) throws(ToolError) -> Backend {

@@ -1,4 +1,5 @@
-//  Computes the hash by which members compare their key spaces, for a file: `hashkv`.
+//  `hashkv`: computes the hash of the keys in a database file. Members use the same hash to compare
+//  their data.
 
 import EtcdBackend
 import EtcdCommandLine
@@ -7,7 +8,8 @@ import EtcdMVCC
 import EtcdProto
 
 enum HashKV {
-    /// Reads the file twice. Changes nothing.
+    /// Returns the hash of the keys' history up to `revision`. Reads the file twice, and does not
+    /// change it.
     static func compute(
         _ path: String, revision: Int64, timeout: LockTimeout = .none
     ) throws(ToolError) -> ToolResult {

@@ -1,12 +1,12 @@
-//  The cluster of restored members, from its flags.
+//  The members of a restored cluster, as the flags of `snapshot restore` list them.
 
 import EtcdCommandLine
 import EtcdConfig
 import EtcdMembership
 import RuntimePosix
 
-/// The members of a new cluster, and the local one. Errors have the messages of etcd's check before
-/// a bootstrap.
+/// The members of a new cluster, including the local member. The errors are those that etcd reports
+/// before a bootstrap.
 struct InitialCluster {
     let members: [Member]
     let local: Member

@@ -19,7 +19,7 @@ enum Ownership {
         let group = status.st_gid
         do throws(FileError) {
             for path in [directory.member, directory.log] {
-                // The log is often in another directory, behind a symbolic link.
+                // The WAL is often on another disk, behind a symbolic link.
                 guard let place = realpath(path, nil) else { continue }
                 defer { free(place) }
                 try changeOwner(of: String(cString: place), to: user, group, PosixFileSystem())

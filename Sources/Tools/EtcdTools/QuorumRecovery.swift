@@ -1,6 +1,7 @@
-//  Continues a cluster that has lost its quorum with one of its members: `recover`. Like starting
-//  with `--force-new-cluster`, but for a stopped member, and with a report. Its other two
-//  forms bring a member back into the cluster that it has.
+//  `recover`: disaster recovery on the data directory of a stopped member.
+//
+//  By default it makes the member the only one of its cluster, like `--force-new-cluster`, and
+//  prints a report. With `--from database` or `--from peers`, the member stays in its cluster.
 
 import EtcdBackend
 import EtcdCommandLine
@@ -14,12 +15,14 @@ import Raft
 import RuntimeCore
 import RuntimePosix
 
+/// One run of `recover` on the data directory of a stopped member.
 struct QuorumRecovery {
     let directory: DataDirectory
-    /// `nil` keeps the current peer URLs.
+    /// The member's new peer URLs; `nil` keeps the current ones.
     let peerURLs: [String]?
 
-    /// Returns a report of the changes, line by line.
+    /// Removes all other members from the cluster, and commits the whole WAL. Returns the lines of
+    /// a report.
     func run() throws(ToolError) -> [String] {
         let survey = try DataDirectoryInspection(directory)
         if !survey.canStart {
@@ -47,7 +50,8 @@ struct QuorumRecovery {
         }
     }
 
-    /// Lets a log that has lost its end continue from the database. Returns a report.
+    /// Makes a WAL that has lost its last entries continue after the database's last entry. Returns
+    /// the lines of a report.
     func continueFromDatabase() throws(ToolError) -> [String] {
         // Throws if a member is using the directory.
         _ = try DataDirectoryInspection(directory)
@@ -55,18 +59,19 @@ struct QuorumRecovery {
             let index = try Bootstrap.continueLog(of: directory, in: PosixFileSystem())
             try Ownership.restore(directory)
             return [
-                "the log continues from the database, after entry \(index)",
-                "the members are the same; start them with the settings they had",
+                "the WAL continues from the database, after entry \(index)",
+                "the cluster has the same members as before; start them with their usual settings",
             ]
         } catch {
             throw error as? ToolError ?? ToolError("\(error)")
         }
     }
 
-    /// Moves the files aside, so that the member returns with the data of the others. Returns a
-    /// report.
+    /// Moves the member's files aside, so that it rejoins with the data of the other members at its
+    /// next startup. Returns the lines of a report.
     ///
-    /// - Parameter ifRemoved: whether to do that only if the member knows that it has been removed.
+    /// - Parameter ifRemoved: if true, does nothing unless the member has recorded its removal from
+    ///   the cluster.
     func returnToPeers(ifRemoved: Bool) throws(ToolError) -> [String] {
         let repair = RepairFiles(directory, in: PosixFileSystem())
         if ifRemoved, !repair.record.wasRemoved { return [] }
@@ -80,12 +85,12 @@ struct QuorumRecovery {
         }
         return [
             repair.lastAside.map { "moved the files to \($0)" } ?? "there were no files to move",
-            "start the member with the settings it had; it returns under a new id, with the data "
-                + "of the others",
+            "start the member with its usual settings; it rejoins under a new ID, with the data of "
+                + "the other members",
         ]
     }
 
-    /// Rejects a member that the log removes or has never added.
+    /// Throws if the WAL has an entry that removes this member, or if the member was never added.
     private func checkKnown(
         _ opened: OpenedWAL, _ cluster: Cluster, committed: LogIndex
     ) throws(BootstrapError) {
@@ -99,21 +104,24 @@ struct QuorumRecovery {
             ?? cluster.isRemoved(opened.localID)
         if isRemoved, let last = changes.last, last.index > committed {
             throw BootstrapError(
-                description: "entry \(last.index) removes member \(opened.localID), and is not "
-                    + "known to be committed. Take another member's directory, or start this one "
-                    + "with --force-new-cluster, which drops this entry and what follows it")
+                description:
+                    "entry \(last.index) removes member \(opened.localID), and is not known to be "
+                    + "committed. Run recover on another member. If none is left, start this "
+                    + "member with --force-new-cluster, which drops this entry and all later "
+                    + "ones")
         }
         if isRemoved {
             throw BootstrapError(
-                description: "member \(opened.localID) was removed from its cluster and cannot "
-                    + "continue it. Take another member's directory, or make a new cluster of this "
-                    + "one's data, which loses the writes since its removal: snapshot restore "
-                    + "--skip-hash-check \(directory.database)")
+                description: "member \(opened.localID) was removed from its cluster and cannot be "
+                    + "recovered. Run recover on another member. If none is left, restore "
+                    + "this member's database, which loses the writes since its removal: "
+                    + "snapshot restore --skip-hash-check \(directory.database)")
         }
         if changes.isEmpty, cluster.member(opened.localID) == nil {
             throw BootstrapError(
-                description: "member \(opened.localID) had not yet received anything of its "
-                    + "cluster. Take another member's directory")
+                description:
+                    "member \(opened.localID) has not received any data from its cluster yet. Run "
+                    + "recover on another member")
         }
     }
 
@@ -122,44 +130,47 @@ struct QuorumRecovery {
     ) -> [String] {
         var lines: [String] = []
         for id in result.removed { lines.append("removed member \(id)") }
-        if result.wasLearner { lines.append("member \(local) was a learner and votes now") }
+        if result.wasLearner {
+            lines.append("member \(local) was a learner and is now a voting member")
+        }
         if let peerURLs {
             lines.append("member \(local) has peer URLs " + peerURLs.joined(separator: ","))
         }
-        lines.append("all entries of the log up to \(result.last) are committed")
+        lines.append("all entries of the WAL up to \(result.last) are committed")
         if result.uncommitted > 0 {
             lines.append(
-                "\(result.uncommitted) of them, after \(before), were not known to be: requests "
-                    + "that failed or had no response may have taken effect")
+                "\(result.uncommitted) of them, after entry \(before), were not known to be "
+                    + "committed: requests that failed or had no response may have taken effect")
         }
         lines.append("member \(local) is the only member of its cluster")
         lines.append(
-            "start it with the settings it had; remove the data directories of the other members, "
-                + "then add them one by one with member add, or let them join with the state auto")
+            "next: start this member with its usual settings. Then delete the data directories of "
+                + "the other members, and add them again one at a time; see restore.md")
         return lines
     }
 
     static let command = ToolCommand(
         use: "recover",
-        short: "Makes a member that lost its quorum the only one of its cluster",
+        short: "Recovers a cluster that has lost its quorum, from one stopped member",
         flags: [
             .text(
                 "data-dir",
-                "Required. The data directory of a stopped member; all it holds is kept.",
+                "Required. Data directory of a stopped member.",
                 isRequired: true),
             .text("wal-dir", "Path to the WAL directory (use --data-dir if none given)"),
             .text(
                 "from",
-                "log: continue as the only member; database: stay in the cluster after the log has "
-                    + "lost its end; peers: move the files aside, and take the data of the others",
+                "Which data to continue with. log: this member's WAL; it becomes the only member. "
+                    + "database: this member's database, if its WAL has lost its last entries. "
+                    + "peers: the data of the other members; this member's files are moved aside",
                 initial: "log", choices: ["log", "database", "peers"]),
             .boolean(
                 "if-removed",
-                "With --from peers: do nothing unless the member has exited because it was "
-                    + "removed; it then returns as a voter"),
+                "With --from peers: act only if the member exited because it was removed from the "
+                    + "cluster. It then rejoins as a voting member"),
             .text(
                 "initial-advertise-peer-urls",
-                "New peer URLs of the member (default: those it has)"),
+                "New peer URLs of the member (default: its current peer URLs)"),
         ], argumentsMax: 0,
         body: { invocation in
             var urls: [String]?
@@ -186,7 +197,7 @@ struct QuorumRecovery {
                 case "peers" where urls == nil: try recovery.returnToPeers(ifRemoved: ifRemoved)
                 default:
                     throw ToolError(
-                        "--from must be log, database or peers, and only log takes new peer URLs",
+                        "--from must be log, database or peers, and new peer URLs need --from log",
                         exitCode: ToolExit.badArguments)
                 }
             ToolOutput.write(report.map { $0 + "\n" }.joined())

@@ -16,7 +16,11 @@ package enum RecoveryTools {
     /// - Returns: the exit code.
     package static func run(program: String, arguments: [String]) async -> Int32 {
         var tools = ToolProgram(root: root(program))
-        if program == "etcdutl" { tools.errorStyle = .usageAndError }
+        if program == "etcdutl" {
+            tools.errorStyle = .usageAndError
+        } else {
+            tools.describesCommands = true
+        }
         return await tools.run(arguments)
     }
 
@@ -31,8 +35,10 @@ package enum RecoveryTools {
             shorthand: "w", initial: "simple", choices: ResultFormat.names),
     ]
 
-    private static func root(_ program: String) -> ToolCommand {
-        // What the real etcdutl does not have is hidden from its users.
+    /// Returns the tree of all tools.
+    static func root(_ program: String) -> ToolCommand {
+        // Under the name `etcdutl`, the help hides the `snapshot` commands and flags that etcd
+        // lacks.
         let isUtility = program == "etcdutl"
         var save = SnapshotSave.command
         save.flags = ClientFlags.all
@@ -56,7 +62,12 @@ package enum RecoveryTools {
             ToolCommand(
                 use: "version", short: "Prints the version of \(program)", body: printVersion),
         ]
-        return ToolCommand(use: program, short: "", inheritedFlags: flags, subcommands: commands)
+        // Under the name `etcdutl`, the help of etcd's commands is the same as in etcd.
+        let own = [CheckCommand.command, QuorumRecovery.command].map(\.name)
+        return ToolCommand(
+            use: program, short: "", inheritedFlags: flags,
+            subcommands: commands.map { isUtility && !own.contains($0.name) ? $0 : $0.documented() }
+        )
     }
 
     @Sendable

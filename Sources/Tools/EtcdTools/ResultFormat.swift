@@ -3,11 +3,11 @@
 import EtcdCommandLine
 import EtcdConfig
 
-/// A result: named values, with their names in each format.
+/// The result of a command: a list of values, each with its name in every output format.
 struct ToolResult: Sendable {
     enum Value: Sendable, Equatable {
         case number(Int64)
-        /// Needs no escapes in JSON.
+        /// A text that contains no characters that JSON must escape.
         case text(String)
     }
 
@@ -15,9 +15,9 @@ struct ToolResult: Sendable {
         let json: String
         let fields: String
         let table: String
-        /// The value for people.
+        /// The value in the formats `simple` and `table`, such as `20 kB`.
         let shown: String
-        /// The value for programs.
+        /// The value in the formats `json` and `fields`, such as `20480`.
         let value: Value
     }
 

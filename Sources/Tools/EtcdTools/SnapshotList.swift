@@ -15,7 +15,7 @@ enum SnapshotList {
             + BackupSource.storeFlags,
         argumentCount: 1, argumentsMax: 1, body: { try await list($0) })
 
-    /// - Returns: the exit code: a failure if a backup is damaged.
+    /// Prints the list, and returns the exit code. It is 1 if `--check` finds a corrupted backup.
     private static func list(_ invocation: ToolInvocation) async throws(ToolError) -> Int32 {
         try ResultFormat.check(invocation)
         let store = try BackupSource.store(at: invocation.arguments[0], invocation)
@@ -58,7 +58,8 @@ enum SnapshotList {
     {
         let progress = ProgressLine("checking \(file.name)")
         defer { progress.finish() }
-        // A lack of room for the copy says nothing about the backup.
+        // The check of the pages needs a local copy. A full disk must not count as corruption of
+        // the backup.
         let copy = try? TemporaryFile()
         defer { copy?.close() }
         var isCopied = true
@@ -79,7 +80,9 @@ enum SnapshotList {
                 try backend.committedSnapshot().verify()
                 return nil
             } catch {
-                if case .corrupt = error { return "\(store.url)/\(file.name) is damaged: \(error)" }
+                if case .corrupt = error {
+                    return "\(store.url)/\(file.name) is corrupted: \(error)"
+                }
                 situation = error.description
             }
         }

@@ -13,9 +13,11 @@ import Glibc
 import RuntimeCore
 import RuntimePosix
 
+/// One run of `snapshot restore`: copies a backup into a new data directory, and makes it a member
+/// of a new cluster.
 struct SnapshotRestore {
-    /// The SHA-256 digest at the end of a saved snapshot. The size of a database is a multiple of
-    /// 512 bytes, so the file size shows whether there is a digest.
+    /// The length of the SHA-256 digest at the end of a saved snapshot. The size of a database is a
+    /// multiple of 512 bytes, so the file size shows whether there is a digest.
     private static let digestBytes = 32
     private static let sectorBytes = 512
     private static let chunkBytes = 1 << 20
@@ -31,7 +33,7 @@ struct SnapshotRestore {
     var skipsChecksums = false
     private let files = PosixFileSystem()
 
-    /// Creates the complete directory; removes it after a failure.
+    /// Creates the data directory. After a failure, deletes everything that it has created.
     func run() async throws(ToolError) {
         let madeRoot = try checkDirectories()
         let fields: KeyValuePairs = [
@@ -82,7 +84,8 @@ struct SnapshotRestore {
         ToolOutput.note("restored snapshot", fields)
     }
 
-    /// Verifies the copied database by its checksums, or removes them.
+    /// Verifies the checksums of the copied database. With `--skip-checksums`, deletes the
+    /// checksums instead.
     private func verifyPages() throws {
         if skipsChecksums {
             ToolOutput.note(
@@ -96,13 +99,13 @@ struct SnapshotRestore {
             try backend.showingProgress("checking") { try backend.committedSnapshot().verify() }
         } catch BackendError.corrupt(let reason) {
             throw ToolError(
-                "\(source) is damaged (\(reason)). Restore another backup, or the database of "
-                    + "another member. If this is the last copy, --skip-checksums restores it with "
-                    + "its damage")
+                "\(source) is corrupted (\(reason)). Restore another backup, or another member's "
+                    + "database. If this is the last copy, --skip-checksums restores it, but "
+                    + "keys may be wrong or missing")
         }
     }
 
-    /// Writes etcd's message about an added member, for which scripts wait.
+    /// Prints etcd's log message "added member". Some scripts wait for it.
     private func reportAdded(_ member: Member) {
         let cluster = clusterID(of: initialCluster.members.map(\.id))
         ToolOutput.note(
@@ -113,7 +116,7 @@ struct SnapshotRestore {
             ])
     }
 
-    /// Checks that the data directory is empty or missing, and that the log's directory is missing.
+    /// Checks that the data directory is empty or missing, and that the WAL directory is missing.
     /// Returns true if the data directory is missing.
     private func checkDirectories() throws(ToolError) -> Bool {
         let root = try? files.info(directory.root)
@@ -128,7 +131,7 @@ struct SnapshotRestore {
         throw ToolError("wal-dir \"\(directory.log)\" exists")
     }
 
-    /// Writes the database without the digest, which is verified.
+    /// Downloads the backup into the data directory. Its digest is verified and not copied.
     private func fetch(_ backup: BackupSource) async throws {
         let output = try files.open(directory.database, .replace, permissions: 0o600)
         defer { output.close() }
@@ -141,7 +144,8 @@ struct SnapshotRestore {
         try output.sync()
     }
 
-    /// Copies the database without the digest, which is verified. Returns whether there was one.
+    /// Copies the source file into the data directory. Its digest is verified, unless `skipsDigest`
+    /// is set, and not copied. Returns whether the file had a digest.
     private func copyDatabase() throws -> Bool {
         let input = try files.open(source, .read, permissions: 0o600)
         defer { input.close() }
@@ -193,23 +197,27 @@ struct SnapshotRestore {
         return ((try? files.list(folder)) ?? []).compactMap { BackupName($0)?.revision }.max() ?? 0
     }
 
-    /// Applies the log beside the source, if that is the database of a data directory. After a
-    /// crash, such a database lacks the last writes of its log, including acknowledged ones, and
-    /// the v2 keys since the last snapshot.
+    /// If the source is the database in a data directory, applies that directory's WAL to the
+    /// restored copy. After a crash, such a database lacks the last writes, including acknowledged
+    /// ones, and the changes of v2 keys since the last snapshot.
     ///
     /// - Parameters:
-    ///   - ontoBackup: whether a backup has been put in the place of that database.
-    ///   - revision: learns whether writes may be missing.
+    ///   - ontoBackup: whether the source is a backup that was put in the place of the database.
+    ///   - revision: updated if writes may be missing.
     private func replayLog(ontoBackup: Bool, revision: inout RestoredRevision) {
         let place = "/member/snap/db"
         let path = realSource
         guard path.hasSuffix(place) else { return }
         let origin = DataDirectory(root: String(path.dropLast(place.count)), walDirectory: "")
-        // Another member may be restored from a copy of the file, and all need the same state.
+        // All members need the same state, and the others may be restored from a copy without the
+        // WAL.
         if initialCluster.members.count > 1 {
             return ToolOutput.note(
-                "ignoring the log beside the database; the last writes and v2 keys may be missing",
-                ["recommended": "to keep them, restore one member alone, and let the others join"],
+                "ignoring the WAL beside the database; the last writes and v2 keys may be missing",
+                [
+                    "recommended":
+                        "to keep them, restore one member alone, and let the other members join it"
+                ],
                 level: "warn")
         }
         let (problem, outcome): (String, String)
@@ -219,12 +227,16 @@ struct SnapshotRestore {
             }
             guard let corruption = log.corruption else {
                 ToolOutput.note(
-                    "applied the log beside the database",
+                    "applied the WAL beside the database",
                     ["wal-dir": origin.log, "index": "\(log.last)"])
                 guard ontoBackup, log.beginsWithRestore else { return }
                 ToolOutput.note(
-                    "the log began with a restore; the result is right only if the backup is newer",
-                    ["otherwise": "restore the backup from a place without this log"],
+                    "the WAL begins with an earlier restore; the result is correct only if the "
+                        + "backup is newer than that restore",
+                    [
+                        "otherwise":
+                            "move the backup out of this data directory, and restore it again"
+                    ],
                     level: "warn")
                 revision.mayPrecedeRestore = true
                 return
@@ -233,12 +245,14 @@ struct SnapshotRestore {
             outcome = log.outcome
         } catch {
             problem = "\(error)"
-            outcome = "it may lose the last writes"
+            outcome = "the last writes may be lost"
         }
         let hasLog = (try? Bootstrap.hasLog(origin, in: files)) == true
-        let advice = "; if the member had a --wal-dir, link it to this place and restore again"
+        let advice =
+            "; if the member used --wal-dir, make wal-dir a symbolic link to that directory, and "
+            + "restore again"
         ToolOutput.note(
-            "cannot apply the whole log beside the database",
+            "cannot apply the whole WAL beside the database",
             ["wal-dir": origin.log, "error": problem, "result": outcome + (hasLog ? "" : advice)],
             level: "warn")
         revision.lacksWrites = true
@@ -249,7 +263,8 @@ struct SnapshotRestore {
         "[" + bytes.map { String($0) }.joined(separator: " ") + "]"
     }
 
-    /// Removes the created files if possible. All of them are new.
+    /// Deletes the files that this restore has created, and ignores errors. `checkDirectories` has
+    /// made sure that none existed before.
     private func removeAll(_ madeRoot: Bool) {
         _ = try? files.removeTree(directory.log)
         _ = try? files.removeTree(directory.member)
@@ -282,10 +297,10 @@ extension SnapshotRestore {
                 "skip-hash-check",
                 "Ignore snapshot integrity hash value (required if copied from data directory)"),
             .boolean(
-                "skip-checksums", "Restore a damaged database, whose keys may be wrong or missing"),
+                "skip-checksums", "Restore a corrupted database. Keys may be wrong or missing"),
             .unsigned(
                 "initial-memory-map-size",
-                "Accepted without effect; the database is mapped with its size"),
+                "Accepted for compatibility with etcd, and has no effect"),
             .unsigned(
                 "bump-revision", "How much to increase the latest revision after restore"),
             .boolean(

@@ -16,7 +16,7 @@ struct SnapshotStatus: Sendable, Equatable {
     /// The number of keys that are not deleted.
     var totalKeys = 0
     var totalBytes = 0
-    /// The release whose schema the database has; `nil` before 3.6.
+    /// The etcd release whose storage schema the database has; `nil` before 3.6.
     var version: SemanticVersion?
 
     /// Checks the pages of the file and reads all of it. Changes nothing.

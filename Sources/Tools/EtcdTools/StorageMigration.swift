@@ -9,8 +9,9 @@ import EtcdWAL
 import RuntimeCore
 import RuntimePosix
 
-/// Only the record of the schema changes. The cluster version stays, so that an older release
-/// accepts the directory only after a downgrade of the cluster (Protocol/etcd-3.7.md 2.5).
+/// The command `migrate`. It changes only the schema version in the database, and not the cluster
+/// version. So an older release accepts the data directory only after a downgrade of the cluster
+/// (Protocol/etcd-3.7.md 2.5).
 enum StorageMigration {
     static let command = ToolCommand(
         use: "migrate",
@@ -35,7 +36,8 @@ enum StorageMigration {
             } catch {
                 throw ToolError(error.message, exitCode: ToolExit.badArguments)
             }
-            // Waits until no member uses it. Opening it for writing would create a missing one.
+            // Waits until no member uses the database. It is opened read-only, because opening it
+            // for writing would create a missing file.
             try DatabaseFile.open(directory.database, timeout: invocation.lockTimeout).close()
             try migrate(directory, to: target, isForced: invocation.isOn("force"))
             try Ownership.restore(directory)
@@ -62,8 +64,10 @@ enum StorageMigration {
         return version
     }
 
-    /// - Parameter isForced: whether to record the version even if the log requires a newer one, or
-    ///   if this program does not know it.
+    /// Sets the schema version of the database.
+    ///
+    /// - Parameter isForced: whether to set it even if the WAL requires a newer version, or if this
+    ///   program does not know the version.
     static func migrate(
         _ directory: DataDirectory, to target: SemanticVersion, isForced: Bool
     ) throws(ToolError) {

@@ -5,9 +5,10 @@ import Glibc
 import RuntimeCore
 import RuntimePosix
 
-/// A file in `TMPDIR` without a name, so that its content disappears however this process ends.
+/// A file in `TMPDIR` that is unlinked at once, so that its space is freed even if this process
+/// crashes.
 struct TemporaryFile {
-    /// Its path can be opened until `close`.
+    /// The open file. Its path is below `/proc/self/fd`, and is valid until `close`.
     let file: any File
     private let descriptor: CInt
 

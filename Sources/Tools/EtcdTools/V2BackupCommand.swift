@@ -6,7 +6,8 @@ import EtcdDataDirectory
 import Raft
 import RuntimePosix
 
-/// Not part of `EtcdCtl`, because it needs the storage of a member.
+/// The command `backup` of the v2 client. It is not part of `EtcdCtl`, so that the client does not
+/// depend on the storage modules.
 package enum V2BackupCommand {
     package static let command = ToolCommand(
         use: "backup  ", short: "backup an etcd directory",

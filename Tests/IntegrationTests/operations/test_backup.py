@@ -116,7 +116,7 @@ def test_selection(start, closing, tmp_path):
     assert f"the oldest backup in {url} is {backups[0][0]}" in refusal("--at", "2020-01-01T00:00Z")
     assert "neither latest nor a time" in refusal("--at", "yesterday")
     shared = refusal("--name", "a", "--initial-cluster", "a=http://localhost:2380,b=http://b:2380")
-    assert f"name it: {url}/{backups[-1][0]}" in shared
+    assert f"give each of them this file: {url}/{backups[-1][0]}" in shared
 
 
 def test_older_backup_after_a_restore(start, closing, tmp_path):

@@ -136,7 +136,7 @@ def test_files(files):
     assert "B/s" not in hashing.wait_for(f"(reading|hashing) .*: ({AMOUNT}|{TIME})").finish()
     with ThreadPoolExecutor() as pool:
         shown = list(pool.map(lambda command: run(*command), commands))
-    assert shown[0].endswith(f"{data} is sound\r\n")
+    assert shown[0].endswith(f"{data} has no problems\r\n")
     assert not any("B/s" in text for text in shown), "no line of progress is left"
     # These change the directory.
     for pattern, milliseconds, *words in [

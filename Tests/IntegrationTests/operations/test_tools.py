@@ -272,7 +272,7 @@ def test_check(binary, start):
     before = digest()
     code, text, errors = outcome(US, "check", "--data-dir", member.data_dir)
     assert (code, errors) == (0, ""), text
-    assert text.endswith(" is sound\n")
+    assert text.endswith(" has no problems\n")
     found = json.loads(outcome(US, "check", "--data-dir", member.data_dir, "-w", "json")[1])
     assert found["sound"] and found["snapshot"]["index"] > 0
     assert found["log"]["lastIndex"] >= found["database"]["appliedIndex"] > 0
@@ -285,7 +285,7 @@ def test_check(binary, start):
         file.seek(20_000)
         file.write(bytes([byte[0] ^ 0xFF]))
     code, text, _ = outcome(US, "check", "--data-dir", member.data_dir)
-    place = re.search(rf"damaged: {re.escape(segment)} at byte (\d+), entry \d+: ", text)
+    place = re.search(rf"corrupted: {re.escape(segment)} at byte (\d+), entry \d+: ", text)
     assert code == 1 and place and int(place.group(1)) <= 20_000, text
     found = json.loads(outcome(US, "check", "--data-dir", member.data_dir, "-w", "json")[1])
     assert found["findings"][0]["file"] == segment

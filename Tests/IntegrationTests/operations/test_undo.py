@@ -318,7 +318,7 @@ def test_undo_of_keys_that_fill_the_quota(start, tmp_path, monkeypatch):
     member.kill()
     shutil.rmtree(member.data_dir)
     member.start().wait_ready()
-    assert "formed again" in ctl(member, "undo", "--resume", "copy.json", "--yes", code=1).stderr
+    assert "bootstrapped again" in ctl(member, "undo", "--resume", "copy.json", "--yes", code=1).stderr
 
 
 def follow(hint, code=0):
@@ -432,7 +432,7 @@ def test_export_and_import(start, tmp_path):
         for content, error in [(b'{"keys":[{"key":"a","value":"b"},{"key":"c","value":1}]}', "entry 2"),
                                (b'{"keys":[{"key":"a","value":""},{"key":"a","value":""}]}', "repeats"),
                                (b'{"keys":[{"key":"a","value":"\xc4\xe3"}]}', "UTF-8"),
-                               (file.read_bytes()[:-5], "is not a file of export"), (b"[]", "no list")]:
+                               (file.read_bytes()[:-5], "is not a file made by export"), (b"[]", "no list")]:
             (tmp_path / "bad").write_bytes(content)
             assert error in ctl(member, "import", tmp_path / "bad", "--yes", code=1).stderr
         assert client.get("/q").header.revision == last
@@ -462,7 +462,7 @@ def test_backup_of_another_history(start, reference, tmp_path):
             assert "/p/k was different" in refusal()
             if binary == harness.OURS:
                 client.delete("/p/k")
-                assert "history id" in refusal() and "history id" in refusal("--v2")
+                assert "lineage ID" in refusal() and "lineage ID" in refusal("--v2")
             assert "Warning" in undo(first, "/p/", "--from-backup", backup, data="y\n").stderr
             assert client.value("/p/k") == b"first"
             undo(first, "/", "--from-backup", backup, "--yes", "--other-history")

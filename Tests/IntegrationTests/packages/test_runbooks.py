@@ -401,7 +401,7 @@ def test_lost_quorum(machines):
         lost.shell(f"rm -rf {DATA}/member")
     alone = machines[0].attempt(ENVIRONMENT + "etcdctl --command-timeout=2s put unanswered 1")
     assert alone.returncode != 0, "one of three decides nothing"
-    assert f"{DATA} is sound" in machines[0].do("recover-look")
+    assert f"{DATA} has no problems" in machines[0].do("recover-look")
     assert "is the only member of its cluster" in machines[0].do("recover")
     for number, back in enumerate(machines[1:], 2):
         back.do("configure")

@@ -58,7 +58,7 @@ import Testing
         #expect(finding.text.contains("checksum"))
         #expect(survey.log?.lastIndex == 43)
         let text = CheckCommand.text(survey)
-        #expect(text.contains("damaged: \(segment) at byte \(offset)"))
+        #expect(text.contains("corrupted: \(segment) at byte \(offset)"))
     }
 
     @Test("A torn write at the end is a note, because a start repairs it")
@@ -162,7 +162,7 @@ import Testing
         try place.files.remove(path)
         let missing = try DataDirectoryInspection(place.data)
         #expect(missing.findings.first?.path == path)
-        #expect(missing.findings.first?.text.contains("recorded in the log, but missing") == true)
+        #expect(missing.findings.first?.text.contains("recorded in the WAL, but missing") == true)
         // The log starts at the beginning, so that a start does not need the snapshot.
         #expect(missing.canStart && missing.damages == 1)
     }

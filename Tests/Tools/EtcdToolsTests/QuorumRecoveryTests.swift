@@ -141,7 +141,7 @@ import Testing
         let first = try #require(try changes(after: 9).first)
         #expect(first.kind == .addNode)
         #expect(try ConfChangeContext(json: first.context).isPromotion)
-        #expect(lines.contains("member \(local) was a learner and votes now"))
+        #expect(lines.contains("member \(local) was a learner and is now a voting member"))
     }
 
     @Test("Members added by the log are removed, and those removed by it are ignored")
@@ -203,7 +203,7 @@ import Testing
         let error = #expect(throws: ToolError.self) {
             try QuorumRecovery(directory: place.data, peerURLs: nil).run()
         }
-        #expect(error?.message.contains("damaged: \(segment)") == true)
+        #expect(error?.message.contains("corrupted: \(segment)") == true)
         #expect(error?.message.contains("Nothing was changed") == true)
         #expect(try place.bytes(segment) == before)
     }

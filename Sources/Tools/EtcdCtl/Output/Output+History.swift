@@ -10,7 +10,7 @@ extension Output {
         let pair: KeyValue
         let time: String?
 
-        /// The type, with the lease that may explain a later deletion.
+        /// The event's type, with its lease if it has one. The lease may explain a later deletion.
         var title: String {
             type
                 + (pair.lease == 0
@@ -20,7 +20,7 @@ extension Output {
 
     /// Writes the events of a key. The format `protobuf` is that of `watch`, and has no times.
     ///
-    /// - Parameter times: by revision, as far as they are known.
+    /// - Parameter times: the time of each revision for which it is known.
     func show(history: WatchResponse, times: [Int64: RevisionTime]) throws(ToolError) {
         let versions = history.events.map {
             Version(

@@ -64,7 +64,9 @@ extension Output {
             json: "\"leases\":[\(ids.map { "{\"id\":\($0)}" }, separator: ",")]")
     }
 
-    /// - Parameter json: the members after the header.
+    /// Writes a lease response in the chosen format.
+    ///
+    /// - Parameter json: the fields of the JSON object that follow the header.
     private func show(
         lease response: some ProtobufMessage, header: ResponseHeader?,
         simple: OutputText, fields: OutputText, json: OutputText

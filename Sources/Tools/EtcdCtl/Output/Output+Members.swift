@@ -26,9 +26,9 @@ extension Output {
                 } : nil)
     }
 
-    /// Writes the response to a change of a member.
+    /// Writes the response to a membership change.
     ///
-    /// - Parameter change: such as `removed from`.
+    /// - Parameter change: the verb for the message, such as `removed from`.
     func show(
         _ response: some ProtobufMessage, _ change: String, _ id: UInt64, header: ResponseHeader?,
         _ members: [ClusterMember]
@@ -84,7 +84,7 @@ extension Output {
         return text
     }
 
-    // MARK: JSON with hexadecimal ids
+    // MARK: JSON with hexadecimal IDs
 
     private func json(_ header: ResponseHeader?, _ members: [ClusterMember]) -> OutputText {
         "{\"header\":\(hex(header)),\"members\":[\(members.map(hex), separator: ",")]}"
@@ -109,7 +109,7 @@ extension Output {
 }
 
 extension OutputText.StringInterpolation {
-    /// The members of a message, each after a comma.
+    /// Appends the JSON fields of a message, each preceded by a comma.
     fileprivate mutating func appendInterpolation(following message: some ProtobufMessage) {
         let members = GoJSONWriter.members(of: message)
         if !members.isEmpty { appendLiteral(",") }

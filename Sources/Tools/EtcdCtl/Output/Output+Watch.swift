@@ -5,7 +5,7 @@ import EtcdProto
 
 extension Output {
     func show(_ response: WatchResponse) throws(ToolError) {
-        // Programs get what Go's client library returns, without the id of the watch.
+        // Matches the output of Go's client library, which omits the watch ID.
         var message = response
         message.watchID = 0
         message.cancelReason = ""

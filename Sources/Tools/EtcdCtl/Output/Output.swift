@@ -6,6 +6,7 @@ import EtcdProto
 import JSON
 import RuntimeCore
 
+/// The printer of responses, in the format that `--write-out` selects.
 struct Output: Sendable {
     enum Format: String, Sendable, CaseIterable { case fields, json, protobuf, simple, table }
 
@@ -15,9 +16,9 @@ struct Output: Sendable {
     }
 
     let format: Format
-    /// `--hex`: bytes and ids in hexadecimal.
+    /// Whether bytes and IDs are shown in hexadecimal (`--hex`).
     let isHex: Bool
-    /// Omits keys in the format `simple`.
+    /// Whether the format `simple` omits the keys.
     var showsValuesOnly = false
 
     init(format: Format, isHex: Bool) {
@@ -32,11 +33,11 @@ struct Output: Sendable {
         self.init(format: format, isHex: invocation.isOn("hex"))
     }
 
-    /// Writes a response.
+    /// Writes a response in the chosen format. Each closure returns the text for one format.
     ///
     /// - Parameters:
-    ///   - fields: without the header; `nil` if the command does not support the format.
-    ///   - json: instead of the message as JSON.
+    ///   - fields: the text without the header; `nil` if the command does not support this format.
+    ///   - json: if not `nil`, used instead of the JSON form of `message`.
     func show<Message: ProtobufMessage>(
         _ message: Message, header: ResponseHeader?, simple: () -> OutputText,
         fields: (() -> OutputText)?, json: (() -> OutputText)? = nil, table: (() -> Table)? = nil
@@ -91,7 +92,7 @@ struct Output: Sendable {
         return text
     }
 
-    /// The id of a cluster or member.
+    /// Formats the ID of a cluster or a member.
     func id(_ id: UInt64) -> OutputText { isHex ? "\(hex: id)" : "\(id)" }
 
     func lease(_ id: Int64) -> OutputText { isHex ? "\(hex: id, width: 16)" : "\(id)" }
@@ -111,7 +112,9 @@ struct Output: Sendable {
         return text
     }
 
-    /// - Parameter prefix: of the names, such as `Prev`.
+    /// Formats a key and its value in the format `fields`.
+    ///
+    /// - Parameter prefix: put before each field name, such as `Prev`.
     func fields(_ pair: KeyValue, prefix: String = "") -> OutputText {
         var text = OutputText()
         text.add(line: "\"\(prefix)Key\" : \(quoted: pair.key)")
@@ -129,8 +132,8 @@ extension OutputText.StringInterpolation {
         appendInterpolation(Bytes(GoJSONWriter.object(message)))
     }
 
-    /// The members of a message that Go's client library embeds in another object, each followed by
-    /// a comma.
+    /// Appends the JSON fields of a message without braces, followed by a comma. Go's client
+    /// library embeds such messages in another object.
     mutating func appendInterpolation(embedded message: (some ProtobufMessage)?) {
         let members = message.map { GoJSONWriter.members(of: $0) } ?? []
         appendInterpolation(Bytes(members + (members.isEmpty ? [] : [UInt8(ascii: ",")])))
@@ -142,7 +145,7 @@ extension OutputText.StringInterpolation {
         appendInterpolation(Bytes(output))
     }
 
-    /// An array; `null` if it is empty, as Go writes a missing one.
+    /// Appends a JSON array. An empty list is written as `null`, as Go writes a nil slice.
     mutating func appendInterpolation<Element>(
         json list: [Element], _ element: (Element) -> OutputText
     ) {

@@ -3,7 +3,8 @@
 import EtcdCommandLine
 import RuntimeCore
 
-/// Built by interpolation: `"\(key)"` copies bytes, `"\(quoted: key)"` writes them as Go's `%q`.
+/// Bytes for standard output, built by string interpolation. `"\(key)"` copies the bytes of a key,
+/// and `"\(quoted: key)"` quotes them like Go's `%q`.
 struct OutputText: ExpressibleByStringInterpolation, Sendable {
     private(set) var bytes: [UInt8] = []
 

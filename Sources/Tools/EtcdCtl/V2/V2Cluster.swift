@@ -16,17 +16,17 @@ import NIOPosix
 import Protobuf
 import RuntimeCore
 
-/// A request, whose target depends on the endpoint.
+/// A request to the v2 API that can be sent to any endpoint.
 struct V2HTTPRequest: Sendable {
     var method = "GET"
-    /// From `/v2` on, not encoded.
+    /// The path, beginning with `/v2`, without percent-encoding.
     var path: Bytes
     var query: [(name: String, value: String)] = []
     var form: [(name: String, value: Bytes)]?
     var json = ""
-    /// Whether the response comes with the next event.
+    /// Whether this is a long poll, whose response arrives with the next event.
     var waits = false
-    /// Whether only one endpoint is tried, because a repetition could have another result.
+    /// Whether only one endpoint is tried, because a retry could have a different result.
     var isOneShot = false
 }
 
@@ -40,7 +40,7 @@ struct V2Failure: Error, Sendable {
 
     static let deadline = V2Failure(message: "context deadline exceeded")
 
-    /// For commands on keys.
+    /// Returns this failure in the form that the commands for keys print.
     func error(exitCode: Int32 = V2CommandError.serverError) -> V2CommandError {
         let details = errors.enumerated().map { "error #\($0): \($1)\n" }.joined()
         return V2CommandError(
@@ -49,6 +49,7 @@ struct V2Failure: Error, Sendable {
     }
 }
 
+/// A client of the v2 API that fails over from one endpoint to the next.
 actor V2Cluster {
     private static let redirectsMax = 10
     private static let longWait = TimeAmount.hours(24 * 365)
@@ -65,7 +66,8 @@ actor V2Cluster {
     private var deadline: NIODeadline
     private let isVerbose: Bool
 
-    /// Reads flags and variables, and the list of members, unless `--no-sync` is set.
+    /// Creates a client from the flags and variables. If `syncs` is true and `--no-sync` is not
+    /// set, also fetches the endpoints from the member list.
     init(_ invocation: ToolInvocation, syncs: Bool = true) async throws(V2CommandError) {
         let settings = V2Settings(invocation)
         loop = MultiThreadedEventLoopGroup.singleton.next()
@@ -91,7 +93,7 @@ actor V2Cluster {
         }
     }
 
-    /// Uses the endpoints, certificates and user of a command of the v3 API.
+    /// Creates a client with the endpoints, certificates and user of a v3 command.
     init(v3 settings: CommandSettings) throws(ToolError) {
         let loop = MultiThreadedEventLoopGroup.singleton.next()
         var tls = settings.client.tls
@@ -113,7 +115,7 @@ actor V2Cluster {
         isVerbose = false
     }
 
-    /// Lets the timeout of the command begin again.
+    /// Restarts the timeout of the command.
     func renewDeadline() { deadline = .now() + totalTimeout }
 
     /// Replaces the endpoints with those that the members advertise.
@@ -150,7 +152,7 @@ actor V2Cluster {
 
     // MARK: Requests
 
-    /// Returns the response of the first endpoint without a server error.
+    /// Tries the endpoints in turn, and returns the first response that is not a server error.
     func send(_ request: V2HTTPRequest) async throws(V2Failure) -> HTTPClientResponse {
         var errors: [String] = []
         var isConnectionError = true
@@ -297,6 +299,6 @@ actor V2Cluster {
 }
 
 extension HTTPClientResponse {
-    /// `nil` if the body is no JSON.
+    /// The parsed body; `nil` if it is not JSON.
     var json: JSONValue? { try? JSONValue.parse(Bytes(Array(body.readableBytesView))) }
 }

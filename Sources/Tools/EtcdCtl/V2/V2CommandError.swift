@@ -16,12 +16,12 @@ struct V2CommandError: Error, Sendable {
         self.exitCode = exitCode
     }
 
-    /// For most commands on keys.
+    /// Returns an error with the prefix `Error:`, as most commands for keys print it.
     static func failure(_ message: String, exitCode: Int32) -> V2CommandError {
         V2CommandError(text: "Error:  \(message)\n", exitCode: exitCode)
     }
 
-    /// For commands on members, users and roles.
+    /// Returns an error without a prefix, as the commands for members, users and roles print it.
     static func plain(_ message: String) -> V2CommandError {
         V2CommandError(text: message + "\n", exitCode: 1)
     }

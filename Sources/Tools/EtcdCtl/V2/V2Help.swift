@@ -27,7 +27,9 @@ enum V2Help {
         """
     }
 
-    /// - Parameter path: the names of program and group.
+    /// Returns the help text of a group of commands.
+    ///
+    /// - Parameter path: the names of the program and the group.
     static func group(_ command: ToolCommand, path: String) -> String {
         """
         NAME:
@@ -45,7 +47,9 @@ enum V2Help {
         """
     }
 
-    /// - Parameter path: the names of program and command.
+    /// Returns the help text of one command.
+    ///
+    /// - Parameter path: the names of the program and the command.
     static func command(_ command: ToolCommand, path: String) -> String {
         // A command without arguments has a blank in their place, as in etcd.
         let arguments = command.arguments.isEmpty ? "[arguments...]" : command.arguments

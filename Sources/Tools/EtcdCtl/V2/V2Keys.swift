@@ -4,7 +4,7 @@ import EtcdCommandLine
 import EtcdConfig
 import RuntimeCore
 
-/// Connects and checks arguments as all commands on keys do.
+/// A client for the v2 keys API, which takes its arguments and options from a command line.
 struct V2Keys: Sendable {
     private let cluster: V2Cluster
     private let invocation: ToolInvocation
@@ -16,7 +16,7 @@ struct V2Keys: Sendable {
         format = invocation.text("output")
     }
 
-    /// The first argument.
+    /// Returns the key, which is the first argument.
     func key() throws(V2CommandError) -> Bytes {
         guard let key = invocation.arguments.first else {
             throw .failure("key required", exitCode: V2CommandError.badArguments)
@@ -24,7 +24,7 @@ struct V2Keys: Sendable {
         return ArgumentText.bytes(key)
     }
 
-    /// The second argument, or standard input.
+    /// Returns the value: the second argument, or standard input if there is none.
     func value() throws(V2CommandError) -> Bytes {
         let arguments = invocation.arguments
         let value = arguments.count > 1 ? ArgumentText.bytes(arguments[1]) : Bytes(ToolInput.all())
@@ -47,9 +47,11 @@ struct V2Keys: Sendable {
                 ]))
     }
 
+    /// Writes a key or a directory.
+    ///
     /// - Parameters:
     ///   - value: `nil` for a directory.
-    ///   - mustExist: `nil` if that makes no difference.
+    ///   - mustExist: whether the key must exist or must not exist; `nil` allows both.
     func set(_ key: Bytes, _ value: Bytes?, mustExist: Bool?) async throws(V2CommandError)
         -> V2Response
     {
@@ -66,7 +68,7 @@ struct V2Keys: Sendable {
         return try await send(request)
     }
 
-    /// Creates a key with the next number in a directory.
+    /// Creates an in-order key in a directory. The server chooses its name, an increasing number.
     func append(_ value: Bytes, to directory: Bytes) async throws(V2CommandError) -> V2Response {
         var request = request("POST", directory)
         request.form = [("value", value)]
@@ -86,9 +88,9 @@ struct V2Keys: Sendable {
         return try await send(request)
     }
 
-    /// Waits for the next change.
+    /// Waits for the next change of a key.
     ///
-    /// - Parameter index: of the change; 0 for one after the request.
+    /// - Parameter index: the first store index to report; 0 waits for a change after this request.
     func wait(_ key: Bytes, index: UInt64) async throws(V2CommandError) -> V2Response {
         var request = request(
             "GET", key,

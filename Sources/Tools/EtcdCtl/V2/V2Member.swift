@@ -19,7 +19,7 @@ struct V2Member: Sendable {
         clientURLs = json["clientURLs"]?.strings ?? []
     }
 
-    /// For requests that need only the id.
+    /// Creates a member with only an ID, for requests that need nothing else.
     init(id: String) {
         self.id = id
         name = ""
@@ -60,7 +60,9 @@ struct V2Member: Sendable {
         return String(decoding: urls.bytes, as: UTF8.self)
     }
 
-    /// - Parameter failures: statuses whose body has a message.
+    /// Returns the JSON body of a response, and throws unless its status is `success`.
+    ///
+    /// - Parameter failures: the error statuses whose body has a message.
     private static func body(
         of response: HTTPClientResponse, success: Int = 200, failures: [Int] = []
     ) throws(V2Failure) -> JSONValue {

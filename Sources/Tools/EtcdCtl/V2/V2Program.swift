@@ -53,7 +53,7 @@ struct V2Program {
             ])
     }
 
-    /// - Returns: the exit code.
+    /// Runs one command line, and returns the exit code.
     func run(_ words: [String]) async -> Int32 {
         var invocation = ToolInvocation(program: root.name)
         var command = root
@@ -91,7 +91,9 @@ struct V2Program {
         }
     }
 
-    /// - Parameter global: has the flags of the program.
+    /// Parses the flags of a command and runs it.
+    ///
+    /// - Parameter global: the flags that were given before the command's name.
     private func run(
         _ body: ToolCommand.Body, of command: ToolCommand, path: String, _ words: [String],
         _ global: ToolInvocation

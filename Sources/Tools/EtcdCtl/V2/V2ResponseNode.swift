@@ -49,7 +49,8 @@ struct V2Response: Sendable {
     /// The index of the store.
     let index: UInt64
 
-    /// `nil` if the response has no body, as after the end of a long poll.
+    /// Parses a response, and throws if it is an error. Returns `nil` if it has no body, as when
+    /// the server ends a long poll.
     init?(_ response: HTTPClientResponse) throws(V2Failure) {
         let isSuccess = response.status == 200 || response.status == 201
         if isSuccess, response.body.readableBytes == 0 { return nil }
@@ -76,7 +77,9 @@ struct V2Response: Sendable {
         """
     }
 
-    /// - Parameter format: `--output`.
+    /// Prints the response.
+    ///
+    /// - Parameter format: the value of `--output`.
     func show(_ format: String) {
         let isDeletion = action == "delete"
         switch format {

@@ -47,7 +47,7 @@ struct V2Settings {
             || environment["ETCDCTL_INSECURE_DISCOVERY"]?.isEmpty == false
     }
 
-    /// May prompt for a password.
+    /// Returns the credentials, or `nil` without a user. May prompt for a password.
     func user() -> ClientSettings.User? {
         let given = text("username")
         if given.isEmpty { return nil }

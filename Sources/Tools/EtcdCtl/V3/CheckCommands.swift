@@ -165,7 +165,7 @@ enum CheckCommands {
 
     // MARK: Keys
 
-    /// Returns `--prefix`, which must have no keys.
+    /// Returns the value of `--prefix`. Throws if keys with this prefix exist.
     private static func emptyPrefix(
         _ context: CommandContext, quote: String
     ) async throws(ToolError) -> Bytes {

@@ -40,7 +40,7 @@ enum ElectCommand {
             return 0
         })
 
-    /// Leads the election, once it is won, until the process is interrupted.
+    /// Campaigns in an election. After winning, stays the leader until the process is interrupted.
     private static func campaign(
         _ name: Bytes, _ proposal: Bytes, _ context: CommandContext
     ) async throws(GRPCStatus) {

@@ -110,7 +110,7 @@ enum GetCommand {
         return request
     }
 
-    /// Evaluates `--consistency`.
+    /// Returns whether `--consistency` asks for a serializable read.
     static func isSerializable(_ invocation: ToolInvocation) throws(ToolError) -> Bool {
         let choice = invocation.text("consistency")
         guard ["l", "s"].contains(choice) else {

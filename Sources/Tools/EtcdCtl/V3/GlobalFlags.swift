@@ -6,7 +6,8 @@ import Glibc
 import RuntimeCore
 
 enum GlobalFlags {
-    /// Help texts omit them; `etcdctl options` lists them.
+    /// The flags that every command accepts. Help texts omit them, and `etcdctl options` lists
+    /// them.
     static let all: [ToolFlag] = {
         let own: [ToolFlag] = [
             .text(
@@ -26,7 +27,7 @@ enum GlobalFlags {
         return (own + ClientFlags.all).map { $0.hidden() }
     }()
 
-    /// For `etcdctl options`.
+    /// The output of `etcdctl options`.
     static var help: String {
         "The following options can be passed to any command:\n\n"
             + ToolPath.lines(all.map { $0.hidden(false) })

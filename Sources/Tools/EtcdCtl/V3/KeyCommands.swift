@@ -45,7 +45,9 @@ enum PutCommand {
             return 0
         })
 
-    /// - Parameter readsValue: Whether a missing value is read from standard input.
+    /// Builds the request from the command line.
+    ///
+    /// - Parameter readsValue: whether a missing value is read from standard input.
     static func request(
         _ invocation: ToolInvocation, readsValue: Bool = true
     ) throws(ToolError) -> PutRequest {
@@ -99,7 +101,8 @@ enum DeleteCommand {
             return 0
         })
 
-    /// Warns and waits before a range is deleted without `--range`.
+    /// Builds the request from the command line. For a range without `--range`, it first warns and
+    /// waits two seconds.
     static func request(
         _ invocation: ToolInvocation
     ) async throws(ToolError) -> DeleteRangeRequest {
@@ -124,16 +127,17 @@ enum DeleteCommand {
     }
 }
 
-/// The keys that arguments, `--prefix` and `--from-key` choose.
+/// A key or a range of keys, as selected by the arguments, `--prefix` and `--from-key`.
 struct KeyArguments: Sendable, Equatable {
     let key: Bytes
     let end: Bytes
 
-    /// For the commands that etcdctl does not have.
+    /// The flags that select keys in `history`, `undo` and `export`.
     static let flags: [ToolFlag] = [
-        .boolean("prefix", "Take all keys that begin with the key"),
-        .boolean("from-key", "Take the key and all that follow it in the order of bytes"),
-        .text("range-end", "Take the keys from the key up to this one, which is not included"),
+        .boolean("prefix", "Select all keys that begin with the given key"),
+        .boolean("from-key", "Select the given key and all keys after it, in byte order"),
+        .text(
+            "range-end", "Select the keys from the given key up to, but not including, this key"),
     ]
 
     init(key: Bytes, end: Bytes) {
@@ -141,11 +145,13 @@ struct KeyArguments: Sendable, Equatable {
         self.end = end
     }
 
-    /// For a command with `flags` and at most one argument.
+    /// Reads the keys for a command that has `KeyArguments.flags` and one argument. Throws if the
+    /// argument is missing.
     init(requiredBy invocation: ToolInvocation) throws(ToolError) {
         let chosen = invocation.arguments.isEmpty ? nil : try KeyArguments(invocation)
         guard let chosen, !chosen.key.isEmpty else {
-            throw .arguments("name a key, or --prefix and a prefix; --prefix '' takes all keys")
+            throw .arguments(
+                "name a key, or give --prefix and a prefix; --prefix '' selects all keys")
         }
         key = chosen.key
         guard invocation.isGiven("range-end") else {
@@ -163,7 +169,8 @@ struct KeyArguments: Sendable, Equatable {
         }
     }
 
-    /// The invocation must have an argument.
+    /// Reads the keys as etcdctl's `get` and `del` do. The invocation must have at least one
+    /// argument.
     init(_ invocation: ToolInvocation) throws(ToolError) {
         let arguments = invocation.arguments.map { ArgumentText.bytes($0) }
         let isPrefix = invocation.isOn("prefix")

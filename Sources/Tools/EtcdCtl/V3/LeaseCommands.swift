@@ -100,7 +100,8 @@ enum LeaseCommands {
             return 0
         })
 
-    /// Returns `nil` if the lease is gone, or has not been renewed within its time to live.
+    /// Returns the next keep-alive response. Returns `nil` if the lease is gone, or if no
+    /// keep-alive succeeded within its TTL.
     private static func next(
         _ renewals: inout LeaseKeepAlives
     ) async throws(ToolError) -> LeaseKeepAliveResponse? {

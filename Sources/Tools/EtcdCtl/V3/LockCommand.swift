@@ -47,15 +47,16 @@ enum LockCommand {
                     }
                 }
             } catch {
-                // The command has run under the lock. A script must not take it for failed.
+                // The command has completed under the lock, so a failed release must not change its
+                // exit code.
                 guard exitCode.withLock({ $0 }) != nil else { throw ToolError(error) }
                 ToolOutput.writeError("cannot release the lock: \(error.toolText)\n")
             }
             return exitCode.withLock { $0 } ?? 0
         })
 
-    /// Returns `--kill-after`, if it is given. SIGTERM is sent this long before SIGKILL, so the
-    /// value is limited to half of the lease, which leaves time for renewals.
+    /// Returns `--kill-after`, or `nil` if it is not given. SIGTERM is sent this long before
+    /// SIGKILL. The value is limited to half of the lease's TTL, which leaves time for keep-alives.
     private static func grace(_ invocation: ToolInvocation) throws(ToolError) -> TimeAmount? {
         guard invocation.isGiven("kill-after") else { return nil }
         let grace = TimeAmount.nanoseconds(invocation.nanoseconds("kill-after"))
@@ -83,9 +84,9 @@ enum LockCommand {
         }
     }
 
-    /// Returns the exit code of the command. If the task is cancelled because the lock is lost, the
-    /// process group of the command is ended within the session's margin. An interruption ends it
-    /// in the same way, and the lock is held until it has ended.
+    /// Runs the command under the lock, and returns its exit code. If the lock is lost, the task is
+    /// canceled, and the command's process group is ended within the session's safety margin.
+    /// SIGINT and SIGTERM end it in the same way, and the lock is held until it has ended.
     private static func run(
         _ command: [String], _ lock: Lock, _ state: RangeResponse, in session: Session,
         until interruption: Interruption

@@ -42,7 +42,7 @@ enum MemberCommands {
             return 0
         })
 
-    /// The variables for the start of the new member.
+    /// Returns the environment variables with which to start the new member.
     private static func environment(
         of name: String, _ urls: String, _ response: MemberAddResponse
     ) -> OutputText {

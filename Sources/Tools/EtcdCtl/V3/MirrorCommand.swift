@@ -71,7 +71,8 @@ enum MirrorCommand {
             throw ToolError("<nil>")
         })
 
-    /// The settings of the source, with other endpoints, certificates and users.
+    /// Returns the client settings for the destination: those of the source, with the endpoint,
+    /// certificates and user replaced.
     private static func destination(
         _ source: CommandSettings
     ) throws(ToolError) -> ClientSettings {
@@ -122,7 +123,10 @@ enum MirrorCommand {
         let operationsMax: Int
         let copied = Counter()
 
-        /// - Parameter revision: the first revision to copy; up to 1, the current keys come first.
+        /// Copies changes until an error occurs.
+        ///
+        /// - Parameter revision: the first revision to copy. If it is 0 or 1, the current keys are
+        ///   copied first.
         func run(from revision: Int64) async throws(GRPCStatus) {
             let start = revision > 1 ? revision : try await copyAll() &+ 1
             let range = names.range
@@ -134,7 +138,7 @@ enum MirrorCommand {
             }
         }
 
-        /// Copies the keys of one revision, and returns it.
+        /// Copies all keys as of the current revision, and returns that revision.
         private func copyAll() async throws(GRPCStatus) -> Int64 {
             let range = names.range
             var request = RangeRequest(key: range.key, rangeEnd: range.end, limit: pageLimit)
@@ -159,7 +163,8 @@ enum MirrorCommand {
             }
         }
 
-        /// Changes of one revision go into one transaction, as far as the limit permits.
+        /// Writes events to the destination. The changes of one revision go into one transaction,
+        /// unless they exceed `operationsMax`.
         private func apply(_ events: [Event]) async throws(GRPCStatus) {
             var operations: [RequestOp] = []
             var revision: Int64 = 0

@@ -131,6 +131,8 @@ enum RoleCommands {
             return 0
         })
 
+    /// Returns the range of keys that a permission covers.
+    ///
     /// - Parameter arguments: a key, and possibly the end of a range.
     private static func range(
         _ arguments: [String], _ invocation: ToolInvocation

@@ -66,7 +66,7 @@ enum TxnCommand {
         return found
     }
 
-    /// Reads up to the next blank line.
+    /// Reads lines from standard input up to the next blank line.
     private static func lines() throws(ToolError) -> [[UInt8]] {
         var lines: [[UInt8]] = []
         while true {

@@ -13,17 +13,13 @@ enum V3Program {
     static let authentication = "Authentication commands"
     static let utilities = "Utility commands"
 
-    /// - Parameter calledAs: `nil` if the program has the name of etcd's client.
-    /// - Returns: the exit code.
+    /// Runs one command line, and returns the exit code.
+    ///
+    /// - Parameter calledAs: how the user called the client, such as `etcd-swift ctl`; `nil` if by
+    ///   the name `etcdctl`.
     static func run(_ arguments: [String], calledAs: String?, backups: BackupReader) async -> Int32
     {
-        var root = Self.root
-        for var command in additions(backups) {
-            // By the name of etcd's client, the help lists only the commands of that.
-            command.isHidden = calledAs == nil
-            command.needsWholeName = true
-            root.subcommands.append(command)
-        }
+        let root = commands(calledAs: calledAs, backups: backups)
         var program = ToolProgram(root: root, helpGroup: utilities)
         program.calledAs = calledAs
         // Scripts that call this program as etcdctl get exactly etcdctl's output.
@@ -33,6 +29,19 @@ enum V3Program {
             "Use \"etcdctl options\" for a list of global command-line options (applies to all "
             + "commands).\n"
         return await program.run(arguments)
+    }
+
+    /// Returns the tree of etcdctl's commands and ours.
+    static func commands(calledAs: String?, backups: BackupReader) -> ToolCommand {
+        var root = Self.root
+        for var command in additions(backups) {
+            // Under the name `etcdctl`, the help lists only the commands that etcd's client has.
+            command.isHidden = calledAs == nil
+            command.needsWholeName = true
+            root.subcommands.append(command.documented(below: ["ctl"]))
+        }
+        if calledAs != nil { root.example = ProgramCommand.example(of: "ctl") }
+        return root
     }
 
     /// The commands that etcdctl does not have.

@@ -37,7 +37,8 @@ enum V3WatchCommand {
 
     // MARK: Interactive mode
 
-    /// Reads commands from standard input until its end, which is an error.
+    /// Reads and runs commands from standard input. As in etcdctl, the end of the input is an
+    /// error.
     private static func interact(
         _ context: CommandContext, _ environment: WatchArguments.Environment
     ) async throws(ToolError) -> Int32 {
@@ -71,7 +72,7 @@ enum V3WatchCommand {
             "error reading watch request line: EOF", exitCode: ToolExit.badInput)
     }
 
-    /// Waits on a thread of its own, because watches continue meanwhile.
+    /// Reads a line of standard input on another thread, so that the watches continue meanwhile.
     private static func nextLine() async -> [UInt8]? {
         try? await NIOThreadPool.singleton.runIfActive { ToolInput.line() }
     }
@@ -103,7 +104,7 @@ enum V3WatchCommand {
         }
     }
 
-    /// Ends this process if the output format is not supported.
+    /// Prints a response. Ends this process if the output format is not supported.
     private static func shown(_ response: WatchResponse, _ output: Output) {
         do throws(ToolError) {
             try output.show(response)
@@ -113,7 +114,7 @@ enum V3WatchCommand {
         }
     }
 
-    /// Ends this process if the command fails.
+    /// Runs the command for one event. Ends this process if the command fails.
     private static func run(_ command: [String], _ event: Event, _ revision: Int64) async {
         let pair = event.kv ?? KeyValue()
         do throws(ChildProcess.Failure) {

@@ -35,7 +35,7 @@ struct WatchArguments {
     private let invocation: ToolInvocation
     /// A key, and possibly the end of a range.
     let keys: [String]
-    /// Run for each event; may be empty.
+    /// The command to run for each event; may be empty.
     let command: [String]
 
     /// Evaluates a command line.

@@ -36,7 +36,8 @@ enum V2MemberCommands {
                 body: { try await update($0) }),
         ])
 
-    /// Converts errors to those of commands on members, users and roles.
+    /// Runs `body`, and converts its error to the plain form that the commands for members, users
+    /// and roles print.
     static func plain<Value: Sendable>(
         _ prefix: String = "", _ body: () async throws(V2Failure) -> Value
     ) async throws(V2CommandError) -> Value {

@@ -1,4 +1,5 @@
-//  What `history` and `undo` ask about the past: the oldest revision, times, and events.
+//  The queries about past revisions that `history` and `undo` need: the oldest revision, times, and
+//  events.
 
 import EtcdClient
 import EtcdNet
@@ -19,7 +20,8 @@ extension CommandContext {
         } catch {
             guard error.code == .outOfRange else { throw error }
         }
-        // Only the cancellation of a watch names the revision of the compaction.
+        // The API reveals the compacted revision only when it cancels a watch that starts before
+        // it.
         let watch = cluster.watch(WatchCreateRequest(key: key, startRevision: 1))
         return try await firstToFinish(
             { () async throws(GRPCStatus) -> Int64 in
@@ -37,7 +39,8 @@ extension CommandContext {
 
     /// Returns the revision that was the newest one at this point.
     ///
-    /// - Throws: `outOfRange` if no member knows the time, and `unimplemented` with etcd.
+    /// - Throws: `outOfRange` if no member knows the time, and `unimplemented` if the server is
+    ///   etcd.
     func revision(at point: PastPoint) async throws(GRPCStatus) -> Int64 {
         let time: Int64
         switch point {
@@ -48,7 +51,7 @@ extension CommandContext {
         }
         let start = NIODeadline.now()
         func ask(_ client: Client) async throws(GRPCStatus) -> Int64 {
-            // An age counts from the first question.
+            // The age counts from the first request, also when later requests go to other members.
             let delay = time > 0 ? 0 : (NIODeadline.now() - start).nanoseconds / 1_000_000
             let response = try await client.call(
                 RevisionTimes(entries: [RevisionTime(revision: 0, time: time - delay)]),
@@ -61,7 +64,7 @@ extension CommandContext {
         do throws(GRPCStatus) {
             return try await ask(cluster)
         } catch {
-            // Each member has its own times.
+            // Each member records times by itself, so another member may know this time.
             let endpoints = settings.client.endpoints
             for endpoint in endpoints where endpoints.count > 1 {
                 guard let member = try? await settings.connect(to: [endpoint]) else { continue }
@@ -73,7 +76,8 @@ extension CommandContext {
         }
     }
 
-    /// Returns the revisions with their times, as far as these are known. etcd knows none.
+    /// Returns each revision with its time, which is 0 if it is not known. etcd does not record
+    /// times.
     func times(of revisions: [Int64]) async -> [RevisionTime] {
         let all = revisions.map { RevisionTime(revision: $0, time: 0) }
         var found: [RevisionTime] = []
@@ -87,10 +91,10 @@ extension CommandContext {
         return found + all[found.count...]
     }
 
-    /// Returns all events of some keys in a range of past revisions. It takes a watch, because no
-    /// range finds a deletion. Fails after `--command-timeout` without a response.
+    /// Returns all events of some keys in a range of past revisions. It uses a watch, because a
+    /// range request does not show deletions. Fails after `--command-timeout` without a response.
     ///
-    /// - Parameter keepsValues: false saves memory.
+    /// - Parameter keepsValues: whether the events include values. Omitting them saves memory.
     func events(of keys: KeyArguments, in revisions: ClosedRange<Int64>, keepsValues: Bool)
         async throws(GRPCStatus) -> [Event]
     {
@@ -111,7 +115,7 @@ extension CommandContext {
                         events.append(event)
                     }
                     if events.last?.revision == revisions.upperBound { return events }
-                    // Only a response to a request for progress has a negative id.
+                    // Only the response to a progress request has a negative watch ID.
                     if response.watchID < 0, isQuiet,
                         response.header?.revision ?? 0 >= revisions.upperBound
                     {
@@ -135,19 +139,22 @@ extension CommandContext {
             })
     }
 
-    /// Copies the key, which would otherwise keep the whole response in memory.
+    /// Returns the pair without its value. The key is copied, because it would otherwise keep the
+    /// whole response in memory.
     private static func name(of pair: KeyValue) -> KeyValue {
         KeyValue(
             key: Bytes(pair.key.array), modRevision: pair.modRevision, version: pair.version,
             lease: pair.lease)
     }
 
-    /// Requests a progress notification after the member has served all watches that lag once more.
+    /// Requests a progress notification, after waiting until the member has served its lagging
+    /// watches once more.
     ///
     /// Before 3.4.25 and 3.5.8, etcd reports progress at once, although events are still to come.
-    /// But it serves the watches that lag in passes, and begins each by cancelling those that start
-    /// before the compaction, as a negative revision always does. So a whole pass lies between two
-    /// such cancellations, and a watch that gets no event from it has caught up.
+    /// But it serves lagging watches in passes, and each pass first cancels the watches that start
+    /// before the compacted revision. A watch with a negative start revision is always canceled in
+    /// this way. So a whole pass lies between two such cancellations, and a watch that gets no
+    /// event in that pass has caught up.
     private func requestProgress(afterCatchUpOf keys: KeyArguments) async throws(GRPCStatus) {
         try await (NIODeadline.now() + .milliseconds(50)).wait()
         for _ in 0..<2 {

@@ -16,10 +16,10 @@ struct CommandSettings: Sendable {
     let invocation: ToolInvocation
     let output: Output
     let client: ClientSettings
-    /// `--command-timeout`, from now on.
+    /// The time at which `--command-timeout` expires, counted from the creation of these settings.
     let deadline: NIODeadline
 
-    /// May prompt for a password.
+    /// Reads the settings. May prompt for a password.
     init(_ invocation: ToolInvocation) async throws(ToolError) {
         var invocation = invocation
         try GlobalFlags.readVariables(into: &invocation)
@@ -30,18 +30,19 @@ struct CommandSettings: Sendable {
         output = try Output(invocation)
     }
 
-    /// `--command-timeout`, from now on.
+    /// A new deadline, `--command-timeout` from now.
     var newDeadline: NIODeadline {
         .now() + .nanoseconds(invocation.nanoseconds("command-timeout"))
     }
 
-    /// Returns a client of these endpoints only, or of all.
+    /// Returns a client of the given endpoints, or of all configured endpoints if `endpoints` is
+    /// `nil`.
     func connect(to endpoints: [String]? = nil) async throws(ToolError) -> Client {
         try await connect(endpoints.map { client.with(endpoints: $0) } ?? client)
     }
 
-    /// Returns a client that waits for its cluster as etcd's does. Reads the TLS files, and logs in
-    /// if the settings have a user.
+    /// Returns a client that, like etcd's, keeps retrying while the cluster is unavailable. Reads
+    /// the TLS files, and authenticates if the settings have a user.
     func connect(_ given: ClientSettings) async throws(ToolError) -> Client {
         var settings = given
         let limit = Int(invocation.signed("max-request-bytes"))
@@ -69,6 +70,7 @@ struct CommandSettings: Sendable {
     }
 }
 
+/// The settings of a v3 command, together with its connection to the cluster.
 struct CommandContext: Sendable {
     let settings: CommandSettings
     let cluster: Client
@@ -85,11 +87,11 @@ struct CommandContext: Sendable {
         cluster = try await settings.connect()
     }
 
-    /// Sends one request within `--command-timeout`.
+    /// Sends one request, and returns its response.
     ///
     /// - Parameters:
-    ///   - isTimed: whether the timeout applies.
-    ///   - exitCode: for errors.
+    ///   - isTimed: whether `--command-timeout` applies.
+    ///   - exitCode: the exit code if the request fails.
     @discardableResult
     func call<Request: ClientRequest>(
         _ request: Request, isTimed: Bool = true, exitCode: Int32 = ToolExit.failure,
@@ -113,7 +115,7 @@ extension ClientSettings {
 }
 
 extension ToolError {
-    /// The arguments are invalid.
+    /// Returns an error about invalid arguments.
     static func arguments(_ message: String) -> ToolError {
         ToolError(message, exitCode: ToolExit.badArguments)
     }
@@ -122,7 +124,8 @@ extension ToolError {
 }
 
 extension GRPCStatus {
-    /// The text of the Go client: its own errors and etcd's without their codes.
+    /// The error as Go's client prints it. Errors from etcd and from the client itself have no gRPC
+    /// code in front.
     var toolText: String {
         message.hasPrefix("etcdserver: ") || code == .aborted
             || [.deadlineExceeded, .canceled].contains(self) ? message : goText

@@ -4,7 +4,8 @@ import EtcdClient
 import EtcdNet
 import UnixSignals
 
-/// Traps SIGINT and SIGTERM from its creation on, so that a command can release what it holds.
+/// A trap for SIGINT and SIGTERM. Once it exists, these signals no longer end the process, so that
+/// a command can release its lock first.
 struct Interruption: Sendable {
     private let trap: Task<Void, Never>
 

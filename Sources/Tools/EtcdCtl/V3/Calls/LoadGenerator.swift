@@ -60,7 +60,7 @@ struct LoadGenerator: Sendable {
         return LoadReport(writes: results, seconds: Double((.now() - start).nanoseconds) / 1e9)
     }
 
-    /// Waits until a write may begin; recounter false if all writes have begun.
+    /// Waits until the write with this number may begin. Returns false if the test is over.
     private func wait(
         forWrite number: Int, of amount: Amount, since start: NIODeadline
     ) async -> Bool {
@@ -120,7 +120,7 @@ struct LoadReport: Sendable {
         return (squares / Double(all.count)).squareRoot()
     }
 
-    /// Recounter whether there were errors.
+    /// Prints the errors of the writes, and returns whether there were any.
     func reportErrors() -> Bool {
         let errors = Dictionary(grouping: writes.map(\.error).filter { !$0.isEmpty }) { $0 }
         if errors.isEmpty { return false }
@@ -131,7 +131,8 @@ struct LoadReport: Sendable {
         return true
     }
 
-    /// Reports whether rate and durations are as expected, with the limits of etcdctl.
+    /// Prints whether throughput and latency meet the limits of etcdctl, and returns true if they
+    /// do.
     func check(expectedRate: Int) -> Bool {
         var passes = !reportErrors()
         func report(_ isGood: Bool, _ good: String, _ bad: String) {

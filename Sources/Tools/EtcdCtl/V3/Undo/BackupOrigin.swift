@@ -1,4 +1,5 @@
-//  Evidence that a backup does not hold a past state of the cluster that is to be changed.
+//  Detects a backup that comes from another cluster or lineage than the cluster that `undo` writes
+//  to.
 
 import EtcdClient
 import EtcdCommandLine
@@ -8,15 +9,17 @@ import EtcdProto
 import RuntimeCore
 
 extension V3UndoKeys {
-    /// Returns why the keys of a backup are not those that the cluster had; `nil` if they are, or
-    /// if nothing speaks against it. The keys are the best evidence, and the only one with etcd.
+    /// Returns the reason why a backup cannot be a past state of this cluster, or `nil` if nothing
+    /// suggests that. It compares the keys first, because they are the best evidence, and with etcd
+    /// the only one.
     func difference(from old: KeySet, of origin: BackupReader.Origin) async throws(ToolError)
         -> String?
     {
         let present = try await present(comparedWith: old)
         if origin.revision > present.revision {
             return
-                "it has reached revision \(origin.revision), the cluster only \(present.revision)"
+                "the backup has reached revision \(origin.revision), but the cluster only "
+                + "\(present.revision)"
         }
         func describe(_ key: Bytes) -> String {
             "the key \(key.shellText) was different at revision \(old.revision)"
@@ -28,7 +31,8 @@ extension V3UndoKeys {
             }
             if !keys.isEmpty { return nil }
         }
-        // After a compaction, the keys that are older than the backup still tell.
+        // The backup's revision may be compacted. Keys that were created before it can still be
+        // compared.
         let older = present.pairs.values.filter { $0.createRevision <= old.revision }
         let unknown = older.filter { now in
             now.modRevision <= old.revision
@@ -41,18 +45,20 @@ extension V3UndoKeys {
 }
 
 extension CommandContext {
-    /// Unknown with etcd.
+    /// Returns the ID of the cluster's lineage. It is unknown if the server is etcd.
     func lineageID() async -> LineageID {
         let times = try? await cluster.call(RevisionTimes(), until: settings.newDeadline)
         return LineageID(text: times?.history ?? "")
     }
 
-    /// Returns why a backup is of another history, judging by its records; `nil` if none says so.
+    /// Returns the reason why a backup is of another lineage, judging by its lineage ID and its
+    /// members. Returns `nil` if neither suggests that.
     func difference(from origin: BackupReader.Origin) async -> String? {
         let own = await lineageID()
         let other = LineageID(text: origin.history)
-        if own.differs(from: other) { return "it has another history id" }
-        // All members may have been replaced since.
+        if own.differs(from: other) { return "it has another lineage ID" }
+        // An equal lineage ID is enough, because all members may have been replaced since the
+        // backup.
         if own.value != 0, own.value == other.value { return nil }
         guard let list = try? await cluster.call(MemberListRequest(), until: settings.newDeadline),
             !origin.members.isEmpty, origin.members.isDisjoint(with: list.members.map(\.id))

@@ -3,7 +3,8 @@
 import EtcdProto
 import RuntimeCore
 
-/// What one revision, or a series of similar ones, has done to some keys.
+/// One line of `history` for a prefix: the keys that a revision, or a series of similar revisions,
+/// has created, changed or deleted.
 struct ChangeSummary: Sendable {
     enum Kind: String, CaseIterable {
         case deleted, changed, created
@@ -13,25 +14,26 @@ struct ChangeSummary: Sendable {
         }
     }
 
-    /// The most revisions of a series that are listed one by one.
+    /// A series of more revisions than this is summarized in one line.
     private static let seriesMax = 50
-    /// A longer pause ends a series.
+    /// The longest pause between two revisions of one series.
     static let pauseMillisecondsMax: Int64 = 2_000
     private static let namesMax = 3
 
     let kind: Kind
-    /// Whether all keys have got a lease, which may explain a later deletion.
+    /// Whether all of the keys were written with a lease, which may explain a later deletion.
     let hasLeases: Bool
     let first: RevisionTime
     private(set) var lastRevision: Int64
-    /// In their order, without repetitions.
+    /// The keys, sorted and without duplicates.
     private(set) var keys: [Bytes]
 
-    /// Returns an entry for each revision and kind, or for each long series such as a script makes.
+    /// Returns one summary for each revision and kind of change. A long series of similar
+    /// revisions, as a script writes them, becomes a single summary.
     ///
     /// - Parameters:
     ///   - events: in the order of their revisions.
-    ///   - times: by revision, as far as they are known.
+    ///   - times: the time of each revision for which it is known.
     static func all(of events: [Event], times: [Int64: RevisionTime]) -> [ChangeSummary] {
         var series: [[ChangeSummary]] = []
         var rest = events[...]
@@ -58,18 +60,19 @@ struct ChangeSummary: Sendable {
         }
     }
 
-    /// A change of another size ends a series, so that a large one is never hidden in small ones.
+    /// Returns whether `next` belongs to the same series. A different number of keys ends a series,
+    /// so that a large change is never hidden among small ones.
     private func isContinued(by next: ChangeSummary) -> Bool {
         kind == next.kind && hasLeases == next.hasLeases && keys.count == next.keys.count
             && (first.time == 0 || next.first.time - first.time <= Self.pauseMillisecondsMax)
     }
 
-    /// Such as `5` or `5-1804`.
+    /// The revision or the range of revisions, such as `5` or `5-1804`.
     var revisionText: String {
         "\(first.revision)" + (lastRevision > first.revision ? "-\(lastRevision)" : "")
     }
 
-    /// Such as `2 keys deleted: "a", "b"`.
+    /// The description of the change, such as `2 keys deleted: "a", "b"`.
     var text: OutputText {
         let shown = keys.count > Self.namesMax ? [keys[0], keys[keys.count - 1]] : keys
         let names = shown.map { key -> OutputText in "\(quoted: key)" }

@@ -11,10 +11,10 @@ import RuntimeCore
 enum HistoryCommand {
     static let command = ToolCommand(
         use: "history [options] <key>",
-        short: "Lists the versions of a key, or the changes of a prefix, the oldest first",
+        short: "List the past values of a key, or the changes under a prefix, oldest first.",
         group: V3Program.keys,
         flags: KeyArguments.flags + [
-            .text("since", "Begin at \(PastPoint.forms)")
+            .text("since", "List only changes since \(PastPoint.forms)")
         ], argumentsMax: 1,
         body: { try await run($0) })
 
@@ -45,7 +45,8 @@ enum HistoryCommand {
         }
         if isForPeople {
             let undoable = history.events.filter { $0.revision > history.compactRevision }
-            // An undo would leave a single key alone after any later change.
+            // For a single key, suggests only the last change, because `undo` skips a key that has
+            // changed since.
             if let loss = Loss.largest(
                 in: undoable, times: times, mayNarrow: invocation.isOn("prefix")),
                 isSummary || loss.revisions.upperBound == revisions.last
@@ -66,7 +67,8 @@ enum HistoryCommand {
         return 0
     }
 
-    /// Returns 0 for the whole history, which also replaces a time that is not known.
+    /// Returns the first revision to list, or 0 for the whole history. It is also 0 if no member
+    /// knows the time in `since`.
     private static func firstRevision(since: PastPoint?, _ context: CommandContext)
         async throws(GRPCStatus) -> Int64
     {
@@ -78,14 +80,16 @@ enum HistoryCommand {
             guard [.outOfRange, .unimplemented].contains(error.code),
                 !error.message.contains("future")
             else { throw error }
-            ToolOutput.writeError("All changes are listed, because of --since: \(error.message).\n")
+            ToolOutput.writeError(
+                "All changes are listed, because --since cannot be used: \(error.message).\n")
             return 0
         }
     }
 
-    /// Begins again if a compaction overtakes it, until `--command-timeout` has passed.
+    /// Reads the events of the keys from revision `start` on. If a compaction interrupts it, it
+    /// retries until `--command-timeout` has passed.
     ///
-    /// - Returns: the events, with the revision of the compaction if that has cut them short.
+    /// - Returns: the events. `compactRevision` is set if earlier events were compacted.
     private static func read(
         _ keys: KeyArguments, from start: Int64, keepsValues: Bool, _ context: CommandContext
     ) async throws(GRPCStatus) -> WatchResponse {
@@ -129,7 +133,7 @@ enum HistoryCommand {
         return history
     }
 
-    /// Shows the next command, with the revisions of what is most likely a mistake.
+    /// Prints an `undo` command for the revisions that are most likely a mistake.
     private static func suggestUndo(of loss: Loss, _ invocation: ToolInvocation) {
         var flags = ["prefix", "from-key"].filter(invocation.isOn).map { " --\($0)" }.joined()
         if invocation.isGiven("range-end") {
@@ -143,7 +147,8 @@ enum HistoryCommand {
             : invocation.suggestion("undo\(flags) \(key.shellText) \(options)")
         if loss.isOneOfSeveral {
             ToolOutput.writeError(
-                "Other revisions have also deleted or changed keys; undo each mistake by itself.\n")
+                "Other revisions have also deleted or changed keys; undo each mistake separately.\n"
+            )
         }
         ToolOutput.writeError(
             "To take back \(Reversal.name(of: loss.revisions)) "

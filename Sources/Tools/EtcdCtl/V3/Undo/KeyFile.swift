@@ -9,11 +9,13 @@ import Protobuf
 import RuntimeCore
 import RuntimePosix
 
-/// JSON with one key to a line, as undo.md describes it. The console reads and writes it, too.
+/// A JSON file with one key on each line, as undo.md describes it. The console uses the same
+/// format.
 struct KeyFile: Sendable {
-    /// What an undo needs beside the old keys, to continue after their revision was compacted.
+    /// What an interrupted undo needs to resume, besides the old keys, even after their revision
+    /// was compacted.
     struct Attempt: Sendable {
-        /// In hexadecimal.
+        /// The ID of the cluster, in hexadecimal.
         let cluster: String
         var history = LineageID.unknown
         let range: KeyArguments
@@ -22,7 +24,8 @@ struct KeyFile: Sendable {
         let start: UndoPlan.Start
     }
 
-    /// A key that had a lease has one with an arbitrary id.
+    /// The keys. The file does not store lease IDs, so a key that had a lease is read with an
+    /// arbitrary ID.
     var keys = KeySet()
     var attempt: Attempt?
 
@@ -70,10 +73,13 @@ struct KeyFile: Sendable {
 
     // MARK: Reading
 
-    /// - Parameter name: of the file, for errors.
+    /// Parses the content of a file.
+    ///
+    /// - Parameter name: the name of the file, for error messages.
     init(_ content: [UInt8], name: String) throws(ToolError) {
         func invalid(_ reason: String) -> ToolError {
-            ToolError("\(name) is not a file of export or undo: \(reason). Nothing was changed.")
+            ToolError(
+                "\(name) is not a file made by export or undo: \(reason). Nothing was changed.")
         }
         let byteOrderMark: [UInt8] = [0xEF, 0xBB, 0xBF]
         let text = Bytes(content).dropFirst(content.starts(with: byteOrderMark) ? 3 : 0)
@@ -124,6 +130,8 @@ extension KeyFile {
         self.attempt = attempt
     }
 
+    /// Reads a file.
+    ///
     /// - Parameter path: `-` for standard input.
     init(path: String) throws(ToolError) {
         let content: [UInt8]
@@ -135,7 +143,8 @@ extension KeyFile {
         try self.init(content, name: path)
     }
 
-    /// Where an undo keeps its file. `/var/tmp` outlasts a reboot.
+    /// The directory in which an undo saves its file: `TMPDIR`, or else `/var/tmp`, which survives
+    /// a reboot.
     private static var folder: String {
         if let given = getenv("TMPDIR"), given.pointee != 0 { return String(cString: given) }
         return access("/var/tmp", W_OK) == 0 ? "/var/tmp" : "/tmp"
@@ -148,15 +157,16 @@ extension KeyFile {
             .map { "\(folder)/\($0)" }.filter(isOwn)
     }
 
-    /// Whether a file exists and belongs to this user. Anybody can put one into the folder.
+    /// Returns whether a file exists and belongs to this user. Other users can create files in the
+    /// same directory.
     static func isOwn(_ path: String) -> Bool {
         var info = stat()
         return lstat(path, &info) == 0 && info.st_uid == geteuid()
     }
 
-    /// Stores a new file durably, which only its owner can read, and returns its path.
+    /// Writes these keys durably to a new file that only this user can read, and returns its path.
     func save(for cluster: String) throws(FileError) -> String {
-        // Nobody can guess the name, and so put a link there.
+        // The name is random, so that an attacker cannot put a symbolic link there first.
         let name = "etcd-undo-\(cluster)-\(String(SystemEntropy.seed() | 1 << 63, radix: 16)).json"
         let files = PosixFileSystem()
         let path = "\(Self.folder)/\(name)"

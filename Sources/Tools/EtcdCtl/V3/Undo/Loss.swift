@@ -3,22 +3,24 @@
 import EtcdProto
 import RuntimeCore
 
-/// A burst of revisions that have deleted or overwritten permanent keys.
+/// A probable mistake: a burst of revisions that have deleted or overwritten keys without a lease.
 ///
-/// Taking back `revisions`, within `prefix` if there is one, touches only keys of the burst's own
-/// revisions, although others may lie between them.
+/// Unrelated revisions may lie between those of the burst. Still, an undo of `revisions`, limited
+/// to `prefix` if there is one, changes only keys that the burst has changed.
 struct Loss: Sendable {
-    /// Without times, a longer pause ends a burst of deletions.
+    /// If times are not known, a gap of more revisions than this ends a burst of deletions.
     private static let pauseRevisionsMax: Int64 = 10
-    /// The longest pause of a burst that spans directories: a script's, but not a person's.
+    /// The longest pause within a burst that spans several directories. Scripts are faster than
+    /// this, and people are slower.
     private static let scriptPauseMillisecondsMax: Int64 = 750
     private static let namesMax = 10
 
     private let kind: ChangeSummary.Kind
     private(set) var revisions: ClosedRange<Int64>
-    /// A prefix that excludes the keys of the other revisions; `nil` if none lie between.
+    /// A prefix that excludes the keys of the unrelated revisions within `revisions`; `nil` if
+    /// there are none.
     private(set) var prefix: Bytes?
-    /// Whether there are other bursts, which the undo leaves alone.
+    /// Whether the history has other bursts, which the suggested undo does not cover.
     private(set) var isOneOfSeveral = false
     private var keys: Set<Bytes> = []
     /// The keys that the same revisions have created.
@@ -26,7 +28,8 @@ struct Loss: Sendable {
     private let firstKey: Bytes
     /// How many leading bytes all keys of the burst's revisions share with `firstKey`.
     private var shared = Int.max
-    /// The most leading bytes that a key of another revision shares with it; -1 without one.
+    /// The longest prefix, in bytes, that a key of an unrelated revision shares with `firstKey`; -1
+    /// if there is no such key.
     private var foreign = -1
 
     private init(kind: ChangeSummary.Kind, revision: Int64, firstKey: Bytes) {
@@ -35,7 +38,8 @@ struct Loss: Sendable {
         self.firstKey = firstKey
     }
 
-    /// Names all that an undo would touch, such as `2 keys deleted: "a", "b"; 1 created: "c"`.
+    /// A description of all keys that an undo would change, such as `2 keys deleted: "a", "b"; 1
+    /// created: "c"`.
     var text: OutputText {
         let noun: String = keys.count == 1 ? "key" : "keys"
         let verb: String = kind == .deleted ? "deleted" : "changed"
@@ -44,7 +48,7 @@ struct Loss: Sendable {
             ? lost : "\(lost); \(created.count) created\(Self.names(of: created))"
     }
 
-    /// Lists few keys by their names, and many by their directories.
+    /// Returns a list of the keys if they are few, and otherwise of their directories.
     private static func names(of keys: Set<Bytes>) -> OutputText {
         let isFew = keys.count <= namesMax
         let names = isFew ? keys : Set(keys.map(directory))
@@ -59,12 +63,12 @@ struct Loss: Sendable {
         key.prefix(key.array.lastIndex(of: UInt8(ascii: "/")).map { $0 + 1 } ?? 0)
     }
 
-    /// Returns the burst with the most keys. Among equals it is the last one, except that a
-    /// deletion is a more likely mistake than new values of other keys.
+    /// Returns the burst with the most keys, or `nil` if there is none. Of equally large bursts it
+    /// returns the last, except that it prefers a deletion to later overwrites of other keys.
     ///
     /// - Parameters:
     ///   - events: in the order of their revisions.
-    ///   - mayNarrow: whether the result may have a `prefix`. Otherwise, any other revision ends a
+    ///   - mayNarrow: whether the result may have a `prefix`. If not, any unrelated revision ends a
     ///     burst.
     static func largest(in events: [Event], times: [Int64: RevisionTime], mayNarrow: Bool) -> Loss?
     {
@@ -112,8 +116,8 @@ struct Loss: Sendable {
         return largest
     }
 
-    /// New values continue a burst only in the same directory and with times, because most of them
-    /// are intended.
+    /// Returns whether a revision belongs to this burst. Most overwrites are intended, so they
+    /// continue a burst only within one directory, and only if their times are known.
     private func continues(
         at revision: Int64, _ lost: [Bytes], _ touched: [Bytes], _ times: [Int64: RevisionTime]
     ) -> Bool {
@@ -150,7 +154,8 @@ struct Loss: Sendable {
         others.reduce(shared) { min($0, commonLength($1)) }
     }
 
-    /// Stops at a zero byte, which no argument of a command can contain.
+    /// Returns how many leading bytes `key` shares with `firstKey`. It stops at a zero byte, which
+    /// a command-line argument cannot contain.
     private func commonLength(_ key: Bytes) -> Int {
         zip(firstKey.array, key.array).prefix(while: { $0.0 == $0.1 && $0.0 != 0 }).count
     }

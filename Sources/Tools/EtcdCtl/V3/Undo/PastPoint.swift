@@ -4,16 +4,19 @@ import EtcdCommandLine
 import EtcdConfig
 import RuntimeCore
 
+/// A point in the history of the keys, given as a revision, a time or an age.
 enum PastPoint: Sendable, Equatable {
     case revision(Int64)
     case time(WallTime)
-    /// A time before now.
+    /// The point this long before now.
     case age(nanoseconds: Int64)
 
-    /// For help texts.
+    /// A description of the accepted forms, for help texts.
     static let forms = "a revision, a time such as 2026-12-22T07:00Z, or an age such as \"10m ago\""
 
-    /// - Parameter flag: its name, without dashes.
+    /// Parses the value of a flag.
+    ///
+    /// - Parameter flag: the name of the flag, without dashes.
     init(_ flag: String, of invocation: ToolInvocation) throws(ToolError) {
         let text = invocation.text(flag)
         // The colon of the zone and the seconds may be omitted.
@@ -40,7 +43,8 @@ enum PastPoint: Sendable, Equatable {
         "week": 604_800,
     ]
 
-    /// Parses a duration of Go that may also have blanks and the units of `unitSeconds`.
+    /// Parses a duration in Go's syntax, which may also have spaces and the units of `unitSeconds`,
+    /// as in `2 days`.
     private static func nanoseconds(in text: Substring) -> Int64? {
         var rest = text
         var total: Int128 = 0

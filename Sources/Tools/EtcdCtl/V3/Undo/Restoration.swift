@@ -1,4 +1,5 @@
-//  Gives keys a wanted state, for `undo` and `import`: preview, question, writes and check.
+//  The steps that `undo` and `import` share: show a preview, ask for confirmation, write the keys,
+//  and verify them.
 
 import EtcdClient
 import EtcdCommandLine
@@ -8,9 +9,11 @@ import EtcdProto
 import RuntimeCore
 import RuntimePosix
 
+/// One run of `undo` or `import`, which gives some keys of a cluster the state in `wanted`.
 struct Restoration {
     enum Purpose {
-        /// The old keys may be compacted at any time, so they are saved before the first write.
+        /// A new undo. The old keys may be compacted at any time, so they are saved to a file
+        /// before the first write.
         case undo(KeyArguments, isV2: Bool)
         /// Continues the undo that has saved this file.
         case resumption(path: String)
@@ -18,24 +21,27 @@ struct Restoration {
     }
 
     static let flags: [ToolFlag] = [
-        .boolean("dry-run", "Show the whole difference, and change nothing"),
-        .boolean("yes", "Do not ask", shorthand: "y"),
+        .boolean("dry-run", "Show all changes that would be made, and change nothing"),
+        .boolean("yes", "Do not ask for confirmation", shorthand: "y"),
     ]
 
-    /// Changes that need less space usually take a single transaction.
+    /// Changes below this size usually fit into one transaction, so they proceed even if the old
+    /// keys cannot be saved.
     private static let smallBytes = 16 << 10
 
     let keys: any UndoKeys
     let wanted: KeySet
-    /// `nil` if no changes before this attempt are spared.
+    /// The point after which changes by other clients are kept; `nil` overwrites all earlier
+    /// changes.
     var start: UndoPlan.Start?
     let purpose: Purpose
-    /// Whether the keys that `wanted` lacks are left alone.
+    /// Whether to keep the keys that are not in `wanted`, instead of deleting them.
     let keepsNew: Bool
     let invocation: ToolInvocation
 
-    /// - Throws: unless all keys have the wanted state in the end, except those that belong to
-    ///   leases.
+    /// Shows the preview, asks for confirmation, and writes the keys.
+    ///
+    /// - Throws: unless all keys have the wanted state in the end, except those with a lease.
     func run() async throws(ToolError) {
         var saved: String?
         if case .resumption(let path) = purpose { saved = path }
@@ -48,8 +54,8 @@ struct Restoration {
         }
         if wanted.absent == nil, wanted.pairs.isEmpty, present.pairs.isEmpty {
             throw ToolError(
-                "there is no such key, neither now nor in the old state. A prefix needs --prefix, "
-                    + "and v2 keys need --v2.")
+                "there is no such key, neither now nor in the old state. Add --prefix for a "
+                    + "prefix, or --v2 for v2 keys.")
         }
         let plan = UndoPlan(old: wanted, present: present, start: start, keepsNew: keepsNew)
         plan.show(isWhole: invocation.isOn("dry-run"))
@@ -61,12 +67,13 @@ struct Restoration {
                 "Keys that were created \(when) are deleted, unless you give --keep-new.\n")
         }
         for key in plan.conflicts { Self.report(.conflict, of: key) }
-        // With a reserve of a tenth. No quota refuses a deletion.
+        // Adds a reserve of 10 %. Deletions are not counted, because the quota never rejects them.
         let needed = puts.reduce(0) { $0 + Room.size(of: $1.key, $1.value ?? .empty) } * 11 / 10
         let freed = deletions.reduce(0) { $0 + Room.size(of: $1.key, $1.present?.value ?? .empty) }
-        // If the new keys are what takes the space, no compaction helps before their deletion.
+        // If deleting the new keys frees enough space, continue: a compaction helps only after that
+        // deletion.
         if let lack = await shortage(of: needed, warns: true), lack.free + freed < needed {
-            // An automatic compaction is likely now.
+            // The database is nearly full, so an automatic compaction may soon delete the old keys.
             if saved == nil, !invocation.isOn("dry-run") { saved = try? await save(present) }
             throw ToolError("\(lack.text). Nothing was changed. " + (await wayToRoom(saved: saved)))
         }
@@ -133,12 +140,12 @@ struct Restoration {
             return try KeyFile(keys: wanted, attempt: attempt).save(for: attempt.cluster)
         } catch {
             throw ToolError(
-                "cannot save the old keys, without which a compaction could end the undo half-way: "
-                    + "\(error). Nothing was changed; set TMPDIR to a directory with room.")
+                "cannot save the old keys to a file, so a compaction could interrupt the undo: "
+                    + "\(error). Nothing was changed; set TMPDIR to a directory with free space.")
         }
     }
 
-    /// Returns the steps that free space without losing the old keys.
+    /// Returns advice on how to free space without losing the old keys.
     private func wayToRoom(saved: String?) async -> String {
         let resumption = saved.map { "undo --resume \(Bytes($0).shellText)" }
         let advice =
@@ -150,13 +157,15 @@ struct Restoration {
                 + (resumption.map { "run:\n  " + invocation.suggestion($0) }
                     ?? "repeat this command.")
         }
-        // A backup gives all keys their old state, and so cannot replace the saved keys.
+        // `--from-backup` would reset all keys, and not only those of some revisions. So it cannot
+        // replace the saved file here.
         if saved == nil, case .undo = purpose, wanted.absent != nil {
-            return advice + ". Or repeat this command without --dry-run and with room in TMPDIR: "
-                + "it saves the old keys, and names the steps that free space. Do not compact "
+            return advice
+                + ". Or repeat this command without --dry-run and with free space in TMPDIR. It "
+                + "then saves the old keys, and prints the steps that free space. Do not compact "
                 + "before that."
         }
-        // `snapshot save` replaces a file, and so must not get the name of an earlier advice.
+        // `snapshot save` overwrites its file, so each advice must suggest a new name.
         let file = "history-\(CivilDate(SystemClock().now().wall).unixSeconds).db"
         let lines =
             [
@@ -175,7 +184,8 @@ struct Restoration {
 
     // MARK: The writes
 
-    /// In a full database, the deletions get transactions of their own, because only they work.
+    /// Writes the changes, and returns the outcome for each key. If space is short, writes the
+    /// deletions first and separately, because only they succeed in a full database.
     private func write(
         _ deletions: [UndoChange], then puts: [UndoChange], needing needed: Int, saved: String?
     ) async throws(ToolError) -> [Bytes: UndoOutcome] {
@@ -191,7 +201,7 @@ struct Restoration {
         var isFull = false
         do throws(ToolError) {
             var rest = deletions + puts
-            // The question may have been open for long.
+            // Checks the space again, because the user may have taken long to confirm.
             if await shortage(of: needed) != nil {
                 try await keys.write(deletions, ended: note)
                 rest = puts

@@ -1,10 +1,10 @@
-//  `undo --revision`: takes back some revisions, as `git revert` takes back commits.
+//  `undo --revision`: reverts some revisions, as `git revert` reverts commits.
 
 import EtcdCommandLine
 import EtcdProto
 import RuntimeCore
 
-/// What takes back some revisions, and spares all other changes.
+/// The target state of an undo that reverts some revisions and keeps all other changes.
 struct Reversal: Sendable {
     /// The keys that the revisions have changed, as they were before.
     private(set) var wanted: KeySet

@@ -1,4 +1,5 @@
-//  Whether writes fit into the quota. Beyond it, the alarm NOSPACE ends all writes of the cluster.
+//  Estimates whether writes fit into the space quota. If they exceed it, the NOSPACE alarm stops
+//  all writes of the cluster.
 
 import EtcdClient
 import EtcdCommandLine
@@ -7,14 +8,15 @@ import EtcdProto
 import NIOCore
 import RuntimeCore
 
-/// The space in the databases of a cluster, in bytes.
+/// The used and the free space in the databases of a cluster's members, in bytes.
 struct Room: Sendable {
     struct Member: Sendable {
         let id: UInt64
         let endpoint: String
-        /// What counts against the quota: the pages in use, or with etcd the whole file.
+        /// The bytes that count against the quota: the pages in use, or the whole file if the
+        /// member runs etcd.
         let used: Int
-        /// Not positive if there is none.
+        /// The quota in bytes; 0 or negative if there is none.
         let quota: Int
         var runsEtcd = true
         let revision: Int
@@ -24,20 +26,22 @@ struct Room: Sendable {
         var free: Int { max(0, quota - used) }
     }
 
-    /// A member that is down must not delay the command for long.
+    /// The timeout of each request. It is short, so that a member that is down does not delay the
+    /// command.
     private static let timeout = TimeAmount.seconds(2)
     private static let pageBytes = 4_096
-    /// bbolt fills a page to 90 % with the records of new revisions.
+    /// The bytes of a page that hold records. bbolt fills pages to 90 % when it appends new
+    /// revisions.
     private static let filledBytes = 3_686
-    /// What a record needs beside its key and value.
+    /// The bytes that a record needs besides its key and value.
     private static let recordOverhead = 64
 
     private(set) var members: [Member] = []
-    /// The names of the members that have not told their quota.
+    /// The names of the members whose quota could not be read.
     private(set) var unknown: [String] = []
     private(set) var alarms: Set<AlarmType> = []
 
-    /// Returns about how much space a key takes.
+    /// Returns an estimate of the bytes that a key and its value take in the database.
     static func size(of key: Bytes, _ value: Bytes) -> Int {
         let record = key.count + value.count + recordOverhead
         // A leaf has at least two records, in whole pages.
@@ -45,7 +49,8 @@ struct Room: Sendable {
         return (records * record + pageBytes - 1) / pageBytes * pageBytes / records
     }
 
-    /// Asks the endpoints, and the members at their advertised URLs.
+    /// Reads the sizes from the configured endpoints, and from the advertised client URLs of all
+    /// members.
     init(_ context: CommandContext) async {
         let client = context.settings.client
         let list = try? await context.cluster.call(
@@ -79,7 +84,7 @@ struct Room: Sendable {
         if members.isEmpty, unknown.isEmpty { unknown = ["the members"] }
     }
 
-    /// The commands that free the space of old versions; none if there are no such versions.
+    /// The client commands that free the space of old revisions; empty if there is nothing to free.
     var remedies: [String] {
         let revision = members.map(\.revision).max() ?? 0
         var commands: [String] = []
@@ -87,12 +92,13 @@ struct Room: Sendable {
             commands.append("compaction --physical \(revision)")
         }
         if members.contains(where: \.runsEtcd) { commands.append("defrag --cluster") }
-        // That command would also end the alarm CORRUPT.
+        // `alarm disarm` clears all alarms, so it is not suggested while CORRUPT is raised.
         if alarms == [.nospace] { commands.append("alarm disarm") }
         return commands
     }
 
-    /// Unlike the call Status, the metrics need no permission, and have the quota before etcd 3.6.
+    /// Reads a member's sizes from its metrics. Unlike the Status call, they need no permission,
+    /// and include the quota before etcd 3.6, too.
     private static func member(at endpoint: String, _ pages: ClientPages) async -> Member? {
         guard let page = await pages.get("/metrics", at: endpoint) else { return nil }
         let lines = String(buffer: page.body).split(separator: "\n")
@@ -103,7 +109,7 @@ struct Room: Sendable {
             rest(after: name + " ").flatMap { Double($0) }.flatMap { Int(exactly: $0) }
         }
         let runsEtcd = rest(after: "etcd_swift_version") == nil
-        // A proxy has some of these metrics, but no id.
+        // A proxy has some of these metrics, but no member ID.
         guard let label = rest(after: "etcd_server_id{server_id=\""),
             let id = UInt64(label.prefix { $0 != "\"" }, radix: 16),
             let quota = value("etcd_server_quota_backend_bytes"),

@@ -10,8 +10,10 @@ import RuntimeCore
 enum ExportCommand {
     static let command = ToolCommand(
         use: "export [options] <key>",
-        short: "Writes keys and their values as JSON for import", group: V3Program.keys,
-        flags: KeyArguments.flags + [.signed("rev", "Take the keys as of this revision")],
+        short: "Export keys and their values as JSON to standard output.", group: V3Program.keys,
+        flags: KeyArguments.flags + [
+            .signed("rev", "Export the keys as they were at this revision")
+        ],
         argumentsMax: 1,
         body: { invocation in
             let range = try KeyArguments(requiredBy: invocation)
@@ -31,7 +33,7 @@ enum ExportCommand {
 enum ImportCommand {
     static let command = ToolCommand(
         use: "import [options] <file>",
-        short: "Creates and changes keys as a file of export lists them, after a preview",
+        short: "Import keys from a JSON file made by `export`.",
         group: V3Program.keys, flags: Restoration.flags, argumentCount: 1, argumentsMax: 1,
         body: { invocation in
             let path = invocation.arguments[0]
@@ -50,7 +52,8 @@ enum ImportCommand {
         })
 }
 
-/// Only the keys that a file names. The user need not be permitted to read those between them.
+/// Access to exactly the keys that an imported file lists. They are read one by one, so the user
+/// needs no permission for the keys between them.
 private struct ImportedKeys: UndoKeys {
     private let all: V3UndoKeys
 

@@ -9,19 +9,25 @@ import RuntimePosix
 
 enum UndoCommand {
     private static let flags: [ToolFlag] = [
-        .text("revision", "Take back this revision, or a range such as 5..9; spare other changes"),
-        .text("to", "Take back all changes after \(PastPoint.forms)"),
-        .boolean("keep-new", "Do not delete the keys that were created since"),
-        .text("from-backup", "Take the old state from this file, or from the backups at this URL"),
-        .boolean("other-history", "With --yes, accept a backup that is not of this cluster's past"),
+        .text(
+            "revision", "Undo this revision, or a range such as 5..9, and keep all other changes"),
+        .text("to", "Undo all changes after \(PastPoint.forms)"),
+        .boolean(
+            "keep-new", "Keep keys that did not exist in the old state, instead of deleting them"),
+        .text(
+            "from-backup",
+            "Read the old values from this backup file, or from the backups at this URL"),
+        .boolean("other-history", "With --yes, accept a backup of another cluster or lineage"),
         .boolean("v2", "Restore a key or a directory of the v2 API; needs --from-backup"),
-        .text("resume", "Continue the undo that has saved this file, sparing newer changes"),
+        .text(
+            "resume",
+            "Resume an interrupted undo from the file that it saved, and keep newer changes"),
     ]
 
     static func command(_ backups: BackupReader) -> ToolCommand {
         ToolCommand(
             use: "undo [options] <key> --revision <N[..M]> | --to <revision|time>",
-            short: "Takes back changes of a key or a prefix, by writing new revisions",
+            short: "Undo changes to a key or a prefix, by writing the old values again.",
             group: V3Program.keys,
             flags: KeyArguments.flags + flags + Restoration.flags + backups.flags, argumentsMax: 1,
             body: { invocation in
@@ -55,8 +61,8 @@ enum UndoCommand {
         }
         guard invocation.isGiven("to") else {
             throw ToolError.arguments(
-                "give --revision to take back some revisions, or --to for all changes after a "
-                    + "revision or time; `history` lists them")
+                "give --revision to undo some revisions, or --to to undo all changes after a "
+                    + "revision or time; `history` lists the changes")
         }
         let point = try PastPoint("to", of: invocation)
         let context = try await CommandContext(invocation)
@@ -69,7 +75,7 @@ enum UndoCommand {
             keepsNew: invocation.isOn("keep-new"), invocation: invocation)
     }
 
-    /// Returns `nil` without `--revision`.
+    /// Returns the range in `--revision`; `nil` if that flag is not given.
     private static func revisions(_ invocation: ToolInvocation) throws(ToolError)
         -> ClosedRange<Int64>?
     {
@@ -85,7 +91,7 @@ enum UndoCommand {
         return try Reversal.revisions(invocation.text("revision"))
     }
 
-    /// With `--v2`, the key is a path, which includes all below it.
+    /// Returns the keys to undo. With `--v2`, the key is a path, and includes everything below it.
     private static func range(_ invocation: ToolInvocation) throws(ToolError) -> KeyArguments {
         guard invocation.isOn("v2") else { return try KeyArguments(requiredBy: invocation) }
         guard invocation.arguments.count == 1, !invocation.isOn("from-key"),
@@ -105,16 +111,16 @@ enum UndoCommand {
         return V3UndoKeys(try await CommandContext(invocation), range)
     }
 
-    /// The file replaces `--revision`, `--to` and `--from-backup`, so the first command can be
-    /// repeated with it.
+    /// Prepares `undo --resume`. The saved file takes the place of `--revision`, `--to` and
+    /// `--from-backup`, so the user can add `--resume` to the original command.
     private static func resumption(of revisions: ClosedRange<Int64>?, _ invocation: ToolInvocation)
         async throws(ToolError) -> Restoration
     {
         let path = invocation.text("resume")
         guard KeyFile.isOwn(path) else {
             throw .arguments(
-                "--resume takes the file that the first attempt has named, but \"\(path)\" does "
-                    + "not exist, or is another user's. An undo that succeeds removes its file.")
+                "--resume takes the file that the interrupted undo printed, but \"\(path)\" does "
+                    + "not exist, or belongs to another user. A successful undo deletes its file.")
         }
         let file = try KeyFile(path: path)
         guard let attempt = file.attempt else {
@@ -134,11 +140,11 @@ enum UndoCommand {
         guard cluster == attempt.cluster else {
             throw ToolError("\(path) is for cluster \(attempt.cluster), but this is \(cluster)")
         }
-        // Revisions of another history do not show what has changed since the first attempt.
+        // Revisions of another lineage do not show what has changed since the first attempt.
         if await keys.v3?.lineageID().differs(from: attempt.history) == true {
             throw ToolError(
-                "the cluster has been restored or formed again since this undo began. Nothing was "
-                    + "changed; `import` can write the old keys of the file.")
+                "the cluster has been restored or bootstrapped again since this undo began. "
+                    + "Nothing was changed; `import` can write the old keys of the file.")
         }
         ToolOutput.write("Back to the keys in \(path):\n")
         return Restoration(
@@ -186,7 +192,8 @@ enum UndoCommand {
             keepsNew: invocation.isOn("keep-new"), invocation: invocation)
     }
 
-    /// Throws unless somebody will read the warning before the writes, or has expected it.
+    /// Warns that the backup is of another lineage. Throws instead if `--yes` would write the keys
+    /// before anyone reads the warning, unless `--other-history` is given.
     private static func warn(ofOtherLineage reason: String, _ invocation: ToolInvocation)
         throws(ToolError)
     {

@@ -7,6 +7,7 @@ import EtcdNet
 import EtcdProto
 import RuntimeCore
 
+/// The result of writing one key.
 enum UndoOutcome: Sendable, Equatable {
     /// The key has the wanted state.
     case restored
@@ -14,31 +15,34 @@ enum UndoOutcome: Sendable, Equatable {
     case conflict
     /// The user may not write the key.
     case denied
-    /// The cluster cannot make this change, but may make the others.
+    /// The cluster cannot make this change. The remaining changes are still tried.
     case impossible(reason: String)
 }
 
-/// Some keys of a cluster.
+/// Read and write access to a set of keys in a cluster, through the v3 or the v2 API.
 protocol UndoKeys: Sendable {
-    /// For questions about the cluster; `nil` if the user of v2 keys cannot log in to the v3 API.
+    /// A v3 connection for queries about the cluster; `nil` if the user of v2 keys cannot
+    /// authenticate with the v3 API.
     var v3: CommandContext? { get }
 
-    /// Returns the id of the cluster, in hexadecimal.
+    /// Returns the ID of the cluster, in hexadecimal.
     func clusterID() async throws(ToolError) -> String
 
-    /// Returns the present keys.
+    /// Returns the current keys. `old` names keys that must be read even if a listing does not show
+    /// them.
     func present(comparedWith old: KeySet) async throws(ToolError) -> KeySet
 
     /// Makes each change unless its key has changed since it was read.
     ///
-    /// - Parameter ended: called for each change.
+    /// - Parameter ended: called with the outcome of each change.
     func write(_ changes: [UndoChange], ended: (UndoChange, UndoOutcome) -> Void)
         async throws(ToolError)
 }
 
+/// Access to a range of v3 keys. It writes them in transactions that check for concurrent changes.
 struct V3UndoKeys: UndoKeys {
     private static let pageLimit: Int64 = 1_000
-    /// A third of the default limit of a request.
+    /// The maximum size of one transaction: a third of the default limit of a request.
     private static let batchBytes = 512 << 10
 
     let context: CommandContext
@@ -67,9 +71,9 @@ struct V3UndoKeys: UndoKeys {
         }
     }
 
-    /// Returns the keys as of a point in the past.
+    /// Returns the keys as they were at a point in the past.
     ///
-    /// - Throws: with the oldest revision that is available, if that point is not.
+    /// - Throws: if that point is not available. The error names the oldest revision that is.
     func old(_ point: PastPoint) async throws(ToolError) -> KeySet {
         var target = "this time"
         do throws(GRPCStatus) {
@@ -82,9 +86,10 @@ struct V3UndoKeys: UndoKeys {
         }
     }
 
-    /// Reads what takes back these revisions.
+    /// Returns the state that reverts these revisions.
     ///
-    /// - Throws: unless all of them and the one before are available, and they have changed a key.
+    /// - Throws: if one of them, or the revision before them, is not available, or if they have
+    ///   changed none of the keys.
     func reversal(of revisions: ClosedRange<Int64>) async throws(ToolError) -> Reversal {
         let name = Reversal.name(of: revisions)
         let newest = try await header().revision
@@ -132,6 +137,8 @@ struct V3UndoKeys: UndoKeys {
         do throws(GRPCStatus) { return try await read(at: 0) } catch { throw ToolError(error) }
     }
 
+    /// Reads all keys of the range, page by page.
+    ///
     /// - Parameter revision: 0 for the newest one.
     func read(at revision: Int64)
         async throws(GRPCStatus) -> KeySet
@@ -197,13 +204,15 @@ struct V3UndoKeys: UndoKeys {
         }
     }
 
-    /// Writes the changes in one transaction, without those whose keys have changed.
+    /// Writes the changes in one transaction, leaving out those whose keys have changed. Returns
+    /// for each change whether its key now has the wanted state.
     private func commit(_ batch: [UndoChange]) async throws(GRPCStatus) -> [(UndoChange, Bool)] {
         if batch.count == 1 { return [(batch[0], try await commit(alone: batch[0]))] }
         var results: [(UndoChange, Bool)] = []
         var open = batch
         while !open.isEmpty {
-            // If it is executed twice, the comparisons fail, and the keys have the wanted state.
+            // A retry is safe: the comparisons then fail, and the keys already have the wanted
+            // state.
             let response = try await context.cluster.call(
                 Self.transaction(open), until: context.settings.newDeadline, isIdempotent: true)
             if response.succeeded { return results + open.map { ($0, true) } }
@@ -224,7 +233,9 @@ struct V3UndoKeys: UndoKeys {
         return results
     }
 
-    /// Reads the key by a second request, which leaves more room for a value near the size limit.
+    /// Writes a single change, and returns whether the key has the wanted state. After a conflict
+    /// it reads the key in a second request, so that a value near the size limit still fits into
+    /// the transaction.
     private func commit(alone change: UndoChange) async throws(GRPCStatus) -> Bool {
         var request = Self.transaction([change])
         request.failure = []

@@ -4,19 +4,19 @@ import EtcdCommandLine
 import EtcdProto
 import RuntimeCore
 
-/// Some keys at one revision.
+/// A set of keys with their values at one revision.
 struct KeySet: Sendable {
     var revision: Int64 = 0
     var pairs: [Bytes: KeyValue] = [:]
-    /// The keys that did not exist, if the set says nothing about any others; `nil` if no key
-    /// outside `pairs` existed.
+    /// The keys that are known not to have existed, if the set describes only some keys. If this is
+    /// `nil`, the set is complete: no key outside `pairs` existed.
     var absent: Set<Bytes>?
 }
 
 /// A write that gives a key its earlier state, without a lease.
 struct UndoChange: Sendable {
     let key: Bytes
-    /// `nil` deletes the key.
+    /// The value to write; `nil` deletes the key.
     let value: Bytes?
     /// The key as it was read; `nil` if it did not exist.
     let present: KeyValue?
@@ -24,33 +24,38 @@ struct UndoChange: Sendable {
     /// The revision that the key must still have; 0 if it must not exist.
     var expectedRevision: Int64 { present?.modRevision ?? 0 }
 
-    /// Whether a key, or its absence, is what this change makes it.
+    /// Returns whether `pair`, which is `nil` for a missing key, already has the state that this
+    /// change writes.
     func isMet(by pair: KeyValue?) -> Bool { pair?.value == value && pair?.lease ?? 0 == 0 }
 }
 
+/// The writes that turn the current keys into an earlier state, and the keys that are skipped.
 struct UndoPlan: Sendable {
-    /// The point after which changes are spared: the first attempt of an undo that is resumed, or
-    /// the last revision that is taken back.
+    /// The point after which changes by other clients are kept. It is the first attempt of a
+    /// resumed undo, or the last revision that is reverted.
     struct Start: Sendable {
         let revision: Int64
-        /// The keys that have been deleted after that point if they are missing now.
+        /// The keys that existed at or after that point. If one is missing now, it was deleted
+        /// later, and stays deleted.
         let found: Set<Bytes>
     }
 
-    /// The most keys of one kind in a preview that is not whole.
+    /// The maximum number of keys of each kind that a shortened preview lists.
     static let linesMax = 50
 
     /// The deletions, and then the other changes, each in the order of the keys.
     private(set) var changes: [UndoChange] = []
-    /// Keys that differ, and belong to the holder of a lease: they had one, or are new and have
-    /// one.
+    /// The keys that differ but are skipped because of a lease: they had one in the old state, or
+    /// are new and have one.
     private(set) var leased: [Bytes] = []
-    /// Keys that differ, but have changed since the start.
+    /// The keys that differ but are skipped, because they have changed after `Start`.
     private(set) var conflicts: [Bytes] = []
 
+    /// Computes the changes that turn `present` into `old`.
+    ///
     /// - Parameters:
-    ///   - start: `nil` if no changes are spared.
-    ///   - keepsNew: whether the keys that `old` lacks are left alone.
+    ///   - start: changes after this point are kept; `nil` overwrites all changes.
+    ///   - keepsNew: whether to keep the keys that are not in `old`.
     init(old: KeySet, present: KeySet, start: Start? = nil, keepsNew: Bool = false) {
         var writes: [UndoChange] = []
         for key in (old.absent ?? Set(present.pairs.keys)).union(old.pairs.keys).sorted() {
@@ -75,9 +80,9 @@ struct UndoPlan: Sendable {
         changes += writes
     }
 
-    /// Writes the difference, with a line for each key and one with the sums.
+    /// Prints the preview: one line for each key, and one with the totals.
     ///
-    /// - Parameter isWhole: whether all keys and whole values are shown, or only the first ones of
+    /// - Parameter isWhole: whether to show all keys and whole values, or only the first keys of
     ///   each kind.
     func show(isWhole: Bool) {
         let (linesMax, bytesMax) = isWhole ? (Int.max, Int.max) : (Self.linesMax, 200)
@@ -108,7 +113,8 @@ struct UndoPlan: Sendable {
         OutputText.line("! \(quoted: key) is skipped: it had or has a lease or a TTL").print()
     }
 
-    /// Returns one or two values in quotes. Long ones begin shortly before their first difference.
+    /// Returns one or two values in quotes, shortened to `bytesMax`. Long values are shown from
+    /// shortly before their first difference.
     private static func excerpts(of values: [Bytes], bytesMax: Int) -> [OutputText] {
         var start = 0
         if values.count == 2, values.contains(where: { $0.count > bytesMax }) {

@@ -8,16 +8,19 @@ import JSON
 import NIOHTTP1
 import RuntimeCore
 
-/// Keys have the form of `BackupReader.Content`, and revisions are indexes of the store.
+/// Access to the v2 keys below one path. The name of a directory ends with a slash, `lease` is 1
+/// for a node with a TTL, and revisions are indexes of the v2 store.
 struct V2UndoKeys: UndoKeys {
     private static let slash = UInt8(ascii: "/")
-    /// The errors of a key that is missing, has changed, is of the other kind, or has children.
+    /// The v2 error codes that mean a conflict: the key is missing, exists or has changed, is a
+    /// file instead of a directory or the reverse, or is a directory that is not empty.
     private static let conflicts: Set<UInt64> = [100, 101, 102, 104, 105, 108]
     private static let notEmpty: UInt64 = 108
     private static let unauthorized: UInt64 = 110
 
     private struct Reply {
-        /// `nil` after one of `conflicts`, or without permission.
+        /// The node in the response; `nil` after an error in `conflicts`, or if permission was
+        /// denied.
         var node: V2ResponseNode?
         /// The index of the store.
         var index: UInt64
@@ -28,7 +31,7 @@ struct V2UndoKeys: UndoKeys {
 
     let v3: CommandContext?
     private let cluster: V2Cluster
-    /// Without a slash at its end, so the root is empty.
+    /// The path of the keys, without a trailing slash. It is empty for the root.
     private let path: [UInt8]
 
     init(_ settings: CommandSettings, path: Bytes) async throws(ToolError) {
@@ -54,7 +57,7 @@ struct V2UndoKeys: UndoKeys {
         await cluster.renewDeadline()
         let response: HTTPClientResponse
         do throws(V2Failure) {
-            // Errors have the id, too.
+            // An error response has the cluster ID, too.
             let target = Bytes(Array("/v2/keys/".utf8) + path)
             response = try await cluster.send(V2HTTPRequest(path: target))
         } catch {
@@ -81,9 +84,10 @@ struct V2UndoKeys: UndoKeys {
         return keys
     }
 
-    /// Appends a key, or a directory with all that it contains. Returns the index of the store.
+    /// Appends a key, or a directory with all that it contains, to `pairs`. Returns the index of
+    /// the store.
     ///
-    /// - Parameter hasTTL: the directories above that have been read so far.
+    /// - Parameter hasTTL: a cache of whether each parent directory has a TTL.
     private func list(
         _ key: Bytes, into pairs: inout [KeyValue], _ hasTTL: inout [[UInt8]: Bool], _ old: KeySet
     ) async throws(ToolError) -> Int64 {
@@ -103,14 +107,17 @@ struct V2UndoKeys: UndoKeys {
         if reply.isDenied {
             throw ToolError(
                 "permission denied: the user may not read the prefix. For v2 keys, give --user "
-                    + "with a password; a certificate stands for no v3 user there.")
+                    + "with a password; the v2 API does not accept a certificate as a v3 user.")
         }
         if let node = reply.node { _ = Self.add(node, expires: expires, to: &pairs, old) }
         return Int64(clamping: reply.index)
     }
 
-    /// - Parameter expires: whether a directory above has a TTL, and keeps it.
-    /// - Returns: whether the node has a TTL, or contains one that has. Such a directory stays.
+    /// Appends a node and all nodes below it to `pairs`.
+    ///
+    /// - Parameter expires: whether a parent directory has a TTL that the undo does not remove.
+    /// - Returns: whether the node or a node below it has a TTL. The undo does not delete such a
+    ///   directory.
     private static func add(
         _ node: V2ResponseNode, expires: Bool, to pairs: inout [KeyValue], _ old: KeySet
     ) -> Bool {
