@@ -19,7 +19,7 @@ package enum BoltError: Error, Sendable, Equatable, CustomStringConvertible {
         case .file(let error): "\(error)"
         case .notDatabase(let path, let reason): "\(path) is not a database: \(reason)"
         case .corrupted(let path, let page, let reason): "\(path), page \(page): \(reason)"
-        case .abandoned(let path): "\(path) is no longer written after a failed sync"
+        case .abandoned(let path): "\(path) accepts no more writes, because an fsync has failed"
         }
     }
 }

@@ -46,7 +46,7 @@ struct ConsistencyCheck {
 
     private mutating func checkBucket(_ name: String, _ root: BucketRoot?) {
         guard let root else {
-            return note(transaction.meta.rootPage, "the entry of bucket \(name) is cut off")
+            return note(transaction.meta.rootPage, "the entry of bucket \(name) is truncated")
         }
         let check: ElementCheck = { $0.isBucket ? "a bucket in bucket \(name)" : nil }
         switch root {

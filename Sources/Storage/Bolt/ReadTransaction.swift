@@ -59,7 +59,7 @@ package final class ReadTransaction: Sendable {
 
     private func view(_ entry: Page.Element, in page: PageReference) -> BucketView? {
         guard let root = BucketRoot(entry.value, checksum: entry.storedChecksum) else {
-            report(meta.rootPage, "a bucket entry is cut off")
+            report(meta.rootPage, "a bucket entry is truncated")
             return nil
         }
         return BucketView(transaction: self, root: root, entryPage: page)
@@ -154,7 +154,8 @@ package final class ReadTransaction: Sendable {
             throw corrupted(UInt64(offset / meta.pageSize), "unreadable: \(error.reason)")
         }
         guard filled == count else {
-            throw corrupted(UInt64((offset + filled) / meta.pageSize), "the file ends before it")
+            throw corrupted(
+                UInt64((offset + filled) / meta.pageSize), "the file ends before this page")
         }
     }
 

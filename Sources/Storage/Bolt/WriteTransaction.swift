@@ -181,7 +181,7 @@ package final class WriteTransaction {
             entry.isBucket
         else { return nil }
         guard let root = BucketRoot(entry.value, checksum: entry.checksum) else {
-            workspace.fail(meta.rootPage, "a bucket entry is cut off")
+            workspace.fail(meta.rootPage, "a bucket entry is truncated")
             return nil
         }
         let sequence = entry.value.baseAddress!.word64(8)
@@ -244,7 +244,7 @@ package final class WriteTransaction {
         meta.rootChecksum = root.checksum
         workspace.verifyParsedPages()
         if meta.transactionID == Format.transactionIDMax {
-            workspace.fail(meta.transactionID % 2, "the transaction id is too large")
+            workspace.fail(meta.transactionID % 2, "the transaction ID is too large")
         }
         if let failure = workspace.failure { throw failure }
         meta.transactionID += 1

@@ -50,7 +50,8 @@ final class DefragmentJournal: Sendable {
         }
         if isOverfull {
             throw .defragmentationAbandoned(
-                "more than \(bytesMax) bytes were written while it ran; try at a quieter time")
+                "more than \(bytesMax) bytes were written while it ran; retry when there are fewer writes"
+            )
         }
         return entries
     }

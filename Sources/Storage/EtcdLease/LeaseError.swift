@@ -16,7 +16,7 @@ package enum LeaseError: Error, Sendable, Hashable, CustomStringConvertible {
         case .exists: "lease already exists"
         case .ttlTooLarge: "too large lease TTL"
         case .notPrimary: "not a primary lessor"
-        case .corrupt(let reason): "the database is corrupt: \(reason)"
+        case .corrupt(let reason): "the database is corrupted: \(reason)"
         }
     }
 }

@@ -182,7 +182,8 @@ package final class Snapshotter {
     > {
         if content.isEmpty { return .failure(Corruption(description: "the file is empty")) }
         guard let envelope = try? SnapshotEnvelope(decoding: content), !envelope.data.isEmpty else {
-            return .failure(Corruption(description: "not a snapshot file, or cut off"))
+            return .failure(
+                Corruption(description: "the file is truncated, or is not a snapshot file"))
         }
         let crc = CRC32C.checksum(envelope.data)
         guard envelope.crc == crc else {
@@ -190,12 +191,13 @@ package final class Snapshotter {
                 Corruption(description: "checksum \(envelope.crc), but the content has \(crc)"))
         }
         guard let snapshot = decode(content) else {
-            return .failure(Corruption(description: "the content is no snapshot"))
+            return .failure(Corruption(description: "the content is not a snapshot"))
         }
         let metadata = snapshot.metadata
         let wanted = HexPair.text(metadata.term.rawValue, metadata.index.rawValue, suffix: suffix)
         guard name == wanted else {
-            return .failure(Corruption(description: "it contains the snapshot for \(wanted)"))
+            return .failure(
+                Corruption(description: "the name does not match the content, which is \(wanted)"))
         }
         return .success(snapshot)
     }

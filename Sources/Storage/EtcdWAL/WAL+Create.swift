@@ -33,7 +33,7 @@ extension WAL {
     ) throws(WALError) -> WAL {
         let place = WALDirectory(fileSystem: fileSystem, path: directory)
         guard try !exists(fileSystem: fileSystem, directory: place.path) else {
-            throw WALError(.exists, "\(place.path) holds a log already")
+            throw WALError(.exists, "\(place.path) already contains a WAL")
         }
         let name = SegmentName(sequence: 0, firstIndex: 0)
         let path = place.path(of: name)

@@ -148,7 +148,10 @@ extension WAL {
             var contents = try recovery.read(&reader, in: place.path)
             let last = try withFileErrors { () throws(FileError) in try place.segments().last }
             let blank = last == names.last ? nil : last.map(place.path)
-            if let blank { contents.invalidEnd = .corrupt(blank, at: 0, "the segment is blank") }
+            if let blank {
+                contents.invalidEnd = .corrupt(
+                    blank, at: 0, "the segment is empty or has only zeros")
+            }
             return ExaminedWAL(
                 contents, in: place, reader: reader, lastIndex: recovery.lastIndex, held: held,
                 blank: blank)
@@ -200,7 +203,7 @@ extension WAL {
     static func segmentNames(in place: WALDirectory) throws(WALError) -> [SegmentName] {
         let names = try withFileErrors { () throws(FileError) in try place.segments() }
         guard let last = names.last else {
-            throw WALError(.missing, "\(place.path) holds no log segment")
+            throw WALError(.missing, "\(place.path) contains no WAL segment")
         }
         guard last.sequence < numberLimit else {
             throw WALError(.corrupt, "\(place.path(of: last)): the segment number is too large")
@@ -229,7 +232,7 @@ extension WAL {
         guard let first = names.lastIndex(where: { $0.firstIndex <= index }) else {
             throw WALError(
                 .missing,
-                "\(place.path): the log starts at index \(names[0].firstIndex), after \(index)")
+                "\(place.path): the WAL starts at index \(names[0].firstIndex), after \(index)")
         }
         let needed = Array(names[first...])
         for (name, next) in zip(needed, needed.dropFirst())

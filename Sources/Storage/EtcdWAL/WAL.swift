@@ -105,14 +105,14 @@ package final class WAL {
         var last = lastIndex
         encoder.begin(checksum: checksum)
         for entry in entries {
-            precondition(entry.index <= last.next, "An entry must not leave a gap in the log.")
+            precondition(entry.index <= last.next, "An entry must not leave a gap in the WAL.")
             precondition(entry.index > before.commit, "A committed entry must not be replaced.")
             last = entry.index
             encoder.append(entry)
         }
         if let state {
             precondition(state.commit >= before.commit, "The commit index must not decrease.")
-            precondition(state.commit <= last, "The commit index must not be beyond the log.")
+            precondition(state.commit <= last, "The commit index must not be beyond the WAL.")
             encoder.append(state)
         }
         try writeEncoded()
@@ -204,7 +204,7 @@ package final class WAL {
         if count == 0 { return }
         guard encoder.largestRecord <= Limits.walRecordBytesMax else {
             throw WALError(
-                .tooLarge, "a log record of \(encoder.largestRecord) bytes is too large")
+                .tooLarge, "a WAL record of \(encoder.largestRecord) bytes is too large")
         }
         do throws(FileError) {
             try tail.segment.file.write(encoder.bytes, at: tail.offset)

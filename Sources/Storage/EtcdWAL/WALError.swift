@@ -63,7 +63,7 @@ package struct WALError: Error, Sendable, Equatable, CustomStringConvertible {
     }
 
     static func corrupt(_ path: String, at offset: Int, _ reason: String) -> WALError {
-        WALError(.corrupt, "\(path) is damaged at byte \(offset): \(reason)")
+        WALError(.corrupt, "\(path) is corrupted at byte \(offset): \(reason)")
     }
 }
 

@@ -149,7 +149,7 @@ private struct WALSurveyor: WALRecordReceiver {
                     FileProblem(
                         .corruption, path: before.path, offset: before.usedBytes,
                         index: survey.lastIndex,
-                        "records are missing or wrong up to the segment after it (\(reason))"))
+                        "records are missing or wrong at the end of this segment (\(reason))"))
                 return reader.segment
             }
             enter(reader.segment)
@@ -166,9 +166,10 @@ private struct WALSurveyor: WALRecordReceiver {
                     .note, path: files[files.count - 1].path, offset: tear.offset,
                     index: survey.lastIndex,
                     tear.isInvalid
-                        ? "invalid bytes follow the last record (\(tear.reason)); a start removes "
-                            + "them, and the member catches up before it votes"
-                        : "the last write is incomplete (\(tear.reason)); a start removes it"))
+                        ? "invalid bytes follow the last record (\(tear.reason)); the member "
+                            + "discards them at startup, and catches up before it votes"
+                        : "the last write is incomplete (\(tear.reason)); the member discards "
+                            + "it at startup"))
         }
         return files.count
     }
@@ -198,13 +199,13 @@ private struct WALSurveyor: WALRecordReceiver {
     mutating func finish(in directory: String) {
         survey.metadata = metadata.flatMap { try? WALMetadata(decoding: $0) }
         if survey.metadata == nil {
-            note(FileProblem(.corruption, path: directory, "the log has no metadata"))
+            note(FileProblem(.corruption, path: directory, "the WAL has no metadata"))
         }
         if survey.hardState.commit > survey.lastIndex {
             note(
                 FileProblem(
                     .corruption, path: directory, index: survey.lastIndex,
-                    "index \(survey.hardState.commit) is committed, but the log ends at "
+                    "index \(survey.hardState.commit) is committed, but the WAL ends at "
                         + "\(survey.lastIndex)"))
         }
     }

@@ -124,11 +124,11 @@ struct WALReader {
         } catch {
             throw WALError(error, path: path)
         }
-        let reason = tear?.reason ?? "a length of zero"
+        let reason = tear?.reason ?? "a record has a length of zero"
         if let later {
             throw corrupted(
-                "\(reason), but the record at byte \(later) was written after this one had been "
-                    + "synced")
+                "\(reason), but the record at byte \(later) was written after this one had become "
+                    + "durable")
         }
         tear = Tear(offset: end, reason: reason, isInvalid: tear?.isInvalid ?? false)
     }
@@ -142,7 +142,7 @@ struct WALReader {
             // The head of a segment is durable before the file gets its name, so it is never torn.
             guard record.crc == checksum || !hasChain else {
                 isChainBroken = position > 0 && lastOffset == 0
-                throw corrupted("the log before it has checksum \(checksum), not \(record.crc)")
+                throw corrupted("the WAL before it has checksum \(checksum), not \(record.crc)")
             }
             checksum = record.crc
             hasChain = true

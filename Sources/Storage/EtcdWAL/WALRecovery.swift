@@ -72,14 +72,14 @@ struct WALRecovery: WALRecordReceiver {
                 "\(directory): no record of a snapshot at index \(start.index), term \(start.term)")
         }
         guard let metadata else {
-            throw WALError(.corrupt, "\(directory): the log has no metadata")
+            throw WALError(.corrupt, "\(directory): the WAL has no metadata")
         }
         let last = max(start.index, entries.last?.index ?? 0)
         lastIndex = max(lastIndex, last)
         guard hardState.commit <= last else {
             throw WALError(
                 .corrupt,
-                "\(directory): index \(hardState.commit) is committed, but the log ends at \(last)")
+                "\(directory): index \(hardState.commit) is committed, but the WAL ends at \(last)")
         }
         return metadata
     }

@@ -161,7 +161,9 @@ package struct WALScrub: Sendable {
         switch try reader.step() {
         case .cutShort(let reason), .invalid(let reason): return reason
         case .end:
-            if isLast || position.offset == 0 { return "synced records are missing" }
+            if isLast || position.offset == 0 {
+                return "records that were already durable are missing"
+            }
             // If the segment has lost records, the head of the next one has another checksum.
             position = LogPosition(segment: position.segment + 1, checksum: position.checksum)
         case .frame(let frame, let size):
@@ -170,7 +172,7 @@ package struct WALScrub: Sendable {
             }
             if record.kind == .crc {
                 guard record.crc == position.checksum ?? record.crc else {
-                    return "it does not continue the segment before it"
+                    return "the segment does not continue the previous segment"
                 }
             } else if record.crc != CRC32C.extend(position.checksum ?? 0, with: record.data) {
                 return "a record does not match its checksum"

@@ -107,7 +107,7 @@ def test_change_under_a_running_member(start, use):
     assert checked.returncode == 1 and "wrong checksum" in checked.stdout
 
 
-@pytest.mark.parametrize("pattern, reason", [("snap/db", "wrong checksum"), ("wal/*.wal", "is damaged at byte")])
+@pytest.mark.parametrize("pattern, reason", [("snap/db", "wrong checksum"), ("wal/*.wal", "is corrupted at byte")])
 def test_scrub_finds_a_zeroed_page(start, pattern, reason):
     member = with_account(start(flags=SCRUB))
     await_scrub(member)

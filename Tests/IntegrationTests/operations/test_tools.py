@@ -294,7 +294,7 @@ def test_check(binary, start):
     member.binary = US
     member.start()
     assert member.wait_exit() == 1
-    assert f"{segment} is damaged at byte {place.group(1)}" in member.log_tail()
+    assert f"{segment} is corrupted at byte {place.group(1)}" in member.log_tail()
 
 
 @pytest.mark.parametrize("binary", [US, ETCD35], ids=["ours", "3.5"])

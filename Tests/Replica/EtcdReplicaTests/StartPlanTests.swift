@@ -228,7 +228,7 @@ struct StartPlanTests {
         try makeLog(hasSnapshotFile: false)
         try makeDatabase(applied: 22, version: "3.5.0")
         disk[try segments()[0]] = nil
-        try expectRejection("the log starts at index")
+        try expectRejection("the WAL starts at index")
     }
 
     @Test("a received snapshot without data gets the members of its configuration")

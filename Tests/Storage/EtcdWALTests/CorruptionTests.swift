@@ -248,7 +248,8 @@ import Testing
     func aLastSegmentWithDataButWithoutItsHeadIsDamage(zeros: Int) throws {
         let fixture = try Self.twoSegments(tail: [UInt8](repeating: 0, count: zeros) + [1])
         let error = #expect(throws: WALError.self) { try fixture.open() }
-        #expect(error?.description.contains("\(fixture.segments[1]) is damaged at byte 0") == true)
+        #expect(
+            error?.description.contains("\(fixture.segments[1]) is corrupted at byte 0") == true)
     }
 
     @Test(arguments: [0, 3, 1_000])

@@ -95,7 +95,7 @@ struct IndexFileReader: ~Copyable {
         let size = try file.size()
         let header = try file.read(at: 0, count: IndexFile.headerBytes)
         guard header == IndexFile.header(saved.id) else {
-            throw IndexFileError(description: "it has another header")
+            throw IndexFileError(description: "the file has the wrong header")
         }
         var reader = IndexFileReader(removed: removed, last: saved.last)
         var crc = header.withUnsafeBytes { CRC32C.extend(0, with: $0) }
@@ -103,12 +103,12 @@ struct IndexFileReader: ~Copyable {
         while true {
             let head = try file.read(at: offset, count: IndexFile.blockHeadBytes)
             guard head.count == IndexFile.blockHeadBytes else {
-                throw IndexFileError(description: "it ends early")
+                throw IndexFileError(description: "the file is truncated")
             }
             let length = Int(head.number(at: 0))
             offset += IndexFile.blockHeadBytes
             guard length <= size - offset else {
-                throw IndexFileError(description: "it ends early")
+                throw IndexFileError(description: "the file is truncated")
             }
             let content = try file.read(at: offset, count: length == 0 ? 8 : length)
             crc = content.withUnsafeBytes { CRC32C.extend(crc, with: $0) }
@@ -117,7 +117,7 @@ struct IndexFileReader: ~Copyable {
             }
             if length == 0 {
                 guard content == withUnsafeBytes(of: reader.keys.littleEndian, { Array($0) })
-                else { throw IndexFileError(description: "it has another number of keys") }
+                else { throw IndexFileError(description: "the file has the wrong number of keys") }
                 return reader.builder.finish()
             }
             try reader.read(content)

@@ -25,7 +25,7 @@ package enum MVCCError: Error, Sendable, Hashable, CustomStringConvertible {
         case .keyNotFound: "key not found"
         case .responseTooLarge(let bytesMax): "the response is longer than \(bytesMax) bytes"
         case .unavailable: "the database is being replaced"
-        case .corrupt(let reason): "the database is corrupt: \(reason)"
+        case .corrupt(let reason): "the database is corrupted: \(reason)"
         }
     }
 }

@@ -102,7 +102,7 @@ final class StoreContent {
         view.scan(StoreBuckets.key, from: start ?? .empty, to: nil) { key, record in
             passed.count(key, record)
             guard let key = RevisionKey(key), key.revision.sub <= Int64(UInt32.max) else {
-                problem = .corrupt("bucket key holds a key that is no revision")
+                problem = .corrupt("the bucket 'key' has a key that is not a revision")
                 return false
             }
             if let found = Self.problem(with: key.revision, after: last) {
@@ -115,7 +115,7 @@ final class StoreContent {
             guard let fields = KeyValueFields(record), !fields.key.isEmpty || record.isEmpty else {
                 let revision = key.revision
                 problem = .corrupt(
-                    "revision \(revision.main), \(revision.sub) is no KeyValue with a key")
+                    "revision \(revision.main), \(revision.sub) is not a valid KeyValue with a key")
                 return false
             }
             var state = KeyState(revision: key.revision, isTombstone: key.isTombstone)
@@ -163,7 +163,7 @@ final class StoreContent {
     static func revision(_ key: Bytes, _ backend: Backend) throws(MVCCError) -> Int64? {
         guard let value = backend.get(StoreBuckets.meta, key: key) else { return nil }
         guard let revision = value.withUnsafeBytes({ RevisionKey($0) }) else {
-            throw .corrupt("\(key.text) holds no revision")
+            throw .corrupt("\(key.text) is not a valid revision")
         }
         guard revision.revision.main < Revision.mainBound else {
             throw .corrupt("\(key.text) is too large: \(revision.revision.main)")

@@ -114,7 +114,7 @@ struct StoreWrite {
             let previous = try record(of: request.key)
         {
             guard let fields = previous.withUnsafeBytes({ KeyValueFields($0) }) else {
-                throw .corrupt("the record of a key is no KeyValue")
+                throw .corrupt("the record of a key is not a valid KeyValue")
             }
             if request.ignoreValue { value = previous[fields.value] }
             if request.ignoreLease { lease = fields.lease }

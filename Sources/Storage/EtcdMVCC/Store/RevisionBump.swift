@@ -36,7 +36,7 @@ package enum RevisionBump {
         backend.scan(StoreBuckets.key, from: .empty, to: nil) { key, record in
             passed.count(key, record)
             guard let key = RevisionKey(key) else {
-                problem = .corrupt("bucket key holds a key that is no revision")
+                problem = .corrupt("the bucket 'key' has a key that is not a revision")
                 return false
             }
             latest = max(latest, key.revision.main)

@@ -128,7 +128,7 @@ extension RevisionView {
                 return true
             }
             if !isValid {
-                throw .corrupt("revision \(revision.main), \(revision.sub) is no KeyValue")
+                throw .corrupt("revision \(revision.main), \(revision.sub) is not a valid KeyValue")
             }
             try output.check(bytes: list.encodedBytes)
         }

@@ -189,7 +189,7 @@ struct RevisionView {
             KeyValueFields(bytes).map { body(bytes, $0) }
         }
         guard let result else {
-            throw .corrupt("revision \(record.main), \(record.sub) is no KeyValue")
+            throw .corrupt("revision \(record.main), \(record.sub) is not a valid KeyValue")
         }
         return result
     }

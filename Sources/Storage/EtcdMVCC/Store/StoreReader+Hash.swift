@@ -112,7 +112,7 @@ extension RevisionView {
             wasCurrentAtStart = isUsable
             guard isUsable else { return false }
             guard let revisionKey = RevisionKey(key) else {
-                problem = .corrupt("bucket key holds a key that is no revision")
+                problem = .corrupt("the bucket 'key' has a key that is not a revision")
                 return false
             }
             let revision = revisionKey.revision
