@@ -1,18 +1,19 @@
-//  The client of etcd's v3 API for tasks (Client.md).
+//  The client of etcd's v3 API for async tasks (Client.md).
 
 package import EtcdNet
 package import EtcdProto
 package import EtcdTLS
 package import NIOCore
 
-/// Calls a cluster through whichever of its endpoints work, logs in, and repeats what is safe to
-/// repeat. Errors are `GRPCStatus`, with the server's text if the server sent them. Cancelling a
-/// task ends its call. Callable from any thread.
+/// A client of a cluster. It uses whichever endpoints work, authenticates, and retries the calls
+/// that are safe to retry. Errors are `GRPCStatus`, with the server's text if the server sent them.
+/// Cancelling a task ends its call. Callable from any thread.
 package final class Client: Sendable {
     /// The state that is confined to the event loop.
     private final class Core {
         let channel: ClusterChannel
-        /// By `CallOptions.requiresLeader`, which holds for a whole stream.
+        /// The watch streams, by `CallOptions.requiresLeader`. There are up to two, because that
+        /// option applies to a whole stream.
         private(set) var watchStreams: [Bool: WatchStream] = [:]
 
         init(_ channel: ClusterChannel) { self.channel = channel }
@@ -30,7 +31,7 @@ package final class Client: Sendable {
     package let loop: any EventLoop
     private let core: NIOLoopBoundBox<Core>
 
-    /// Reads the TLS files. Connects with the first call.
+    /// Creates a client, and reads its TLS files. It connects when the first call is made.
     package convenience init(_ settings: ClientSettings, loop: any EventLoop) throws(TLSError) {
         self.init(settings, tls: try settings.makeTLS(), loop: loop)
     }
@@ -42,7 +43,7 @@ package final class Client: Sendable {
             Core(ClusterChannel(settings, tls: tls, loop: loop)), eventLoop: loop)
     }
 
-    /// The interface with callbacks. Use on `loop` only.
+    /// The underlying channel, whose interface uses callbacks. Use on `loop` only.
     package var channel: ClusterChannel { core.value.channel }
 
     // MARK: Calls
@@ -50,9 +51,9 @@ package final class Client: Sendable {
     /// Sends a request and returns its response.
     ///
     /// - Parameters:
-    ///   - deadline: for the whole call, with all waits and repetitions; `nil` for none.
+    ///   - deadline: for the whole call, including all waiting and retries; `nil` for none.
     ///   - isIdempotent: whether the caller knows that this write does no harm if it is executed
-    ///     twice, or late. It is then repeated like a read.
+    ///     twice, or late. It is then retried like a read.
     @discardableResult
     package func call<Request: ClientRequest>(
         _ request: Request, until deadline: NIODeadline?, isIdempotent: Bool = false
@@ -111,11 +112,11 @@ package final class Client: Sendable {
 
     // MARK: Watches
 
-    /// Starts a watch, which continues after failures without a gap or a repetition. All watches
-    /// share a call. `WatchReceiver` describes the responses.
+    /// Starts a watch, which continues after failures without missing or duplicate events. All
+    /// watches share a gRPC call. `WatchReceiver` describes the responses.
     ///
-    /// - Parameter requiresLeader: whether the watch fails, instead of staying silent, when no
-    ///   endpoint has a leader.
+    /// - Parameter requiresLeader: whether the watch fails when no endpoint has a leader, instead
+    ///   of just delivering no events.
     package func watch(
         _ request: WatchCreateRequest, requiresLeader: Bool = false
     ) -> ClientStream<WatchResponse> {
@@ -134,7 +135,7 @@ package final class Client: Sendable {
 
     // MARK: Connections
 
-    /// Logs in now instead of before the first call, if the settings have a user.
+    /// Authenticates now instead of before the first call, if the settings have a user.
     package func logIn(until deadline: NIODeadline) async throws(GRPCStatus) {
         let done = ClientStream<AuthenticateResponse>(loop: loop) { [loop, core] in
             let inbox = Inbox<AuthenticateResponse>(loop: loop)

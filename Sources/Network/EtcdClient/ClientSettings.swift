@@ -18,18 +18,19 @@ package struct ClientSettings: Sendable {
 
     /// `http://host:port`, `https://host:port`, `unix://path`, or `host:port` alone. Never empty.
     package var endpoints: [String]
-    /// For endpoints with TLS. Trusts the system's certificate authorities unless it names others.
+    /// The TLS options for endpoints with TLS. The system's CAs are trusted unless these name
+    /// others.
     package var tls = TLSOptions()
     /// Whether to use TLS for endpoints without a scheme.
     package var prefersTLS = false
-    /// If set, the client logs in before its first call, and again when the server rejects its
-    /// token.
+    /// If set, the client authenticates as this user before its first call, and again when the
+    /// server rejects its token.
     package var user: User?
-    /// The token of all calls, instead of a login; empty for none.
+    /// An auth token to send with all calls, instead of authenticating; empty for none.
     package var token = ""
-    /// How long a call waits while no endpoint can be connected, before it fails with their errors;
-    /// `nil` for as long as its deadline permits, as in etcd's client. Unless this is zero, reads
-    /// and watches are also repeated on the same endpoint.
+    /// How long a call waits while no endpoint can be connected, before it fails with the errors of
+    /// the endpoints. With `nil` it waits until its deadline, as in etcd's client. Unless this is
+    /// zero, reads and watches are also retried on the same endpoint.
     package var outageTimeout: TimeAmount? = .zero
     /// The longest request that is sent.
     package var requestBytesMax = Int.max
@@ -50,12 +51,14 @@ package struct ClientSettings: Sendable {
         return try TLSContext(options)
     }
 
-    /// Returns whether the client may use an endpoint that a cluster has named (`TLSRequirement`).
+    /// Returns whether the client may use an endpoint that a cluster has named. A client that was
+    /// configured with TLS must not move to an endpoint without it (`TLSRequirement`).
     package func permits(_ endpoint: String) -> Bool {
         TLSRequirement(given: endpoints.map(origin)).permits(origin(endpoint))
     }
 
-    /// Returns these settings for other endpoints. Those without a scheme do not lose TLS.
+    /// Returns a copy of these settings with other endpoints. If the first of the current endpoints
+    /// has TLS, new endpoints without a scheme use TLS, too.
     package func with(endpoints others: [String]) -> ClientSettings {
         var settings = self
         settings.prefersTLS = prefersTLS || TLSRequirement.isSecure(origin(endpoints[0]))
@@ -63,10 +66,12 @@ package struct ClientSettings: Sendable {
         return settings
     }
 
-    /// Converts an endpoint, in any form that etcd's client accepts, to an origin.
+    /// Converts an endpoint, in any form that etcd's client accepts, to an origin such as
+    /// `https://10.0.0.1:2379`.
     ///
-    /// Without a scheme, and with `unix`, it has TLS if the first of `endpoints` has, as in etcd;
-    /// if that leaves it open as well, `prefersTLS` decides.
+    /// An endpoint without a scheme, or with the scheme `unix`, uses TLS if the first of
+    /// `endpoints` does, as in etcd. If the scheme of the first endpoint does not decide that
+    /// either, `prefersTLS` does.
     package func origin(_ endpoint: String) -> String {
         let parsed = EndpointSyntax(endpoint)
         let first = EndpointSyntax(endpoints.first ?? "").scheme

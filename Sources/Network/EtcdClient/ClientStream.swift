@@ -1,4 +1,4 @@
-//  The responses of a call or of a watch, for a task.
+//  Passes the responses of a call or of a watch to an async task.
 
 import EtcdHTTPClient
 package import EtcdNet
@@ -6,7 +6,8 @@ package import EtcdProto
 import NIOCore
 package import RuntimeCore
 
-/// Keeps what arrives on an event loop until a task takes it. Confined to that loop.
+/// A queue that keeps the elements that arrive on an event loop until a task takes them. Use on
+/// that loop only.
 class Inbox<Element: Sendable> {
     private let loop: any EventLoop
     private var elements: ArraySlice<Element> = []
@@ -18,10 +19,12 @@ class Inbox<Element: Sendable> {
     /// Called when the task has taken the last element that was kept.
     func drained() {}
 
-    /// Ends what supplies the elements.
+    /// Cancels the call or the watch that supplies the elements.
     func cancel() { end(.canceled) }
 
-    /// - Returns: whether the element has to be kept, because no task waits for it.
+    /// Passes `element` to the waiting task, or queues it if no task waits.
+    ///
+    /// - Returns: whether the element was queued.
     @discardableResult
     final func add(_ element: Element) -> Bool {
         guard let waiter = waiter.take() else {
@@ -32,7 +35,7 @@ class Inbox<Element: Sendable> {
         return false
     }
 
-    /// Only the first status counts.
+    /// Ends the sequence with `status`, unless it has already ended.
     final func end(_ status: GRPCStatus) {
         guard self.status == nil else { return }
         self.status = status
@@ -60,9 +63,9 @@ class Inbox<Element: Sendable> {
     }
 }
 
-/// Responses in the order of their arrival. Ends the call or the watch when it is released, and
-/// when the task that reads it is cancelled. One reader at a time; otherwise callable from any
-/// thread.
+/// The responses of a call or a watch, in the order of their arrival. The call or watch ends when
+/// this object is released, or when the task that reads it is cancelled. Only one task may read at
+/// a time; otherwise it is callable from any thread.
 package final class ClientStream<Response: ProtobufMessage>: AsyncSequence, Sendable {
     package typealias Failure = GRPCStatus
 
@@ -113,7 +116,7 @@ package final class ClientStream<Response: ProtobufMessage>: AsyncSequence, Send
     }
 }
 
-/// The responses of a call. While some are kept, flow control stops the server.
+/// The queue of a call's responses. While it is not empty, flow control stops the server.
 final class CallInbox<Response: ProtobufMessage>: Inbox<Response>, GRPCClientCallDelegate {
     var call: ClusterCall?
 
@@ -142,9 +145,9 @@ final class WatchInbox: Inbox<WatchResponse>, WatchReceiver {
     private static let keptBytesMax = 64 << 20
 
     private let stream: WatchStream
-    /// `nil` after the end.
+    /// The watch that supplies the responses; `nil` after it has ended.
     private var watch: StreamedWatch?
-    /// What has been added since the inbox was last empty.
+    /// The size of the responses that have been queued since the queue was last empty.
     private var keptBytes = 0
 
     init(_ request: WatchCreateRequest, on stream: WatchStream, loop: any EventLoop) {

@@ -5,9 +5,10 @@ import Glibc
 
 /// An endpoint, divided into its scheme and its address.
 struct EndpointSyntax {
-    /// In lower case; empty if there is none.
+    /// The scheme in lower case; empty if there is none.
     let scheme: String
-    /// `host:port`, or the path of a socket. Invalid text is kept for the error of the dial.
+    /// `host:port`, or the path of a socket. Invalid text is kept as it is, so that the dial
+    /// reports it.
     let address: String
 
     init(_ endpoint: String) {
@@ -57,7 +58,8 @@ struct EndpointSyntax {
         return "\(host.isEmpty || host == "[]" ? "127.0.0.1" : host):\(number)"
     }
 
-    /// Reads the file itself: `getservbyname` may load libraries, which a static program cannot.
+    /// Returns the TCP port of a service name. It reads `/etc/services` itself, because
+    /// `getservbyname` may load libraries, which a static program cannot do.
     private static func port(ofService name: String) -> UInt16? {
         if let known = (["http": 80, "https": 443] as [String: UInt16])[name] { return known }
         guard let file = fopen("/etc/services", "re") else { return nil }

@@ -1,4 +1,4 @@
-//  The methods of the v3 API: their names, their responses, and which of them may be repeated.
+//  The methods of the v3 API: their names, their responses, and which of them may be retried.
 
 package import EtcdProto
 
@@ -9,22 +9,24 @@ package struct RemoteMethod: Sendable, Hashable {
         case unary
         /// One request and any number of responses.
         case serverStream
-        /// Any number of both. The owner of such a call must be able to continue on a new one.
+        /// Any number of requests and responses. The owner of such a call must be able to continue
+        /// on a new call.
         case duplex
     }
 
-    /// Such as `etcdserverpb.KV`.
+    /// The full name of the gRPC service, such as `etcdserverpb.KV`.
     package let service: String
     package let name: String
-    /// Such as `/etcdserverpb.KV/Range`.
+    /// The HTTP/2 path of the method, such as `/etcdserverpb.KV/Range`.
     package let path: String
     package var shape: Shape
-    /// Whether it does no harm if the cluster executes the call twice.
+    /// Whether the call may be retried, because it does no harm if the cluster executes it twice.
     package var isRepeatable: Bool
-    /// Whether a member without a leader would only let the call wait.
+    /// Whether the call needs a leader, so that a member without one would only make it wait.
     package var needsLeader: Bool
-    /// Whether this is a duplex method that is called like a unary one. The call ends with its
-    /// first response, and not with its request: etcd's proxy would then cancel it.
+    /// Whether this is a duplex method that is called like a unary one. The client does not
+    /// half-close such a call, because etcd's proxy would then cancel it. It ends the call at the
+    /// first response instead.
     package var endsWithResponse = false
 
     package init(
@@ -40,23 +42,23 @@ package struct RemoteMethod: Sendable, Hashable {
     }
 
     package static let watch = local(Service.watch, "Watch", .duplex)
-    /// The renewals of any number of leases.
+    /// The stream of keep-alives for any number of leases.
     package static let keepAlive = read(Service.lease, "LeaseKeepAlive", .duplex)
     package static let healthCheck = local(Service.health, "Check")
     package static let healthWatch = local(Service.health, "Watch", .serverStream)
 
-    /// A method that changes the cluster.
+    /// Returns a method that changes the cluster. It needs a leader and is not safe to retry.
     fileprivate static func write(_ service: String, _ name: String) -> Self {
         Self(service, name, needsLeader: true)
     }
 
-    /// A method that may be repeated, and that involves the leader.
+    /// Returns a method that may be retried, and that needs a leader.
     fileprivate static func read(_ service: String, _ name: String, _ shape: Shape = .unary) -> Self
     {
         Self(service, name, shape: shape, isRepeatable: true, needsLeader: true)
     }
 
-    /// A method that may be repeated, and that a member serves by itself.
+    /// Returns a method that may be retried, and that a member serves without a leader.
     fileprivate static func local(_ service: String, _ name: String, _ shape: Shape = .unary)
         -> Self
     {
@@ -152,7 +154,7 @@ extension LeaseRevokeRequest: ClientRequest {
     package static let method = RemoteMethod.write(Service.lease, "LeaseRevoke")
 }
 
-/// A single renewal.
+/// A single keep-alive, sent as a unary call.
 extension LeaseKeepAliveRequest: ClientRequest {
     package typealias Response = LeaseKeepAliveResponse
     package static let method = {

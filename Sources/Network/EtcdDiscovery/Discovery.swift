@@ -1,12 +1,13 @@
-//  Forms a cluster with a discovery service: reads the size, registers this member, and waits for
-//  the others (Protocol/operations.md 6.2, 6.3).
+//  Bootstraps a cluster with a discovery service: reads the cluster size, registers this member,
+//  and waits for the other members (Protocol/operations.md 6.2, 6.3).
 
 package import EtcdConfig
 package import Logging
 
 /// The result of a discovery.
 package enum DiscoveryOutcome: Sendable, Hashable {
-    /// This member is one of these, which are in the order of their registration.
+    /// This member belongs to the cluster. The list has all members, in the order of their
+    /// registration.
     case joined([ServerConfig.ClusterEntry])
     /// The cluster is complete without this member.
     case full([ServerConfig.ClusterEntry])
@@ -22,10 +23,10 @@ package struct Discovery: Sendable {
 
     let version: Version
     let registry: any DiscoveryRegistry
-    /// For log messages, without passwords.
+    /// The address of the discovery service for log messages, without passwords.
     let service: String
     let logger: Logger
-    /// Replaced in tests.
+    /// Waits between attempts. Tests replace it.
     var sleep: @Sendable (_ seconds: Int) async -> Void = { seconds in
         try? await Task.sleep(for: .seconds(seconds))
     }
@@ -50,7 +51,7 @@ package struct Discovery: Sendable {
     /// Registers, and waits until the cluster is complete.
     ///
     /// - Parameters:
-    ///   - id: this member's id in the new cluster.
+    ///   - id: this member's ID in the new cluster.
     ///   - entries: this member's name with each of its peer URLs.
     package func join(id: String, entries: [ServerConfig.ClusterEntry])
         async throws(DiscoveryError) -> DiscoveryOutcome
@@ -111,7 +112,7 @@ package struct Discovery: Sendable {
         }
     }
 
-    /// Accepts only positive decimal numbers.
+    /// Parses the cluster size. Accepts only positive decimal numbers.
     private static func size(_ text: String) -> Int? {
         guard text.utf8.allSatisfy({ $0 >= 0x30 && $0 <= 0x39 }), let size = Int(text), size > 0
         else { return nil }

@@ -58,7 +58,7 @@ package enum DiscoveryCommand {
     static func parse(_ arguments: [String]) throws(ValueError) -> Options {
         guard arguments.first == "new" else {
             let given = arguments.first.map { "unknown command \"\($0)\"" } ?? "no command"
-            throw ValueError("\(given); there is: new")
+            throw ValueError("\(given); the only command is new")
         }
         var options = Options()
         let words = Array(arguments.dropFirst())
@@ -101,7 +101,7 @@ package enum DiscoveryCommand {
             }
             guard isPlain, !value.isEmpty, !value.hasPrefix("_") else {
                 throw ValueError(
-                    "--token \"\(value)\": it must be of letters, digits, - and _, "
+                    "--token \"\(value)\": it must consist of letters, digits, - and _, "
                         + "and not begin with _")
             }
             options.token = value
@@ -186,7 +186,7 @@ package enum DiscoveryCommand {
                 continue
             }
             return """
-                A token for \(options.size) members; start each of them with
+                Created a discovery token for \(options.size) members. Start each member with
                   --discovery \(text)
                 and without --initial-cluster.
 
@@ -217,7 +217,7 @@ package enum DiscoveryCommand {
         }
         client.close()
         var lines = """
-            A token for \(options.size) members; start each of them with
+            Created a discovery token for \(options.size) members. Start each member with
               --discovery-token \(options.token) \
             --discovery-endpoints \(options.endpoints.joined(separator: ","))
             and without --initial-cluster.
@@ -225,11 +225,11 @@ package enum DiscoveryCommand {
             """
         if usesTLS(options) || options.endpoints.contains(where: { $0.hasPrefix("https://") }) {
             lines +=
-                "They need --discovery-cacert, and --discovery-cert with --discovery-key, as given "
-                + "here.\n"
+                "The members also need the TLS files of this command, as --discovery-cacert, "
+                + "--discovery-cert and --discovery-key.\n"
         }
         if !options.user.isEmpty {
-            lines += "They need --discovery-user and --discovery-password.\n"
+            lines += "The members also need --discovery-user and --discovery-password.\n"
         }
         return lines
     }

@@ -1,6 +1,6 @@
 //  The errors of a discovery, with etcd's texts.
 
-/// Ends a discovery. The description has the same text as in etcd.
+/// An error that ends a discovery. Where etcd has the same error, the description is identical.
 package struct DiscoveryError: Error, Sendable, Hashable, CustomStringConvertible {
     package let description: String
 
@@ -20,8 +20,8 @@ package struct DiscoveryError: Error, Sendable, Hashable, CustomStringConvertibl
     package static let duplicateName = DiscoveryError("discovery: found duplicate name")
     package static let full = DiscoveryError("discovery: cluster is full")
     package static let badEndpoint = DiscoveryError("discovery: bad discovery endpoint")
-    /// Protocol version 2.
+    /// A registered member has an invalid URL. This is the text of protocol version 2.
     package static let invalidURL = DiscoveryError("discovery: invalid URL")
-    /// Protocol version 3.
+    /// A registered member has an invalid URL. This is the text of protocol version 3.
     package static let invalidPeerURL = DiscoveryError("discovery: invalid peer URL")
 }

@@ -5,19 +5,20 @@ import EtcdHTTPClient
 import RuntimeCore
 
 package struct DiscoveryURL: Sendable, Hashable {
-    /// `scheme://host[:port]`.
+    /// The part of the URL before the path: `scheme://host[:port]`.
     let origin: String
-    /// From the first slash on, still percent-encoded, without a trailing slash; never empty.
+    /// The path from its first slash on, still percent-encoded, and without a trailing slash. Never
+    /// empty.
     let path: String
     /// The value of the Authorization header, from the user information before an `@`.
     let authorization: String?
-    /// For messages, without user and password.
+    /// The URL for messages, without user and password.
     package let shown: String
 
-    /// - Throws: an error with the text of Go's URL parser or of etcd.
+    /// Parses a discovery URL. The error has the text of Go's URL parser or of etcd.
     package init(_ text: String) throws(DiscoveryError) { try self.init(text, user: nil) }
 
-    /// - Parameter user: `name:password` for a URL without user information.
+    /// Parses a discovery URL. `given` is the `name:password` to use if the URL has no user.
     init(_ text: String, user given: String?) throws(DiscoveryError) {
         shown = Secrets.hidden(inAddress: text)
         let parts = URLParts(text)

@@ -3,6 +3,8 @@
 package import EtcdHTTPClient
 
 extension HTTPProxyChoice {
+    /// Returns the proxy for requests to `url`, or `nil` for none.
+    ///
     /// - Parameter setting: `--discovery-proxy`, which overrides `environment`; empty if not set.
     package static func proxy(
         for url: DiscoveryURL, setting: String, environment: [String: String]

@@ -1,14 +1,14 @@
-//  Forms a cluster through DNS: SRV records name the members, and this member recognises its own
-//  record by the address (Protocol/operations.md 6.4).
+//  Bootstraps a cluster through DNS: SRV records name the members, and this member recognizes its
+//  own record by the address (Protocol/operations.md 6.4).
 
 package import EtcdConfig
 package import Logging
 import NIOPosix
 
 package struct ServiceDiscovery: Sendable {
-    /// `--discovery-srv`.
+    /// The domain of the SRV records, from `--discovery-srv`.
     let domain: String
-    /// `--discovery-srv-name`; empty if it is not set.
+    /// The suffix of the service name, from `--discovery-srv-name`; empty if it is not set.
     let suffix: String
     let name: String
     /// This member's advertised peer URLs.
@@ -16,7 +16,7 @@ package struct ServiceDiscovery: Sendable {
     /// Returns the addresses of a host name; empty if it has none. May block.
     let resolve: @Sendable (String) -> [String]
     let logger: Logger
-    /// Replaced in tests.
+    /// Looks up the SRV records of a service. Tests replace it.
     var lookUp:
         @Sendable (_ service: String, _ domain: String) async -> Result<
             [ServiceRecord], DiscoveryError
@@ -40,7 +40,8 @@ package struct ServiceDiscovery: Sendable {
         self.logger = logger
     }
 
-    /// Returns the members in the SRV records: this one with its own name, the others with numbers.
+    /// Returns the members in the SRV records. This member has its own name, and the other members
+    /// are named 0, 1, 2 and so on.
     ///
     /// - Parameter withOwn: whether it is an error if this member has no record.
     package func members(withOwn: Bool = true) async throws(DiscoveryError)

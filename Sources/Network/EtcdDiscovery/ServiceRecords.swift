@@ -8,7 +8,7 @@ package struct ServiceRecord: Sendable, Hashable {
     package let priority: Int
     package let weight: Int
     package let port: UInt16
-    /// Without the trailing dot.
+    /// The host name, without the trailing dot.
     package let target: String
 
     package init(priority: Int, weight: Int, port: UInt16, target: String) {

@@ -8,7 +8,7 @@ import NIOHTTP1
 import RuntimeCore
 
 package struct V2Registry: DiscoveryRegistry {
-    /// As in etcd's discovery client.
+    /// The timeout of one request, as in etcd's discovery client.
     private static let requestTimeout = TimeAmount.seconds(5)
     /// A watch without events is restarted after this time, because a proxy or firewall on its path
     /// may have dropped the connection.
@@ -56,8 +56,8 @@ package struct V2Registry: DiscoveryRegistry {
 
     func register(_ member: RegisteredMember) async throws(RegistryFailure) -> Bool {
         let value = PercentCoding.encode(form: Bytes(member.value))
-        // Do not let the client repeat this request: it would find its own registration and report
-        // a duplicate.
+        // The HTTP client must not retry this request: the retry would find this member's own
+        // registration and report a duplicate.
         let reply = try await send(
             "PUT", "/\(member.id)?prevExist=false", form: "value=\(value)", isRepeatable: false)
         if reply.errorCode == 105 { return false }

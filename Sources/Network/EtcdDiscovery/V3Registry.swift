@@ -11,7 +11,7 @@ package struct V3Registry: DiscoveryRegistry {
     private static let waitTimeout = TimeAmount.minutes(5)
 
     private let client: Client
-    /// `/_etcd/registry/TOKEN`.
+    /// The prefix of the token's keys: `/_etcd/registry/TOKEN`.
     private let prefix: String
     private let requestTimeout: TimeAmount
 
@@ -99,14 +99,14 @@ package struct V3Registry: DiscoveryRegistry {
         _ request: Request
     ) async throws(RegistryFailure) -> Request.Response {
         do throws(GRPCStatus) {
-            // Repeating a registration has no further effect.
+            // Retrying a registration has no further effect.
             return try await client.call(request, timeout: requestTimeout, isIdempotent: true)
         } catch {
             throw V3Registry.failure(error)
         }
     }
 
-    /// Errors that waiting cannot resolve are permanent.
+    /// Classifies an error. It is permanent if waiting cannot resolve it.
     static func failure(_ status: GRPCStatus) -> RegistryFailure {
         let final: [GRPCStatus.Code] = [
             .invalidArgument, .permissionDenied, .unauthenticated, .unimplemented,

@@ -4,12 +4,12 @@ import EtcdNet
 import EtcdTLS
 import NIOCore
 
-/// Dials all endpoints side by side, and spreads calls over those that are ready. Confined to one
-/// event loop.
+/// Dials all endpoints concurrently, and spreads calls over those that are ready. Use on one event
+/// loop only.
 final class Balancer {
-    /// The interval at which waiting calls and, if there is a choice, endpoints are checked.
+    /// The interval at which waiting calls are checked, and the endpoints if there are several.
     private static let tick = TimeAmount.milliseconds(50)
-    /// The interval of these checks while no call waits.
+    /// The interval at which the endpoints are checked while no call waits.
     private static let idleTick = TimeAmount.milliseconds(250)
 
     private let settings: ClientSettings
@@ -38,7 +38,7 @@ final class Balancer {
             && endpoints.contains { [.ready, .unknown].contains($0.condition(at: now)) }
     }
 
-    /// Why no endpoint takes calls.
+    /// The error that says for each endpoint why it takes no calls.
     var fault: GRPCStatus {
         let now = NIODeadline.now()
         return GRPCStatus(.unavailable, endpoints.map { $0.fault(at: now) }.joined(separator: "; "))
@@ -108,8 +108,8 @@ final class Balancer {
             }
         }
         if let best { return best }
-        // A write waits for a leader here, because one that waits in a member that is cut off is
-        // lost. A caller that requires a leader receives the member's error instead.
+        // A write waits for a leader here in the client, because it would be lost if it waited in a
+        // partitioned member. A caller with `requiresLeader` gets the member's error instead.
         if hasAlternative || call.method.needsLeader && !call.requiresLeader { return nil }
         return endpoints.first { $0.condition(at: now) == .leaderless }
             ?? endpoints.first { $0.condition(at: now) == .learner }

@@ -1,4 +1,4 @@
-//  The token of a client, and its renewal.
+//  The auth token of a client, and how the client gets a new one.
 
 import EtcdHTTPClient
 import EtcdNet
@@ -6,19 +6,21 @@ import EtcdProto
 import NIOCore
 import RuntimeCore
 
-/// Logs in once for all calls of a channel that need a token at the same time. Confined to the
-/// event loop of that channel.
+/// Authenticates with the user's password and keeps the token. All calls of a channel that need a
+/// token at the same time share one Authenticate request. Use on the event loop of that channel
+/// only.
 final class ChannelLogin: GRPCClientCallDelegate {
     static let invalidToken = "etcdserver: invalid auth token"
     static let permissionDenied = "etcdserver: permission denied"
     private static let oldRevision = "etcdserver: revision of auth store is old"
     private static let missingToken = "etcdserver: user name is empty"
     private static let disabled = "etcdserver: authentication is not enabled"
-    /// The timeout of one login. Calls that have more time left begin another one.
+    /// The timeout of one Authenticate request. Calls that have more time left send another one.
     private static let timeout = TimeAmount.seconds(30)
 
     private let user: ClientSettings.User?
-    /// `nil` while a login is needed; empty for calls without a token.
+    /// The current token. It is `nil` while the client must authenticate, and empty if calls need
+    /// no token.
     private var token: String?
     private var response: Bytes?
     private var waiting: [(Result<String, GRPCStatus>) -> Void] = []
@@ -30,7 +32,7 @@ final class ChannelLogin: GRPCClientCallDelegate {
 
     var hasUser: Bool { user != nil }
 
-    /// Passes the token to `body`, after a login if there is none.
+    /// Passes the token to `body`. Authenticates first if there is no token.
     func withToken(
         over channel: ClusterChannel, _ body: @escaping (Result<String, GRPCStatus>) -> Void
     ) {
@@ -42,9 +44,9 @@ final class ChannelLogin: GRPCClientCallDelegate {
         channel.begin(request.method, request, options: options, receiver: self)
     }
 
-    /// Returns whether a call that was rejected with this error can succeed when it is repeated,
-    /// and lets the next call log in again if that is what it takes. A member has not executed a
-    /// call that it rejects for its credentials.
+    /// Returns whether a call that was rejected with this error can succeed when it is retried. If
+    /// that needs a new token, the next call authenticates again. A member has not executed a call
+    /// that it rejects for its credentials.
     ///
     /// - Parameters:
     ///   - error: the message of a status, or the reason why a watch was not created.
@@ -52,7 +54,7 @@ final class ChannelLogin: GRPCClientCallDelegate {
     func recovers(from error: String, token used: String) -> Bool {
         let isOld = error.hasSuffix(Self.oldRevision)
         // A certificate is checked again with each call. A token from the settings cannot be
-        // renewed.
+        // replaced.
         guard hasUser else { return isOld && used.isEmpty }
         let isMissing = used.isEmpty && error.hasSuffix(Self.missingToken)
         guard isOld || isMissing || error.hasSuffix(Self.invalidToken) else { return false }
@@ -60,7 +62,8 @@ final class ChannelLogin: GRPCClientCallDelegate {
         return true
     }
 
-    /// Lets the next call log in again, unless another call has already replaced this token.
+    /// Makes the next call authenticate again, unless another call has already replaced the token
+    /// `used`.
     func discard(_ used: String) {
         if hasUser, token == used { token = nil }
     }

@@ -1,4 +1,4 @@
-//  A call to a cluster: it waits for a token and an endpoint, and is repeated when that is safe.
+//  A call to a cluster: it waits for a token and an endpoint, and is retried when that is safe.
 
 import EtcdHTTPClient
 package import EtcdNet
@@ -7,15 +7,17 @@ import NIOCore
 import NIOHTTP1
 package import RuntimeCore
 
-/// Repeats a call that no member can have executed, and a repeatable one whose member has failed.
-/// Any other failure goes to the receiver: a write whose result is unknown is never repeated.
-/// Nothing is repeated once the receiver has a response.
+/// One call with all its attempts. It is retried if no member can have executed it, or if its
+/// member has failed and its method is idempotent (`isRepeatable`). Any other failure goes to the
+/// receiver, so a write whose result is unknown is never retried. Nothing is retried once the
+/// receiver has a response.
 ///
 /// The receiver of a unary call gets either one response and then `GRPCStatus.ok`, or only an
-/// error. Confined to the event loop of its channel, which retains it until it has ended.
+/// error. Use on the event loop of its channel only. The channel retains the call until it has
+/// ended.
 package final class ClusterCall: GRPCClientCallDelegate {
     private static let repetitionsMax = 100
-    /// The pause before a repetition grows by this step, up to ten of them.
+    /// The pause before a retry grows by this step with each retry, up to ten steps.
     private static let pauseStep = TimeAmount.milliseconds(25)
     private static let moved = GRPCStatus(.unavailable, "the member is no longer usable")
 
@@ -23,7 +25,7 @@ package final class ClusterCall: GRPCClientCallDelegate {
     private let options: CallOptions
     private let channel: ClusterChannel
     private var receiver: (any GRPCClientCallDelegate)?
-    /// What the next attempt has to send. Empty once the call can no longer be repeated.
+    /// The requests that the next attempt must send. Empty once the call can no longer be retried.
     private var requests: [any ProtobufMessage]
     private var attempt: (endpoint: Endpoint, call: GRPCClientCall)?
     /// The connection of the latest attempt.
@@ -129,8 +131,8 @@ package final class ClusterCall: GRPCClientCallDelegate {
         if method.shape != .duplex, !method.endsWithResponse { call.halfClose() }
     }
 
-    /// Leaves the present endpoint, if the call can be repeated or its owner can continue it. Other
-    /// calls stay, because their responses may still arrive.
+    /// Cancels the attempt on the current endpoint, if the call can be retried or its owner can
+    /// resume it elsewhere. Other calls stay, because their responses may still arrive.
     func move() {
         guard method.isRepeatable, method.shape == .duplex || !hasDelivered else { return }
         attempt?.call.abort(Self.moved)

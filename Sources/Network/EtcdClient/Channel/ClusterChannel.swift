@@ -9,13 +9,13 @@ package import NIOHTTP1
 
 /// The deadline, credentials and header fields of one call.
 package struct CallOptions: Sendable {
-    /// For the whole call, with all waits and repetitions; `nil` for none.
+    /// The deadline of the whole call, including all waiting and retries; `nil` for none.
     package var deadline: NIODeadline?
     /// Whether the call fails, instead of waiting, while no endpoint has a leader.
     package var requiresLeader: Bool
     /// The token of another client, on whose behalf the call is made; `nil` for the client's own.
     package var token: String?
-    /// Further fields of the request.
+    /// Additional header fields of the request.
     package var metadata: HTTPHeaders
 
     package init(
@@ -29,7 +29,8 @@ package struct CallOptions: Sendable {
     }
 }
 
-/// Connects with the first call. Use on its event loop only; `Client` offers the same to tasks.
+/// The connections of one event loop to a cluster. It connects when the first call is made. Use on
+/// that loop only; `Client` offers the same calls to async tasks.
 package final class ClusterChannel {
     let settings: ClientSettings
     let loop: any EventLoop
@@ -45,7 +46,8 @@ package final class ClusterChannel {
         login = ChannelLogin(settings)
     }
 
-    /// Whether the settings let calls outlast an outage.
+    /// Whether calls wait for a member to come back when none can be connected, instead of failing
+    /// at once.
     var waitsForMembers: Bool { settings.outageTimeout != .zero }
 
     /// Begins a call. The receiver is not called before this function returns.
@@ -72,26 +74,27 @@ package final class ClusterChannel {
 }
 
 extension HTTPHeaders {
-    /// With this field, a member without a leader rejects a call before it executes it.
+    /// The header field that makes a member without a leader reject a call, without executing it.
     static let requiringLeader: HTTPHeaders = ["hasleader": "true"]
 }
 
 extension GRPCStatus {
-    /// Returns the status itself, or wraps another error.
+    /// Converts any error to a status. An error that is not a `GRPCStatus` gets the code `unknown`.
     package init(_ error: any Error) {
         self = error as? GRPCStatus ?? GRPCStatus(.unknown, "\(error)")
     }
 
-    /// Whether a stream has ended because of its member or its connection, so that it can continue
-    /// on another one.
+    /// Whether this status ends a stream because its member or its connection was lost, so that the
+    /// stream can continue on another member.
     package var isLoss: Bool { [.ok, .canceled, .unavailable, .internal].contains(code) }
 
-    /// This status and the next one are those for which `isRevocation` is true.
+    /// The two statuses with which a member ends a stream whose credentials or permission were
+    /// revoked.
     package static let loginRevoked = GRPCStatus(.unavailable, ChannelLogin.invalidToken)
     package static let permissionRevoked = GRPCStatus(.unavailable, ChannelLogin.permissionDenied)
 
-    /// Whether a member has ended a stream because its login or a permission was revoked. The
-    /// client must log in again; another member would not help.
+    /// Whether a member has ended a stream because its credentials or a permission were revoked.
+    /// The client must authenticate again; trying another member would not help.
     package var isRevocation: Bool { self == .loginRevoked || self == .permissionRevoked }
 
     /// Whether a learner has rejected the call. The code differs between releases.

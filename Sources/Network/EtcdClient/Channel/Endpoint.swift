@@ -7,8 +7,8 @@ import NIOCore
 import NIOHTTP1
 import RuntimeCore
 
-/// Dials and probes only when `dialOrProbeIfDue` is called, so an idle client sends nothing.
-/// Confined to one event loop.
+/// The connections to one member, and that member's condition. It dials and probes only when
+/// `dialOrProbeIfDue` is called, so an idle client sends nothing. Use on one event loop only.
 final class Endpoint {
     enum Condition: Equatable {
         /// A dial or a probe will decide soon.
@@ -20,22 +20,25 @@ final class Endpoint {
         case unreachable
     }
 
-    /// The result of a probe is renewed after this time, and no longer used after twice as long.
+    /// The interval between probes. The result of a probe is no longer used after two intervals.
     private static let probeInterval = TimeAmount.seconds(1)
-    /// A member that leaves a dial or a probe without any response for so long is avoided.
+    /// A member that has not responded to a dial or a probe for this long counts as unreachable.
     private static let silenceLimit = TimeAmount.seconds(1)
-    /// After so long, the connection itself is replaced: TCP may take minutes to recover.
+    /// If a probe gets no response for this long, its connection is replaced, because TCP may take
+    /// minutes to recover.
     private static let probeTimeout = TimeAmount.seconds(5)
-    /// How long a learner is avoided. Only the rejection of a call identifies it on every release.
+    /// How long a member is avoided after it has rejected a call because it is a learner. Such a
+    /// rejection is the only sign of a learner that all releases of etcd give.
     private static let learnerInterval = TimeAmount.seconds(5)
     private static let redialPauses = TimeAmount.milliseconds(50)...TimeAmount.seconds(1)
 
     let origin: String
     /// Whether probes are sent. They are of no use while there is no other endpoint to choose.
     var isProbed = false
-    /// Called when `condition` or `connection` may have changed for another reason than time.
+    /// Called when `condition` or `connection` may have changed, except by the mere passing of
+    /// time.
     var onChange: () -> Void = {}
-    /// The calls that run here.
+    /// The calls that are running on this endpoint.
     private(set) var calls: [ObjectIdentifier: ClusterCall] = [:]
     /// The number of unary calls and probes that wait for their responses.
     private(set) var load = 0
@@ -170,9 +173,10 @@ final class Endpoint {
         dialFailure = (status, .now())
     }
 
-    /// Calls gRPC's health check with etcd's header that requires a leader. It needs no permission,
-    /// and unlike PING frames it has no limit of frequency. Only the status of the call matters: a
-    /// server without that service proves by its error that it responds.
+    /// Probes the member with gRPC's health check, and with etcd's header that requires a leader.
+    /// The health check needs no permission, and unlike PING frames it has no rate limit. Only the
+    /// status of the call matters: even a server without the health service proves by its error
+    /// that it responds.
     private func sendProbe(over connection: GRPCClientConnection, at now: NIODeadline) {
         probe = (connection, now)
         load += 1

@@ -1,4 +1,5 @@
-//  Many watches on one call, which continue on a new call without a gap or a repetition.
+//  Many watches on one gRPC call. After a failure they continue on a new call, without missing or
+//  duplicate events.
 
 import EtcdHTTPClient
 package import EtcdNet
@@ -8,13 +9,16 @@ package import RuntimeCore
 
 /// Receives the responses of one watch, on the event loop of its stream.
 package protocol WatchReceiver: AnyObject {
-    /// The first response has `created`, however often the watch is resumed. One with `canceled` is
-    /// the last; it has both if the watch was rejected. One without events reports progress, and
-    /// has a negative `watchID` if it follows `WatchStream.requestProgress`.
+    /// Receives a response of the watch.
+    /// - Only the first response has `created`, however often the watch is resumed.
+    /// - A response with `canceled` is the last one. It has `created`, too, if the watch was
+    ///   rejected.
+    /// - A response without events reports progress. Its `watchID` is negative if it follows
+    ///   `WatchStream.requestProgress`.
     func received(_ response: WatchResponse)
     /// The watch has ended because its stream cannot continue.
     func failed(_ status: GRPCStatus)
-    /// The watch continues on a member that has this revision.
+    /// The watch has been resumed on a member whose current revision is `revision`.
     func resumed(at revision: Int64)
 }
 
@@ -24,18 +28,22 @@ extension WatchReceiver {
 
 /// One watch, with the position from which it continues.
 package final class StreamedWatch {
-    /// Its start revision is that of the next event; 0 until a watch for the next change exists.
+    /// The request that creates or resumes the watch. Its start revision is that of the next event.
+    /// For a watch without a start revision, it is 0 until a member has created the watch.
     fileprivate var request: WatchCreateRequest
-    /// The revision of the next event, ignoring progress notifications. Before 3.4.25 and 3.5.8,
-    /// etcd responds to a request for progress at once, and sends earlier events afterwards.
+    /// The revision of the next event, without regard to progress notifications. They are ignored
+    /// here because etcd before 3.4.25 and 3.5.8 responds to a progress request at once, and sends
+    /// earlier events afterwards.
     fileprivate var firstUnseen: Int64
     fileprivate let receiver: any WatchReceiver
     fileprivate var hasReportedCreation = false
-    /// Whether a new login has been tried since the watch was last created.
+    /// Whether the client has authenticated again since the watch was last created.
     fileprivate var hasTriedLogin = false
-    /// The member's id for the watch, and its revision at the creation; `nil` before that.
+    /// The ID that the member gave the watch, and the member's revision at that time; `nil` until
+    /// the member has created the watch.
     fileprivate var creation: (id: Int64, revision: Int64)?
-    /// How many responses to requests for progress may predate the creation.
+    /// How many of the next progress responses may have been sent before the member created this
+    /// watch.
     fileprivate var earlierProgressRequests = 0
 
     /// - Parameter request: its `watchID` and `fragment` are ignored.
@@ -48,10 +56,10 @@ package final class StreamedWatch {
     }
 }
 
-/// Runs watches over one call, which is open as long as there are any. Confined to the event loop
-/// of its channel.
+/// Runs any number of watches over one gRPC call, which stays open as long as there is a watch. Use
+/// on the event loop of its channel only.
 package final class WatchStream: GRPCClientCallDelegate {
-    /// The pause before a new call grows by this step, up to twenty of them.
+    /// The pause before a new call grows by this step with each failure, up to twenty steps.
     private static let pauseStep = TimeAmount.milliseconds(25)
     /// The number of failed calls whose pauses add up to three seconds, the time for an election.
     private static let electionFailures = 16
@@ -63,14 +71,15 @@ package final class WatchStream: GRPCClientCallDelegate {
     private var watches: [ObjectIdentifier: StreamedWatch] = [:]
     private var call: ClusterCall?
     private var isPausing = false
-    /// The watches whose creation was requested, in that order, which is that of the responses.
-    /// Members before 3.4 and etcd's proxy ignore the ids that a client chooses. `nil` stands for a
-    /// watch that has been removed since.
+    /// The watches whose creation was requested and not yet confirmed, oldest first. Responses are
+    /// matched to them by order, because members before 3.4 and etcd's proxy ignore the IDs that a
+    /// client chooses. `nil` stands for a watch that has been removed since.
     private var creating: ArraySlice<StreamedWatch?> = []
     private var created: [Int64: StreamedWatch] = [:]
-    /// The requests for progress without a response. A member need not respond to them.
+    /// The number of progress requests without a response. A member need not respond to them.
     private var progressRequests = 0
-    /// The calls that have ended, and the rejected logins, since a watch was last created.
+    /// The number of calls that have failed since a watch was last created. `rejections` counts the
+    /// rejected credentials.
     private var failures = 0
     private var rejections = 0
 
@@ -220,8 +229,8 @@ package final class WatchStream: GRPCClientCallDelegate {
         watch.receiver.received(response)
     }
 
-    /// Returns whether a new call may succeed with a watch that was rejected. A call keeps its
-    /// first token, which may have expired since.
+    /// Returns whether a rejected watch may succeed on a new call with a new token. A call keeps
+    /// the token with which it began, and that token may have expired since.
     private func renewsLogin(for watch: StreamedWatch, after reason: String) -> Bool {
         guard options.token == nil, let token = call?.token, rejections < Self.rejectionsMax
         else { return false }
@@ -253,10 +262,11 @@ package final class WatchStream: GRPCClientCallDelegate {
         watch.receiver.received(response)
     }
 
-    /// Passes the response to a request for progress to the watches for which it holds.
+    /// Passes the response to a progress request to the watches for which it is valid.
     ///
-    /// It can be overtaken by the creation of a watch that the member has not considered in it. For
-    /// a watch that starts in the past, it would then skip events.
+    /// The response may arrive after the creation of a watch that the member had not yet created
+    /// when it made the response. If that watch starts at a past revision, the response would make
+    /// it skip events. In that case progress is requested again.
     private func receiveProgress(_ response: WatchResponse) {
         progressRequests = max(0, progressRequests - 1)
         let revision = response.header?.revision ?? 0

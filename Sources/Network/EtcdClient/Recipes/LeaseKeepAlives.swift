@@ -1,24 +1,24 @@
-//  Renews a lease until it is lost.
+//  Sends keep-alives for a lease until the lease is lost.
 
 package import EtcdNet
 package import EtcdProto
 package import NIOCore
 
-/// The renewals of one lease. It is renewed only while `next` is being awaited.
+/// The keep-alives of one lease. They are sent only while a task awaits `next`.
 package struct LeaseKeepAlives: Sendable {
-    /// After a renewal that takes longer, another one is sent beside it.
+    /// If a keep-alive has no response after this time, another one is sent without cancelling it.
     private static let resendDelay = TimeAmount.milliseconds(500)
 
     private let client: Client
     private let id: Int64
     private let keepAlivesPerTTL: Int64
     private var due = NIODeadline.now()
-    /// The cluster does not let the lease expire before this time, which counts from when the last
-    /// successful renewal was sent. Until the first renewal has succeeded, it is the deadline of
-    /// that renewal.
+    /// The time before which the cluster does not let the lease expire. The TTL counts from when
+    /// the last successful keep-alive was sent. Until the first keep-alive has succeeded, this is
+    /// the deadline for that keep-alive.
     package private(set) var validUntil: NIODeadline
 
-    /// - Parameter deadline: for the first renewal.
+    /// - Parameter deadline: the deadline for the first keep-alive.
     package init(
         of id: Int64, client: Client, until deadline: NIODeadline, keepAlivesPerTTL: Int64 = 3
     ) {
@@ -28,7 +28,8 @@ package struct LeaseKeepAlives: Sendable {
         validUntil = deadline
     }
 
-    /// Waits until a renewal is due, and returns its response; `nil` if the lease no longer exists.
+    /// Waits until a keep-alive is due, sends it, and returns its response. Returns `nil` if the
+    /// lease no longer exists.
     ///
     /// - Parameter margin: how long before `validUntil` to give up.
     /// - Throws: `deadlineExceeded` if the time is over, or the error of a member that rejects the
@@ -43,7 +44,7 @@ package struct LeaseKeepAlives: Sendable {
         return response
     }
 
-    /// Records a successful grant or renewal.
+    /// Records a successful grant or keep-alive.
     ///
     /// - Parameter ttl: in seconds.
     mutating func note(ttl: Int64, sent: NIODeadline) {
@@ -51,13 +52,13 @@ package struct LeaseKeepAlives: Sendable {
         due = sent + .nanoseconds(Self.duration(ttl).nanoseconds / keepAlivesPerTTL)
     }
 
-    /// etcd's longest time to live, 9 000 000 000 seconds, would overflow when added to the
-    /// monotonic clock.
+    /// Converts a TTL in seconds to a duration, and caps it. etcd's longest TTL, 9 000 000 000
+    /// seconds, would overflow when added to the monotonic clock.
     static func duration(_ ttl: Int64) -> TimeAmount { .seconds(min(max(0, ttl), 1 << 30)) }
 
-    /// Sends requests in growing intervals until one succeeds. A member that has just been cut off
-    /// holds a request for longer than a short lease lasts, and a slow one must not lose its
-    /// request.
+    /// Sends keep-alives at growing intervals until one succeeds. It does not wait for earlier
+    /// ones, because a member that has just been partitioned holds a request for longer than a
+    /// short lease lasts. It does not cancel them either, because a slow member may still respond.
     private func renew(
         until deadline: NIODeadline, pause: TimeAmount
     ) async throws(GRPCStatus) -> (sent: NIODeadline, response: LeaseKeepAliveResponse) {

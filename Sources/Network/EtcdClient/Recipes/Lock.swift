@@ -5,8 +5,9 @@ package import EtcdProto
 import NIOCore
 package import RuntimeCore
 
-/// A key below a common prefix. The oldest of these keys has the lock, or leads the election. The
-/// lease of a session removes the key when its owner is lost.
+/// One participant's key in a lock or an election. All participants create keys under a common
+/// prefix, and the oldest key holds the lock or leads the election. The key is attached to the
+/// lease of a session, so it is deleted when its owner is lost.
 package struct Lock: Sendable {
     /// The pause between two attempts to watch the lock's own key.
     private static let watchPause = TimeAmount.seconds(1)
@@ -29,7 +30,7 @@ package struct Lock: Sendable {
         self.session = session
         prefix = Self.prefix(name)
         key = Bytes(prefix.array + Array(String(session.lease, radix: 16).utf8))
-        // Only this session uses the key, so a repetition finds the result of an earlier attempt.
+        // Only this session uses the key, so a retry finds the result of an earlier attempt.
         let request = TxnRequest(
             compare: [Compare(target: .create, key: key, targetUnion: .createRevision(0))],
             success: [
@@ -46,8 +47,8 @@ package struct Lock: Sendable {
 
     /// Waits until all older keys have been deleted.
     ///
-    /// - Parameter waitsFor: called with each key that is ahead.
-    /// - Returns: the own key, as of a revision at which it has the lock.
+    /// - Parameter waitsFor: called with each older key that this function waits for.
+    /// - Returns: this lock's key, read at a revision at which it holds the lock.
     /// - Throws: `Session.expired` if the key no longer exists.
     package func acquire(
         waitsFor: (Bytes) -> Void = { _ in }
@@ -63,8 +64,8 @@ package struct Lock: Sendable {
         }
     }
 
-    /// Runs `work` and releases the lock. If the key is deleted or its lease revoked first,
-    /// `work` is cancelled, and this function throws `Session.expired` after it has returned.
+    /// Runs `work` and releases the lock. If the key is deleted or its lease revoked first, `work`
+    /// is cancelled, and this function throws `Session.expired` after `work` has returned.
     package func hold<Value: Sendable>(
         _ work: @escaping @Sendable () async throws(GRPCStatus) -> Value
     ) async throws(GRPCStatus) -> Value {
@@ -90,7 +91,8 @@ package struct Lock: Sendable {
         return response
     }
 
-    /// Also returns if a compaction has overtaken the watch; the caller reads the key again.
+    /// Waits until `key` is deleted. Also returns if the revision to watch has been compacted, so
+    /// the caller must read the key again.
     private func waitForDeletion(of key: Bytes, after header: ResponseHeader?)
         async throws(GRPCStatus)
     {

@@ -7,21 +7,26 @@ import RuntimeCore
 
 /// A lease that renews itself. Callable from any thread.
 package final class Session: Sendable {
-    /// The lease has expired or was revoked, or a key that depended on it is gone.
+    /// The error when the lease has expired or was revoked, or a key attached to it is gone.
     package static let expired = GRPCStatus(.aborted, "session expired")
-    /// The lease is renewed more often than by etcd's client, because the time since the last
-    /// renewal counts as lost in an outage.
+    /// The number of keep-alives in each TTL. It is higher than in etcd's client, so that a session
+    /// survives a longer outage: the time since the last keep-alive is already used up when an
+    /// outage begins.
     private static let keepAlivesPerTTL: Int64 = 6
-    /// The timeout of the revocation at the end. If that fails, the lease expires.
+    /// The timeout for revoking the lease at the end of the session. If revoking fails, the lease
+    /// expires by itself.
     private static let revokeTimeout = TimeAmount.seconds(1)
 
     package let client: Client
     package let lease: Int64
-    /// The time that work has to end itself, between its cancellation and the earliest expiry.
+    /// How long before the earliest possible expiry of the lease the work is cancelled, so that the
+    /// work has time to end.
     package let margin: TimeAmount
-    /// The part of `margin` that work may use to end in order. The rest covers delays.
+    /// The part of `margin` that the work may use to end gracefully. The rest is a reserve for
+    /// delays.
     package let grace: TimeAmount
-    /// The time at which the work will be cancelled, again after each renewal. For one reader.
+    /// The time at which the work will be cancelled. A new value follows each successful
+    /// keep-alive. Only one task may read this stream.
     package let deadlines: AsyncStream<NIODeadline>
     private let renewed: AsyncStream<NIODeadline>.Continuation
     private let end = Locked(NIODeadline.distantPast)
@@ -40,8 +45,8 @@ package final class Session: Sendable {
 
     /// Grants a lease, renews it while `work` runs, and revokes it.
     ///
-    /// If the lease is gone, or no renewal has succeeded `margin` before it can expire, `work` is
-    /// cancelled. This function then throws an error with the code `aborted`, after `work` has
+    /// If the lease is gone, or no keep-alive has succeeded `margin` before it can expire, `work`
+    /// is cancelled. This function then throws an error with the code `aborted`, after `work` has
     /// returned.
     ///
     /// - Parameters:
@@ -66,7 +71,8 @@ package final class Session: Sendable {
                 initial.note(ttl: grant.ttl, sent: sent)
                 session.extend(to: initial.validUntil)
             } else {
-                // The grant has waited for a member, so only a renewal shows how long it lasts.
+                // The grant has waited for a member, so only a keep-alive shows how long the lease
+                // lasts.
                 initial = try await session.renew(initial)
             }
             let first = initial
@@ -88,7 +94,7 @@ package final class Session: Sendable {
         return try result.get()
     }
 
-    /// Waits for the next renewal, and returns the state after it.
+    /// Sends the next keep-alive when it is due, and returns the state after it.
     private func renew(_ previous: LeaseKeepAlives) async throws(GRPCStatus) -> LeaseKeepAlives {
         var renewals = previous
         let response: LeaseKeepAliveResponse?

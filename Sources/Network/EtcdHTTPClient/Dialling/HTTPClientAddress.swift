@@ -6,7 +6,7 @@ import NIOCore
 enum HTTPClientAddress: Hashable, Sendable {
     case tcp(host: String, port: Int, isSecure: Bool)
     case unix(path: String, isSecure: Bool)
-    /// Reached through a proxy.
+    /// A server that is reached through a proxy.
     indirect case proxied(HTTPClientProxy, HTTPClientAddress)
 
     /// Parses `http://host:port`, `http://[v6]:port`, `http://host` or `unix://path`, or the same
@@ -101,7 +101,8 @@ enum HTTPClientAddress: Hashable, Sendable {
         }
     }
 
-    /// The proxy, if it forwards plain HTTP requests instead of a CONNECT tunnel's bytes.
+    /// The proxy, if requests are sent to it as plain HTTP for forwarding. It is `nil` without a
+    /// proxy, and for a server with TLS, which is reached through a CONNECT tunnel.
     var forwardingProxy: HTTPClientProxy? {
         guard case .proxied(let proxy, let server) = self else { return nil }
         return server.secureHost == nil ? proxy : nil

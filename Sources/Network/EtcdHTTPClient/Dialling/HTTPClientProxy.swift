@@ -73,7 +73,7 @@ final class ProxyTunnel: ChannelInboundHandler, RemovableChannelHandler {
         context.pipeline.syncOperations.removeHandler(self, promise: nil)
     }
 
-    /// Not passed on: the next handler would write before the tunnel exists.
+    /// Does not pass the event on, because the next handler would write before the tunnel exists.
     func channelReadComplete(context: ChannelHandlerContext) {}
 
     private func fail(_ context: ChannelHandlerContext, _ reason: String) {

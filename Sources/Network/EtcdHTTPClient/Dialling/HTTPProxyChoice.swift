@@ -3,7 +3,8 @@
 import EtcdNet
 import FoundationEssentials
 
-/// HTTP_PROXY, HTTPS_PROXY and NO_PROXY, also in lower case. Loopback addresses have no proxy.
+/// Chooses a proxy by the variables HTTP_PROXY, HTTPS_PROXY and NO_PROXY, or their lower-case
+/// forms. Connections to loopback addresses never use a proxy.
 package struct HTTPProxyChoice: Sendable {
     package static let ofProcess = HTTPProxyChoice(
         environment: ProcessInfo.processInfo.environment)
@@ -12,7 +13,8 @@ package struct HTTPProxyChoice: Sendable {
 
     package init(environment: [String: String]) { self.environment = environment }
 
-    /// Returns the proxy for HTTP requests, whose scheme selects the variable.
+    /// Returns the proxy for HTTP requests to `origin`, or `nil` for none. HTTPS_PROXY applies to
+    /// an origin with TLS, and HTTP_PROXY to one without.
     package func proxy(for origin: String) throws(HTTPClientError) -> HTTPClientProxy? {
         let server = try HTTPClientAddress(origin: origin)
         let name = server.secureHost == nil ? "HTTP_PROXY" : "HTTPS_PROXY"
@@ -21,9 +23,11 @@ package struct HTTPProxyChoice: Sendable {
     }
 
     /// Returns the proxy for a gRPC connection. As in gRPC's Go library, HTTPS_PROXY applies with
-    /// and without TLS, and its scheme is ignored: the proxy has no TLS, and port 443 by default.
+    /// and without TLS. The scheme of its URL is ignored: the proxy is dialled without TLS, and on
+    /// port 443 by default.
     ///
-    /// - Throws: also if a password would be sent in plain text to a proxy with an https URL.
+    /// - Throws: if the URL is invalid, or if it is an https URL with a password, because the
+    ///   password would be sent in plain text.
     func tunnel(to server: HTTPClientAddress) throws(HTTPClientError) -> HTTPClientProxy? {
         guard let text = value("HTTPS_PROXY"), isProxied(server) else { return nil }
         let rest = text.firstRange(of: "://").map { text[$0.upperBound...] } ?? text[...]
@@ -32,7 +36,7 @@ package struct HTTPProxyChoice: Sendable {
             throw HTTPClientError(
                 .badAddress,
                 "HTTPS_PROXY has a password and an https URL, but gRPC uses its proxy without "
-                    + "TLS; change the scheme to http to send the password nevertheless")
+                    + "TLS; to send the password unencrypted, change the scheme to http")
         }
         return try HTTPClientProxy(
             origin: "http://\(proxy.address.hostAndPort)", authorization: proxy.authorization)
@@ -64,7 +68,7 @@ package struct HTTPProxyChoice: Sendable {
             let proxy = try? HTTPClientProxy(
                 origin: "\(scheme)://\(rest)", authorization: authorization)
         else {
-            // With a slash in a password, `rest` ends within that password.
+            // If the password contains a slash, `rest` ends inside it and must not be shown.
             let shown = text.lastIndex(of: "@").map { text[$0...].dropFirst() } ?? rest
             throw HTTPClientError(
                 .badAddress,
@@ -81,7 +85,8 @@ package struct HTTPProxyChoice: Sendable {
         return "Basic " + Data(whole.utf8).base64EncodedString()
     }
 
-    /// False for unix sockets, loopback addresses and the hosts of NO_PROXY.
+    /// Returns whether connections to `server` may use a proxy. They may not for unix sockets,
+    /// loopback addresses and the hosts in NO_PROXY.
     private func isProxied(_ server: HTTPClientAddress) -> Bool {
         guard case .tcp(let host, let port, _) = server else { return false }
         let entries = "localhost,127.0.0.0/8,::1," + (value("NO_PROXY") ?? "")
@@ -90,8 +95,14 @@ package struct HTTPProxyChoice: Sendable {
         }
     }
 
-    /// - Parameter entry: `*`, a network such as `10.0.0.0/8`, or with an optional port an address,
-    ///   a domain with its subdomains, or only these as `.domain` or `*.domain`.
+    /// Returns whether an entry of NO_PROXY matches a host and port. An entry is one of:
+    /// - `*`, which matches everything;
+    /// - a network, such as `10.0.0.0/8`;
+    /// - an IP address;
+    /// - a domain, which includes its subdomains;
+    /// - `.domain` or `*.domain`, which match only the subdomains.
+    ///
+    /// The last three may have a port.
     private static func matches(_ entry: String, _ host: String, _ port: Int) -> Bool {
         if entry == "*" { return true }
         let address = IPText.bytes(host)

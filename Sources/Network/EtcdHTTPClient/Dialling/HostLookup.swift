@@ -8,7 +8,8 @@ import RuntimePosix
 package enum HostLookup {
     static let shared = SharedLookups<String, Result<[String], HostAddresses.Failure>>()
 
-    /// Returns the state of DNS if the latest lookup for `origin` has failed or one is in progress.
+    /// Returns a text for error messages if the latest DNS lookup of the host in `origin` has
+    /// failed, or if a lookup is still in progress. Otherwise returns `nil`.
     package static func problem(of origin: String) -> String? {
         guard case .tcp(let host, _, _)? = try? HTTPClientAddress(origin: origin),
             let entry = shared[host]
@@ -37,8 +38,8 @@ extension ClientBootstrap {
     /// Sets the options and handlers of a new bootstrap. Called on any thread.
     package typealias Setup = @Sendable (ClientBootstrap) -> ClientBootstrap
 
-    /// Connects by TCP, and fails with `HTTPClientError` only. The timeout begins after the lookup,
-    /// which may take seconds to pass over a name server that is down.
+    /// Connects by TCP, and fails with `HTTPClientError` only. The connect timeout begins after the
+    /// DNS lookup, because a lookup may need seconds to skip a name server that is down.
     package static func dial(
         _ host: String, port: Int, on loop: any EventLoop, setup: @escaping Setup
     ) -> EventLoopFuture<any Channel> {

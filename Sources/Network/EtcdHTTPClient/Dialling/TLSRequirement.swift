@@ -5,13 +5,14 @@ package struct TLSRequirement: Sendable {
     private let given: [String]
     private let isActive: Bool
 
-    /// - Parameter given: the URLs that the operator has chosen, with their schemes.
+    /// - Parameter given: the URLs that the operator has configured, with their schemes.
     package init(given: [String]) {
         self.given = given
         isActive = given.contains(where: Self.isSecure)
     }
 
-    /// False for an http URL if a given URL has TLS, unless the http URL is a given one, too.
+    /// Returns whether the client may use `url`. If any configured URL has TLS, an http URL is
+    /// permitted only if the operator has configured that URL, too.
     package func permits(_ url: String) -> Bool {
         !isActive || !url.lowercased().hasPrefix("http://") || given.contains(url)
     }
@@ -20,7 +21,7 @@ package struct TLSRequirement: Sendable {
         ["https://", "unixs://"].contains { url.lowercased().hasPrefix($0) }
     }
 
-    /// Returns why URLs that are not permitted are not used, for errors and logs.
+    /// Returns the text for errors and log messages that explains why `urls` are not used.
     package static func reason(_ urls: [String]) -> String {
         "not moving from https to \(urls.joined(separator: ",")), which has no TLS"
     }

@@ -7,12 +7,12 @@ package import RuntimeCore
 /// Receives the messages and the status of one call. Called on the event loop of its connection.
 package protocol GRPCClientCallDelegate: AnyObject {
     func received(_ message: Bytes)
-    /// The last call, exactly once.
+    /// Receives the status of the call. Called exactly once, after all messages.
     func ended(_ status: GRPCStatus)
 }
 
-/// Use on the event loop of its connection, which retains it until it ends. All methods are ignored
-/// after that.
+/// One outgoing gRPC call. Use on the event loop of its connection, which retains the call until it
+/// ends. After that, its methods have no effect.
 package final class GRPCClientCall {
     /// HTTP/2's REFUSED_STREAM. libnghttp2 also reports it for streams beyond a GOAWAY.
     private static let refusedStream: UInt32 = 7
@@ -169,7 +169,8 @@ package final class GRPCClientCall {
         end(status)
     }
 
-    /// The stream has closed. `reset` is the HTTP/2 error code, 0 for a regular end.
+    /// Ends the call because its stream has closed. `reset` is the HTTP/2 error code, or 0 for a
+    /// regular end.
     func closed(reset: UInt32, connectionStatus: GRPCStatus?) {
         if reset == GRPCClientCall.refusedStream, httpStatus == 0 { mayHaveEffect = false }
         let status: GRPCStatus

@@ -8,7 +8,8 @@ package import NIOHTTP1
 
 /// Timeouts and limits of one connection.
 package struct GRPCClientSettings: Sendable {
-    /// From the start of connecting to the server's SETTINGS frame, TLS handshake included.
+    /// The time limit from the start of connecting to the server's SETTINGS frame, including the
+    /// TLS handshake.
     package var dialTimeout = TimeAmount.seconds(2)
     /// Time without input, while a call is open, after which a PING is sent; `nil` for never.
     package var keepAlive: TimeAmount?
@@ -23,7 +24,8 @@ package struct GRPCClientSettings: Sendable {
     package init() {}
 }
 
-/// Use on its event loop only.
+/// An HTTP/2 connection to a gRPC server, which carries any number of calls. Use on its event loop
+/// only.
 package final class GRPCClientConnection: ChannelInboundHandler {
     package typealias InboundIn = ByteBuffer
     package typealias OutboundOut = ByteBuffer
@@ -36,7 +38,7 @@ package final class GRPCClientConnection: ChannelInboundHandler {
     private let loop: any EventLoop
     private let dialDeadline: NIODeadline
     private var context: ChannelHandlerContext?
-    /// Freed with this object, never inside one of libnghttp2's callbacks.
+    /// The libnghttp2 session. Freed with this object, never inside one of its callbacks.
     private var session: OpaquePointer?
     private var calls: [Int32: GRPCClientCall] = [:]
     /// Completed by the server's SETTINGS frame.
@@ -48,7 +50,8 @@ package final class GRPCClientConnection: ChannelInboundHandler {
     private var isReading = false
     private var isFlushing = false
     private var isQueuedForFlush = false
-    /// The server has sent GOAWAY: no new calls.
+    /// Whether the connection takes no new calls, because the server has sent GOAWAY or
+    /// `startDraining` was called.
     private var isDraining = false
     private var status: GRPCStatus?
 
@@ -117,7 +120,8 @@ package final class GRPCClientConnection: ChannelInboundHandler {
         return call
     }
 
-    /// For a socket, etcd's client sends the name of its file.
+    /// The value of `:authority`. For a unix socket it is the name of the socket file, as with
+    /// etcd's client.
     private var authority: String {
         guard case .unix(let path, _) = address, let name = path.split(separator: "/").last,
             name.allSatisfy({ $0.isASCII && ($0.isLetter || $0.isNumber || "-._:".contains($0)) })
@@ -308,7 +312,7 @@ package final class GRPCClientConnection: ChannelInboundHandler {
         keepAlive()
     }
 
-    /// Sends a PING whenever the server has been silent for `settings.keepAlive`.
+    /// Sends a PING whenever nothing has arrived from the server for `settings.keepAlive`.
     private func keepAlive() {
         guard let interval = settings.keepAlive else { return }
         let silence = NIODeadline.now() - lastReceived

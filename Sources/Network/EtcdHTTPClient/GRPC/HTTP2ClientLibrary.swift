@@ -37,7 +37,8 @@ enum HTTP2ClientLibrary {
         }
         nghttp2_session_callbacks_set_on_data_chunk_recv_callback(callbacks) {
             session, _, id, bytes, count, owner in
-            // A paused call must not take the window of the whole connection from the others.
+            // Extends the connection's window at once, so that a paused call does not block the
+            // other calls.
             nghttp2_session_consume_connection(session, count)
             GRPCClientConnection.from(owner)?.call(id)?
                 .received(UnsafeRawBufferPointer(start: bytes, count: count))

@@ -5,8 +5,9 @@ package import EtcdTLS
 package import NIOCore
 import NIOHTTP1
 
-/// Runs each exchange on an event loop that the caller chooses. Keeps idle connections for further
-/// exchanges with the same server on the same loop. Callable from any thread.
+/// An HTTP/1.1 client. It runs each exchange (a request and its response) on an event loop that the
+/// caller chooses, and keeps idle connections for further exchanges with the same server on the
+/// same loop. Callable from any thread.
 package final class HTTPClient: Sendable {
     private let tls: TLSContext?
     private let localAddress: SocketAddress?
@@ -35,7 +36,7 @@ package final class HTTPClient: Sendable {
         self.pools = pools
     }
 
-    /// For exchanges on any of the process's event loops.
+    /// Creates a client for exchanges on any of the process's event loops.
     package convenience init(
         loops: EventLoops, tls: TLSContext? = nil, idleConnectionsMax: Int? = nil,
         localAddress: SocketAddress? = nil
@@ -48,7 +49,7 @@ package final class HTTPClient: Sendable {
     /// Runs one exchange. The future belongs to `loop` and fails with `HTTPClientError` only.
     ///
     /// If the server has closed a reused connection, the request is sent again over a new one. This
-    /// requires that no response has begun and that the request may be repeated according to
+    /// requires that no response has begun and that the request may be retried according to
     /// `isRepeatable` or its method.
     ///
     /// - Parameters:
@@ -134,7 +135,7 @@ package final class HTTPClient: Sendable {
     /// on `loop`.
     ///
     /// The delegate is retained until `ended`. It is not called before this function returns, nor
-    /// after `cancel`, which closes the connection. Requests are repeated as by `execute`.
+    /// after `cancel`, which closes the connection. Requests are retried as by `execute`.
     package func relay(
         _ request: HTTPClientRequest, on loop: any EventLoop, limits: HTTPClientRelayLimits,
         delegate: any HTTPClientStreamDelegate
@@ -144,6 +145,8 @@ package final class HTTPClient: Sendable {
         return relay(request, on: loop, pool: pool, limits: limits, delegate: delegate)
     }
 
+    /// Starts an exchange that streams its response.
+    ///
     /// - Parameter pool: `nil` for a connection that is closed after the exchange.
     private func relay(
         _ request: HTTPClientRequest, on loop: any EventLoop, pool: HTTPClientPool?,
@@ -167,7 +170,7 @@ package final class HTTPClient: Sendable {
         }
     }
 
-    /// For connections that are closed after their exchange.
+    /// Returns a pool for connections that are closed after their exchange.
     private func temporaryPool(_ loop: any EventLoop) -> HTTPClientPool {
         HTTPClientPool(loop: loop, tls: tls, localAddress: localAddress)
     }

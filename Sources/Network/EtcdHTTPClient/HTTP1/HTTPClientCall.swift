@@ -4,10 +4,12 @@ import EtcdNet
 import NIOCore
 import NIOHTTP1
 
-/// Use on its event loop only. Its dial or timer retains it until the promise is completed.
+/// One HTTP request whose response is collected in memory. Use on its event loop only. Its dial or
+/// timer retains it until the promise is completed.
 final class HTTPClientCall: HTTPClientExchange {
-    /// The timeout starts again if so many bytes were transferred in it. That lets a long body pass
-    /// a slow link, but does not let a server hold a call by a trickle.
+    /// The timeout starts again if at least this many bytes were transferred before it expired. So
+    /// a long body can pass a slow link, but a server cannot hold a call open by sending a few
+    /// bytes at a time.
     private static let progressBytes: UInt64 = 64 << 10
 
     private let request: HTTPClientRequest
@@ -65,7 +67,8 @@ final class HTTPClientCall: HTTPClientExchange {
         connection.send(request, for: self)
     }
 
-    /// Grows with the bytes of both bodies. A short request is left out, which saves a system call.
+    /// A measure of progress: the transferred bytes of the request and response bodies. A short
+    /// request body is not counted, which saves a system call.
     private var transferredBytes: UInt64 {
         let isLong = request.body.readableBytes >= Self.progressBytes
         let sent = isLong ? connection?.channel.acknowledgedBytes ?? 0 : 0
@@ -81,7 +84,7 @@ final class HTTPClientCall: HTTPClientExchange {
         if transferredBytes >= transferredBefore + Self.progressBytes { return startTimer() }
         let error = HTTPClientError(
             .timeout, "\(request.method) \(address.description)\(request.target): timeout")
-        // A firewall that has forgotten this connection has probably forgotten the idle ones, too.
+        // A firewall that has dropped this connection has probably dropped the idle ones, too.
         if isReused { pool.discardIdle(address) }
         connection?.abort(error)
         finish(.failure(error))

@@ -10,7 +10,7 @@ protocol HTTPClientExchange: AnyObject {
     func head(_ head: HTTPResponseHead)
     func body(_ part: ByteBuffer)
     func ended()
-    /// - Parameter nothingReceived: no response head has arrived.
+    /// The exchange has failed. `nothingReceived` is true if no response head has arrived.
     func failed(_ error: HTTPClientError, nothingReceived: Bool)
 }
 
@@ -45,6 +45,8 @@ final class HTTPClientConnection: ChannelInboundHandler, RemovableChannelHandler
         }
     }
 
+    /// Sends a complete request.
+    ///
     /// - Parameter written: completed when the kernel has taken the whole request.
     func send(
         _ request: HTTPClientRequest, for exchange: any HTTPClientExchange,
@@ -82,7 +84,7 @@ final class HTTPClientConnection: ChannelInboundHandler, RemovableChannelHandler
         channel.write(HTTPClientRequestPart.head(head), promise: nil)
     }
 
-    /// Completed when the kernel has taken the part.
+    /// Sends a part of the body. The future completes when the kernel has taken the part.
     func sendPart(_ part: ByteBuffer) -> EventLoopFuture<Void> {
         channel.writeAndFlush(HTTPClientRequestPart.body(.byteBuffer(part)))
     }

@@ -9,8 +9,8 @@ import NIOPosix
 
 /// Dials connections and keeps idle ones. Use on `loop` only.
 final class HTTPClientPool {
-    /// The idle connections that are kept for each address. It covers one loop's concurrent posts
-    /// to a peer and its requests to the leader.
+    /// The default maximum of idle connections to each address. It is enough for one event loop's
+    /// concurrent POST requests to a peer, plus its requests to the leader.
     static let defaultIdleMax = 200
     /// Maximum idle time, less than the five minutes after which Go's peer server closes a
     /// connection.
@@ -39,9 +39,9 @@ final class HTTPClientPool {
         self.idleMax = idleMax
     }
 
-    /// Removes and returns the most recently used idle connection. Closes connections to IP
-    /// addresses to which the host name no longer resolves, because another member may have them
-    /// now.
+    /// Removes and returns the most recently used idle connection. A connection is closed instead
+    /// if the host name no longer resolves to its IP address, because another member may have that
+    /// address now.
     func take(_ address: HTTPClientAddress) -> HTTPClientConnection? {
         while let entry = idle[address]?.popLast() {
             entry.expiry.cancel()

@@ -4,13 +4,14 @@
 import NIOCore
 import NIOHTTP1
 
-/// Use on its event loop only.
+/// One HTTP request whose response is passed to a delegate part by part. Use on its event loop
+/// only.
 final class HTTPClientRelayCall: HTTPClientExchange, HTTPClientRelay {
     private let request: HTTPClientRequest
     private let pool: HTTPClientPool
     private let keepsConnection: Bool
     private let limits: HTTPClientRelayLimits
-    /// `nil` after `ended` or `cancel`.
+    /// Receives the response; `nil` after `ended` or `cancel`.
     private var delegate: (any HTTPClientStreamDelegate)?
     private var connection: HTTPClientConnection?
     private var isReused = false
@@ -44,7 +45,8 @@ final class HTTPClientRelayCall: HTTPClientExchange, HTTPClientRelay {
         }
     }
 
-    /// Ends the exchange before it starts, but only after the caller has received it.
+    /// Ends the exchange with `error` instead of starting it. The delegate is called in a later
+    /// task, when the caller already has this object.
     func reject(_ error: HTTPClientError) {
         pool.loop.assumeIsolated().execute { self.end(error) }
     }

@@ -13,7 +13,7 @@ package struct HTTPClientRequest: Sendable {
     /// Content-Length is added, and Host if it is missing.
     package var headers: HTTPHeaders
     package var body: ByteBuffer
-    /// Whether the request is idempotent; `nil` if its method decides.
+    /// Whether the request is idempotent, so that it may be retried; `nil` if its method decides.
     package var isRepeatable: Bool?
     /// The proxy to use; `nil` for a direct connection. Unsupported for streams and uploads.
     package var proxy: HTTPClientProxy?
@@ -73,7 +73,7 @@ package struct HTTPClientError: Error, Sendable, CustomStringConvertible {
 package protocol HTTPClientStreamDelegate: AnyObject {
     func started(status: Int, headers: HTTPHeaders)
     func received(_ part: ByteBuffer)
-    /// `nil` if the response is complete.
+    /// The response has ended. `error` is `nil` if the response is complete.
     func ended(_ error: HTTPClientError?)
 }
 
@@ -91,13 +91,14 @@ package protocol HTTPClientRelay: HTTPClientStream {
 
 /// Timeouts of a relayed exchange; `nil` for none.
 package struct HTTPClientRelayLimits: Sendable {
-    /// For a new connection.
+    /// The time limit for opening a new connection.
     package var dial: TimeAmount
-    /// For sending the request.
+    /// The time limit for sending the request.
     package var write: TimeAmount?
-    /// From the end of the request to the head of the response; initially the same as `read`.
+    /// The time limit from the end of the request to the head of the response. Initially the same
+    /// as `read`.
     package var head: TimeAmount?
-    /// For each part of the response's body.
+    /// The time limit for each part of the response's body.
     package var read: TimeAmount?
 
     package init(dial: TimeAmount, write: TimeAmount?, read: TimeAmount?) {
@@ -116,7 +117,7 @@ package protocol HTTPClientBodySource: AnyObject {
 
 /// An exchange with a long request body. Use on its event loop only.
 package protocol HTTPClientUpload: AnyObject {
-    /// Fails with `HTTPClientError` only.
+    /// The response. The future fails with `HTTPClientError` only.
     var response: EventLoopFuture<HTTPClientResponse> { get }
     /// Closes the connection. `response` fails with `.cancelled` unless it is complete.
     func cancel()

@@ -3,9 +3,11 @@
 import NIOCore
 import NIOHTTP1
 
-/// Use on its event loop only. Its dial or timer retains it until the promise is completed.
+/// One HTTP request whose body is read from a source part by part. Use on its event loop only. Its
+/// dial or timer retains it until the promise is completed.
 final class HTTPClientUploadCall: HTTPClientExchange, HTTPClientUpload {
-    /// One part is read while the previous one is sent; more would only cost memory.
+    /// The maximum number of body parts in memory. One part is read while the previous one is sent;
+    /// more would only cost memory.
     static let partsMax = 2
 
     private enum Phase {
@@ -22,7 +24,7 @@ final class HTTPClientUploadCall: HTTPClientExchange, HTTPClientUpload {
     private let responseTimeout: TimeAmount
     private let maximumBody: Int
     private var origin = ""
-    /// `nil` after the exchange.
+    /// The promise of `response`; `nil` after the exchange has ended.
     private var promise: EventLoopPromise<HTTPClientResponse>?
     let response: EventLoopFuture<HTTPClientResponse>
     private var source: (any HTTPClientBodySource)?
@@ -30,8 +32,8 @@ final class HTTPClientUploadCall: HTTPClientExchange, HTTPClientUpload {
     private var phase = Phase.sending
     /// Bytes that the source has not supplied yet.
     private var remainingLength: Int
-    /// Invariant: at most `partsMax`. Counts parts that are requested or not yet taken by the
-    /// kernel.
+    /// The number of parts that have been requested from the source and not yet taken by the
+    /// kernel. At most `partsMax`.
     private var parts = 0
     private var isWaiting = false
     private var deadline: NIODeadline
@@ -144,7 +146,8 @@ final class HTTPClientUploadCall: HTTPClientExchange, HTTPClientUpload {
         timer = pool.loop.scheduleTask(in: time) { bound.value.checkTime() }
     }
 
-    /// One timer that is extended if there was progress, instead of a new timer for each part.
+    /// Fails the exchange if its deadline has passed, or restarts the timer if progress has moved
+    /// the deadline. This avoids a new timer for each part.
     private func checkTime() {
         let left = deadline - .now()
         if left > .nanoseconds(0) { startTimer(in: left) } else { fail(.timeout, "timeout") }

@@ -18,7 +18,8 @@ final class CallFieldBlocks {
         success.deallocate()
     }
 
-    /// The addresses of static strings are valid for the lifetime of the process.
+    /// Allocates libnghttp2's form of `fields`. It points to the static strings, whose addresses
+    /// are valid for the lifetime of the process.
     private static func layOut(_ fields: [(StaticString, StaticString)])
         -> UnsafeBufferPointer<nghttp2_nv>
     {

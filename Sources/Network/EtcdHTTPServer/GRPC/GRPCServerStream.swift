@@ -3,14 +3,17 @@
 import EtcdNet
 package import RuntimeCore
 
-/// Use on the event loop of its connection only. Call `send` any number of times, then `finish`
-/// once, or only `reject`. Later calls are ignored.
+/// The HTTP/2 stream of one incoming gRPC call. Use on the event loop of its connection only.
+/// Either call `send` any number of times and then `finish` once, or call only `reject`. Later
+/// calls are ignored.
 ///
-/// The bytes of a request count against one limit after the other: until the request has ended,
-/// against that of the HTTP/2 connection (`collectedBytes`, which includes `keptBytes`); then,
-/// until the call has ended, against `ClientMemory.Kind.requests` (`executing`).
+/// The bytes of a request count against two memory limits in turn. Until the request has ended,
+/// they count against the limit of the HTTP/2 connection (`collectedBytes`, which includes
+/// `keptBytes`). From then until the call has ended, they count against the client's limit for
+/// requests in execution (`executing`).
 package final class GRPCServerStream: HTTP2Stream {
-    /// Retained until the response has ended or the stream is closed.
+    /// Receives the messages of the request. Retained until the response has ended or the stream is
+    /// closed.
     package var receiver: (any GRPCServerStreamDelegate)?
     /// The longest accepted message.
     package var messageBytesMax = 4 << 20
@@ -21,7 +24,8 @@ package final class GRPCServerStream: HTTP2Stream {
     package var keptBytes = 0
     /// The size of the complete request, and the account of the client that it is charged to.
     private var executing: (memory: ClientMemory, bytes: Int)?
-    /// The same, after `beginWaiting`.
+    /// Replaces `executing` after `beginWaiting`: the same size, charged to the client's limit for
+    /// waiting requests.
     private var waiting: (memory: ClientMemory, bytes: Int)?
 
     // Input.
@@ -29,8 +33,8 @@ package final class GRPCServerStream: HTTP2Stream {
     private var isHeld = false
     private var isFeeding = false
     private var isMalformed = false
-    /// Received while held, and not yet returned to the client's flow-control window. A slice,
-    /// so that delivering its start does not copy the rest.
+    /// Input that arrived after `holdInput`, and has not been returned to the client's flow-control
+    /// window. It is a slice, so that delivering its start does not copy the rest.
     private var heldInput = ArraySlice<UInt8>()
     private var hasReportedEnd = false
 
@@ -45,9 +49,10 @@ package final class GRPCServerStream: HTTP2Stream {
     /// Trailers with the status; `nil` for OK.
     private var trailers: HTTP2FieldBlock?
 
-    /// Sent output is released in pieces of this size.
+    /// Output that has been sent is removed from the buffer when it has reached this size.
     private static let sentBytesKept = 64 << 10
-    /// Memory that an idle stream retains for its next message, since there may be very many.
+    /// The largest buffer that an idle stream keeps for its next message. It is small, because
+    /// there may be very many idle streams.
     private static let idleBytesKept = 1_024
 
     package var connection: ConnectionInfo? { session?.info }
@@ -165,9 +170,9 @@ package final class GRPCServerStream: HTTP2Stream {
         contentSubtype.map { "application/grpc+\($0)" } ?? "application/grpc"
     }
 
-    /// Moves the request to the client's limit for waiting requests, which does not affect flow
-    /// control. A call that may wait indefinitely must do this, or it could block the request that
-    /// it waits for.
+    /// Moves the request from the client's memory limit for requests in execution to its limit for
+    /// waiting requests, which does not affect flow control. A call that may wait indefinitely must
+    /// do this. Otherwise it could block the very request that it waits for.
     ///
     /// - Returns: false if the request does not fit. The caller must then end the call.
     package func beginWaiting() -> Bool {
@@ -245,8 +250,8 @@ package final class GRPCServerStream: HTTP2Stream {
 
     // MARK: Receiving
 
-    /// Holds further messages until `resumeInput`. The client's flow-control window is not extended
-    /// meanwhile.
+    /// Stops delivering messages until `resumeInput` is called. The client's flow-control window is
+    /// not extended meanwhile.
     package func holdInput() { isHeld = true }
 
     package func resumeInput() {

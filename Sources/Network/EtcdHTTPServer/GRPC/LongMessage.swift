@@ -4,26 +4,27 @@
 import NIOCore
 import RuntimeCore
 
-/// The bytes of a long message. Background threads read them, one at a time.
+/// The source of the bytes of a long message. Background threads call its methods, but never two
+/// threads at the same time.
 package protocol MessageParts: Sendable {
-    /// Returns the next bytes; about `HTTP2Limits.streamHighWater`, so that the event loop serves
-    /// other clients between two parts.
+    /// Returns the next part. A part should have about `HTTP2Limits.streamHighWater` bytes, so that
+    /// the event loop serves other clients between two parts.
     mutating func next() -> [UInt8]
-    /// Copies all further bytes, and releases the storage that they are read from.
+    /// Copies all remaining bytes into memory, and releases the storage that they came from.
     mutating func detach()
 }
 
 /// Reads a long message, at most one part ahead of the client. Use on the event loop of its stream
 /// only.
 final class LongMessage {
-    /// How long a client may read from storage, such as pages of the database, which cannot be
-    /// reused meanwhile. The rest of the message is copied then.
+    /// How long a message may refer to storage, such as pages of the database, which cannot be
+    /// reused meanwhile. After this time the rest of the message is copied into memory.
     static let storageTime = TimeAmount.seconds(10)
 
     private let stream: GRPCServerStream
     private let pool: any BackgroundPool
     private var parts: any MessageParts
-    /// Bytes that have not been read.
+    /// The number of bytes that have not yet been read from `parts`.
     private var bytesLeft: Int
     /// The next part.
     private var ready: [UInt8] = []
@@ -31,7 +32,7 @@ final class LongMessage {
     private var isBusy = false
     private var mustDetach = false
     private var timer: Scheduled<Void>?
-    /// The encoded messages that were sent after this one, and wait for its end.
+    /// The encoded messages that were queued after this message, and wait for its end.
     var followers: [UInt8] = []
 
     init(

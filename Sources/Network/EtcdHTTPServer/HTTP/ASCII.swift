@@ -12,7 +12,8 @@ enum ASCII {
     static let slash = UInt8(ascii: "/")
     static let dot = UInt8(ascii: ".")
 
-    /// One bit per byte below 64 and from 64 to 127: letters, digits and ``!#$%&'*+-.^_`|~``.
+    /// The set of HTTP token characters: letters, digits and ``!#$%&'*+-.^_`|~``. This word has one
+    /// bit for each byte below 64, and `highTokenBits` for each byte from 64 to 127.
     private static let lowTokenBits: UInt64 = 0x03FF_6CFA_0000_0000
     private static let highTokenBits: UInt64 = 0x57FF_FFFF_C7FF_FFFE
 
@@ -63,7 +64,8 @@ enum ASCII {
             || byte == UInt8(ascii: "-") || byte == dot
     }
 
-    /// Letters, digits and `!$%&'()*+,-.:;=[]_~`, which Go accepts in a Host header.
+    /// The set of bytes that Go accepts in a Host header: letters, digits and
+    /// `!$%&'()*+,-.:;=[]_~`. The bits are arranged as in `lowTokenBits`.
     private static let lowHostBits: UInt64 = 0x2FFF_7FF2_0000_0000
     private static let highHostBits: UInt64 = 0x47FF_FFFE_AFFF_FFFE
 

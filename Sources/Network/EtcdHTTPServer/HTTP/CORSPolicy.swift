@@ -1,9 +1,9 @@
-//  Decides which web pages may use a listener, and adds the CORS response headers for those of
+//  Decides which web pages may use a listener, and adds the CORS response headers for pages of
 //  other origins.
 //
 //  CORS headers alone protect nothing: browsers send forms, POST requests with plain text and
-//  WebSocket handshakes to any server without a preflight request. So the connections reject the
-//  requests of other origins before any handler receives them.
+//  WebSocket handshakes to any server without a preflight request. Therefore a connection rejects a
+//  request from an origin that is not allowed before any handler receives it.
 
 import EtcdNet
 import NIOCore
@@ -27,10 +27,11 @@ package struct CORSPolicy: Sendable {
         "Access-Control-Allow-Origin",
     ]
     private static let fieldsForAll = fields(allowing: "*")
-    /// Sent by the console, whose origin behind a reverse proxy may be unknown here. A page of
-    /// another origin cannot send it, because its preflight request fails.
+    /// A header field that marks requests of the web console, whose origin may be unknown to this
+    /// server if there is a reverse proxy. A page of another origin cannot send the field, because
+    /// its preflight request fails.
     package static let consoleField = "x-etcd-console"
-    /// Domains in which a stranger on the internet cannot have a name.
+    /// Domains in which an attacker on the internet cannot register a name.
     private static let privateDomains = [".localhost", ".local", ".internal", ".svc"]
 
     /// - Parameters:
@@ -58,8 +59,9 @@ package struct CORSPolicy: Sendable {
         ]
     }
 
-    /// Changes the header fields that a proxy forwards, so that the next server does not decide
-    /// again, with other origins and names than those of the proxy.
+    /// Removes the header fields that identify a web page from a request that a proxy has admitted.
+    /// Otherwise the next server would check the request again, with its own list of origins and
+    /// host names instead of the proxy's.
     package static func markAdmitted(_ fields: inout HTTPHeaders) {
         fields.remove(name: "origin")
         fields.remove(name: "sec-fetch-site")
@@ -112,7 +114,8 @@ package struct CORSPolicy: Sendable {
 
     private static let foreignText = "requests of web pages from other origins are not allowed"
 
-    /// Adds the values of the request, and the flag that permits its origin.
+    /// Returns the error text for `problem`, with the request's Origin and Host, and with the value
+    /// of `--cors` that would allow the origin.
     private func text(_ problem: String, _ head: HTTPRequestHead) -> String {
         func value(_ name: String) -> String {
             String(decoding: (head.headers.first(name: name) ?? "").utf8.prefix(300), as: UTF8.self)
@@ -140,8 +143,9 @@ package struct CORSPolicy: Sendable {
             (fields["host"] + fields[canonicalForm: "x-forwarded-host"].map(String.init))
             .map { scheme + $0 }
         if text != "null", addressed.contains(where: { normalized($0) == text }) { return true }
-        // A reverse proxy may drop the port, as nginx's `$host` does. The page could then be one of
-        // another port, unless a browser would not send this request for such a page.
+        // A reverse proxy may drop the port from Host, as nginx's `$host` does. The page could then
+        // come from another port of the same host. So accept only requests that a browser would not
+        // send for such a page.
         guard let colon = text.lastIndex(of: ":"), UInt16(text[colon...].dropFirst()) != nil
         else { return false }
         return addressed.contains { $0.lowercased() == text[..<colon] }
@@ -162,7 +166,7 @@ package struct CORSPolicy: Sendable {
             && !head.headers.contains(name: "sec-websocket-extensions")
     }
 
-    /// In lower case, without a final slash and the default port.
+    /// Returns `origin` in lower case, without a final slash and without the default port.
     private static func normalized(_ origin: String) -> String {
         var text = origin.lowercased()
         if text.hasSuffix("/") { text.removeLast() }
@@ -171,9 +175,12 @@ package struct CORSPolicy: Sendable {
         return text
     }
 
-    /// Detects DNS rebinding: a page whose name now resolves to this server has the server's own
-    /// origin. Its requests have a public name that is unknown here, the port of the listener,
-    /// unlike those through a reverse proxy, and no TLS, for which it has no certificate.
+    /// Returns whether the request may come from a DNS rebinding attack. In that attack, the name
+    /// of an attacker's page resolves to this server, so the page appears to have the server's own
+    /// origin. Such a request has three signs:
+    /// - Its Host is a public name that this server does not know.
+    /// - Its Host has the port of the listener, unlike a request through a reverse proxy.
+    /// - It does not use TLS, because this server has no certificate for the attacker's name.
     private func mayBeRebound(_ head: HTTPRequestHead) -> Bool {
         guard !head.connection.isTLS, !hosts.contains("*"),
             let host = head.headers.first(name: "host")?.lowercased(), !host.hasPrefix("[")

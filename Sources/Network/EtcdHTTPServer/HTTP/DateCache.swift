@@ -8,7 +8,7 @@ struct DateCache {
     private var second: Int64 = .min
     private var rendered: [UInt8] = []
 
-    /// `HTTPDate.length` bytes.
+    /// Returns the value of the Date header for the current second, in `HTTPDate.length` bytes.
     mutating func current() -> [UInt8] {
         let now = Self.currentSecond()
         if now != second {

@@ -5,33 +5,36 @@ import RuntimeCore
 enum HTTPServerLimits {
     static let headerBytesMax = Limits.httpHeaderBytesMax
     static let headerFieldsMax = Limits.httpHeaderFieldsMax
-    /// Bytes of an ignored request body that are read and discarded to keep the connection usable.
-    /// With more, the connection closes (Go's value).
+    /// The maximum number of bytes of an ignored request body that are read and discarded to keep
+    /// the connection usable. With a longer body, the connection closes (Go's value).
     static let discardedBodyMax = 256 << 10
-    /// A chunk's size line including its extensions (Go's value).
+    /// The maximum length of a chunk's size line, including its extensions (Go's value).
     static let chunkLineMax = 4_096
-    /// Longer response bodies are sent chunked, without Content-Length (Go's value, visible on the
-    /// wire).
+    /// The longest response body that is sent with Content-Length. Longer bodies use chunked
+    /// encoding (Go's value, which clients can observe).
     static let statedLengthMax = 2_048
     /// Allowed excess of framing bytes over data in a chunked body (Go's value). It stops floods of
     /// tiny chunks with long extensions.
     static let chunkOverheadMax = 16 << 10
-    /// Trailer fields of a chunked body, which are discarded.
+    /// The maximum size of the trailer fields of a chunked body, which are discarded.
     static let trailerBytesMax = 16 << 10
-    /// Memory reserved for a body because of its Content-Length, before the data arrives.
+    /// The most memory that is reserved for a body because of its Content-Length, before the data
+    /// arrives.
     static let bodyReserveMax = 64 << 10
-    /// Unsent bytes of one connection at which `isWritable` becomes false, and true again.
+    /// `isWritable` becomes false when a connection has this many unsent bytes, and true again at
+    /// `outputLowWater`.
     static let outputHighWater = 256 << 10
     static let outputLowWater = 64 << 10
-    /// Larger body parts are written to the channel without a copy.
+    /// The largest part of a body that is copied into the output buffer. Larger parts are written
+    /// to the channel without a copy.
     static let copiedBodyMax = 16 << 10
     /// Delay between the last response and closing while the client still sends. Closing
     /// immediately would reset the connection, and the client could lose the response (Go's value).
     static let lingerMilliseconds: Int64 = 500
     /// Longest wait for an HTTP/2 client to acknowledge the first GOAWAY of a graceful shutdown.
     static let drainNoticeMilliseconds: Int64 = 1_000
-    /// Time for responding to a client that has half-closed its connection. A client that has
-    /// closed its socket looks the same.
+    /// How long a client that has half-closed its connection may wait for a response. The time is
+    /// short, because a client that has closed its socket completely looks the same.
     static let halfClosedMilliseconds: Int64 = 1_000
     /// Delay before accepting again after running out of file descriptors or memory.
     static let acceptRetryMilliseconds: Int64 = 100

@@ -12,8 +12,8 @@ package struct HTTPRequestHead: Sendable {
     package var headers: HTTPHeaders
     package var version: ProtocolVersion
     package var connection: ConnectionInfo
-    /// Whether the request is for an upgrade to WebSocket; `WebSocketHandshake` validates it.
-    /// Only then `HTTPBodyPlan.webSocket` is permitted.
+    /// Whether the request asks for an upgrade to WebSocket; `WebSocketHandshake` validates it. A
+    /// handler may return `HTTPBodyPlan.webSocket` only for such a request.
     package var requestsWebSocket = false
 
     package enum ProtocolVersion: Sendable, Hashable { case http10, http11, http2 }
@@ -69,15 +69,16 @@ package enum HTTPBodyPlan {
 
 /// Receives a streamed request body. Called on the connection's event loop.
 package protocol HTTPBodySink: AnyObject {
-    /// Reading pauses until the future completes.
+    /// Receives the next part of the body. Reading pauses until the future completes.
     func receive(_ chunk: ByteBuffer) -> EventLoopFuture<Void>
     /// The body is complete.
     func complete()
     /// The connection was closed, or the body is malformed or exceeds the connection's memory
     /// limit.
     func fail(_ error: any Error)
-    /// Received bytes that the sink retains (0 by default). They count against the memory limits
-    /// of listener and HTTP/2 connection. While there are any, the client must continue to send.
+    /// The number of received bytes that the sink retains; 0 by default. They count against the
+    /// memory limits of the listener and of an HTTP/2 connection. While there are any, the request
+    /// counts as unfinished, and times out unless the client continues to send.
     var heldBytes: Int { get }
 }
 
@@ -125,8 +126,8 @@ package protocol HTTPResponder: AnyObject {
     /// exactly that length, otherwise the connection is closed. Without one HTTP/1.1 uses chunked
     /// encoding.
     func start(status: Int, headers: HTTPHeaders)
-    /// Like `start`, for a body that waits for nothing but the client. A client that has
-    /// half-closed its connection still receives it.
+    /// Begins a response like `start`, for a body that is available without waiting for an event.
+    /// Unlike with `start`, a client that has half-closed its connection still receives it.
     func startFinite(status: Int, headers: HTTPHeaders)
     /// Queues a part of the body, which is flushed at the end of the event loop iteration.
     func write(_ part: ByteBuffer)

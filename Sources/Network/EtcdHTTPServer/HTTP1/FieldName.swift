@@ -10,8 +10,8 @@ enum FieldName {
         }
     }
 
-    /// Whether `name` is canonical, as most are. Checks eight bytes at a time, each in its lane of
-    /// a word. The result is exact for ASCII.
+    /// Returns whether `name` is already canonical, as most names are. Checks eight bytes at a
+    /// time, each in its own 8-bit lane of a 64-bit word. The result is exact for ASCII.
     static func isCanonical(_ name: UnsafeRawBufferPointer) -> Bool {
         // The first byte and the one after each hyphen must be capitals, and no others.
         var startsBefore: UInt64 = 0x80
@@ -40,8 +40,8 @@ enum FieldName {
         (word &+ lanes &* UInt64(0x80 - bound)) & highBits
     }
 
-    /// `startsBefore` has the lowest lane's high bit set if this word's first byte must be a
-    /// capital, and is updated for the next word.
+    /// Checks the eight bytes in `word`. The high bit of the lowest lane of `startsBefore` is set
+    /// if the first of them must be a capital. It is updated for the next word.
     private static func isCanonical(_ word: UInt64, _ startsBefore: inout UInt64) -> Bool {
         let capitals = atLeast(0x41, word) & ~atLeast(0x5B, word)
         let smalls = atLeast(0x61, word) & ~atLeast(0x7B, word)

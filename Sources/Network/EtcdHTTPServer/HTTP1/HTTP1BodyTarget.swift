@@ -10,6 +10,7 @@ package enum HTTPBodyError: Error, Sendable, Equatable {
     case tooLarge
 }
 
+/// The destination of the body of an HTTP/1.1 request.
 enum HTTP1BodyTarget {
     /// Collects the body for `HTTPHandler.handle`.
     case collector(HTTP1BodyCollector)

@@ -4,7 +4,8 @@ import EtcdNet
 import NIOCore
 import NIOHTTP1
 
-/// Use on the event loop of its connection only. Retains its session until the response has ended.
+/// The responder of one HTTP/1.1 request. Use on the event loop of its connection only. Retains its
+/// session until the response has ended.
 final class HTTP1Exchange: HTTPResponder {
     enum State { case waiting, streaming, finished, aborted }
 
@@ -132,8 +133,8 @@ final class HTTP1Exchange: HTTPResponder {
         end(.aborted)
     }
 
-    /// Sends a response of the session itself, without a body. `start` has the status line and the
-    /// fields before Date, `end` those after it.
+    /// Sends a response without a body that the session makes itself, without a handler. `start`
+    /// has the status line and the header fields before Date, and `end` the fields after Date.
     func respondWithoutBody(_ start: StaticString, end: StaticString, closes: Bool) {
         guard let session, state == .waiting else { return }
         closesConnection = closes
@@ -169,7 +170,7 @@ final class HTTP1Exchange: HTTPResponder {
         callback?()
     }
 
-    /// The connection changes to another protocol, and the response has been written.
+    /// Ends this exchange after its response, because the connection changes to another protocol.
     func detach() {
         state = .finished
         session = nil

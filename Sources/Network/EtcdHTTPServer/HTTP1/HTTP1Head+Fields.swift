@@ -18,7 +18,8 @@ extension HTTP1HeadParser {
         try noteFraming(name: name, value: value, text: text)
     }
 
-    /// The length excludes most names.
+    /// Records the fields that control the framing and the connection, such as Content-Length.
+    /// Compares the length of the name first, which excludes most fields quickly.
     private mutating func noteFraming(
         name: UnsafeRawBufferPointer, value: UnsafeRawBufferPointer, text: String
     ) throws(HTTP1ErrorResponse) {

@@ -7,7 +7,8 @@ import EtcdNet
 struct HTTP1ErrorResponse: Error, Equatable {
     /// Status and reason, for instance `400 Bad Request: missing required Host header`.
     let status: String
-    /// Go repeats the status in the body, with one exception.
+    /// The body of the response. As in Go it repeats the status, except for an unsupported transfer
+    /// encoding.
     let body: String
 
     private init(_ status: String, body: String? = nil) {
@@ -40,6 +41,7 @@ struct HTTP1ErrorResponse: Error, Equatable {
     }
 }
 
+/// The parsed request line and header fields of an HTTP/1.1 request.
 struct HTTP1Head {
     enum Body: Equatable { case none, fixed(Int), chunked }
 
@@ -163,7 +165,7 @@ extension HTTP1HeadParser {
         try parseTarget(target)
     }
 
-    /// `HTTP/1.1`
+    /// The eight bytes of `HTTP/1.1`, as a big-endian number.
     private static let http11: UInt64 = 0x4854_5450_2F31_2E31
 
     mutating func parseVersion(

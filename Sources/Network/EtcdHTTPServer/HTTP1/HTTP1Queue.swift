@@ -2,7 +2,7 @@
 
 import NIOCore
 
-/// A queue that needs no buffer for its first element, because it usually has only one.
+/// A queue of exchanges. It stores the first element inline, because it usually has only one.
 struct HTTP1Queue {
     private(set) var first: HTTP1Exchange?
     private var others = CircularBuffer<HTTP1Exchange>(initialCapacity: 0)

@@ -20,7 +20,8 @@ struct HTTP1ResponseHead {
     /// Maximum length of status line, Date, Content-Length, Connection and Transfer-Encoding
     /// together.
     private static let fixedBytes = 256
-    /// Space for the handler's fields in the first attempt.
+    /// The bytes reserved for the handler's fields in the first attempt to write the head. If they
+    /// do not fit, `write` tries again with the exact size.
     private static let usualFieldBytes = 1_024
 
     /// Appends the head, and `body` after it.
@@ -57,7 +58,8 @@ struct HTTP1ResponseHead {
         }
     }
 
-    /// The result of an attempt. The usual case, short and sorted fields, needs only one.
+    /// The result of an attempt to write the fields. Short and sorted fields, the usual case, need
+    /// only one attempt.
     private enum Outcome { case written, unsorted, tooLong }
 
     private func write(

@@ -64,7 +64,8 @@ extension HTTP1Session {
         return true
     }
 
-    /// Only the newest request can have an incomplete body.
+    /// Whether the connection reads further requests after the current body. That body belongs to
+    /// the newest request, because no other request can have an incomplete body.
     private var keepsReading: Bool { exchanges.last?.keepAlive ?? answeredRequestKeepsAlive }
 
     private func deliver(
@@ -92,7 +93,7 @@ extension HTTP1Session {
         }
     }
 
-    /// A discarded body exceeds its allowance.
+    /// Stops reading, because a discarded body exceeds its allowance.
     private func discardedTooMuch() {
         phase = .stopped
         input = ByteBuffer()
@@ -123,7 +124,7 @@ extension HTTP1Session {
         exchange.reject(rejection)
     }
 
-    /// The response to a request with an incomplete body has ended.
+    /// Discards the rest of a request body, because the response to that request has ended.
     func respondedBeforeEndOfBody(keepAlive: Bool) {
         guard case .body(let decoder, let target) = phase else { return }
         answeredRequestKeepsAlive = keepAlive
@@ -131,8 +132,8 @@ extension HTTP1Session {
         phase = .body(decoder, .discarding(allowance: HTTPServerLimits.discardedBodyMax))
     }
 
-    /// Whether, after a response now, too much of the request body would be unread to keep the
-    /// connection.
+    /// Returns whether the connection must close if `exchange` responds now, because too much of
+    /// the request body is still unread.
     func leavesTooMuchUnread(after exchange: HTTP1Exchange) -> Bool {
         switch phase {
         case .body(let decoder, .discarding(let allowance)) where exchanges.last === exchange:

@@ -41,8 +41,8 @@ extension HTTP1Session {
             || leavesTooMuchUnread(after: exchange)
     }
 
-    /// A client that has half-closed the connection counts as disconnected once a response stream
-    /// starts.
+    /// Called when a streamed response starts. Closes the connection if the client has half-closed
+    /// it, because a client that has disconnected looks the same.
     func exchangeStarted() {
         if inputEnded { closeNow() }
     }

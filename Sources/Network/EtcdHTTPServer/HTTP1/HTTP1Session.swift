@@ -30,7 +30,7 @@ final class HTTP1Session: BufferedConnection, RemovableChannelHandler {
     /// The size of the newest complete head.
     var headBytes = 0
     var lastMethodWasPOST = false
-    /// `keepAlive` of a request whose response ended before its body.
+    /// Whether the connection stays open after a request whose response ended before its body did.
     var answeredRequestKeepsAlive = true
     var requestLineIsChecked = false
     var headSince: NIODeadline?
@@ -70,7 +70,8 @@ final class HTTP1Session: BufferedConnection, RemovableChannelHandler {
         resumeReading()
     }
 
-    /// Reading continues while no input is pending, to detect a disconnected client.
+    /// Whether to stop reading from the socket. While no input is pending, reading continues, so
+    /// that a disconnected client is detected.
     override var mustNotRead: Bool {
         guard closing == .no else { return false }
         if sinkIsBusy || waitingHead != nil { return true }
@@ -95,8 +96,8 @@ final class HTTP1Session: BufferedConnection, RemovableChannelHandler {
         }
     }
 
-    /// A half-closed client that waits longer, for an event or a lock, has most likely
-    /// disconnected.
+    /// Closes a half-closed connection unless the oldest request gets its response soon. A client
+    /// that waits longer, for example for an event or a lock, has most likely disconnected.
     private func closeUnlessRespondedSoon() {
         guard closing == .no, let waiting = exchanges.first else { return }
         let delay = TimeAmount.milliseconds(HTTPServerLimits.halfClosedMilliseconds)

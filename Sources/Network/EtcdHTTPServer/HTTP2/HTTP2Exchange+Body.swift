@@ -74,7 +74,7 @@ extension HTTP2Exchange {
         }
     }
 
-    /// Joins small parts, because a frame may have only a single byte.
+    /// Queues `bytes` for the sink. Joins small parts, because a frame may have only a single byte.
     private func keep(_ bytes: UnsafeRawBufferPointer) {
         // Modified in place: a second reference would cause a copy for every added part.
         guard let last = waitingParts.last?.readableBytes, last < HTTP2Limits.joinedPartBytes else {

@@ -131,7 +131,7 @@ final class HTTP2Exchange: HTTP2Stream, HTTPResponder {
 
     // MARK: Sending
 
-    /// Joins small parts, which are sent in the same frames anyway.
+    /// Queues a part of the response body. Joins small parts, which share a frame anyway.
     private func append(_ part: ByteBuffer) {
         unsentBytes += part.readableBytes
         if part.readableBytes < 1_024, let last = parts.last?.readableBytes, last < 8_192 {

@@ -1,7 +1,8 @@
-//  Validates the header fields of HTTP/2 requests (RFC 9113, 8.2 and 8.3). libnghttp2 has the same
-//  checks, but rejects an invalid `:authority`, where etcd's gRPC clients put URLs and names of
-//  their own, which Go's server accepts. Its message checks can only be disabled as a whole, so
-//  these replace them.
+//  Validates the header fields of HTTP/2 requests (RFC 9113, 8.2 and 8.3).
+//
+//  libnghttp2 has the same checks, but it also rejects an invalid `:authority`. The gRPC clients of
+//  etcd put URLs and other names there, which Go's server accepts. libnghttp2's checks can only be
+//  disabled as a whole, so this file replaces them.
 
 import CNGHTTP2
 import EtcdNet

@@ -1,5 +1,5 @@
-//  Keep-alive of HTTP/2 connections: limits the pings of clients, and pings silent ones
-//  (Protocol/grpc-v3.md 4).
+//  Keep-alive pings of HTTP/2 connections: limits the pings of clients, and pings clients from
+//  which nothing arrives (Protocol/grpc-v3.md 4).
 
 import NIOCore
 
@@ -57,7 +57,7 @@ struct ClientPings {
     }
 }
 
-/// Decides when to ping a silent client, and when to close its connection.
+/// Decides when to ping a client from which nothing arrives, and when to close its connection.
 struct ServerPings {
     enum Step: Equatable {
         case wait(TimeAmount)

@@ -3,30 +3,36 @@
 import NIOCore
 
 enum HTTP2Limits {
-    /// etcd has no limit; this one only stops faulty clients.
+    /// The maximum number of open streams of one connection. etcd has no limit; this one only stops
+    /// faulty clients.
     static let concurrentStreams: UInt32 = 65_536
-    /// Bytes of incomplete requests held for one connection.
+    /// The maximum size of all incomplete requests that one connection holds.
     static let collectedBytesMax = 256 << 20
     /// The memory of a stream without its fields and body.
     static let streamBytes = 1 << 10
     /// Input bytes that libnghttp2 processes between two checks of the connection's work budget
     /// and rate limit: about 80 of the shortest gRPC messages that clients send.
     static let sliceBytes = 2 << 10
-    /// The size at which collected output is written to the socket. With one more frame, it fits
-    /// into a buffer that `ListenerLoop` keeps. Larger buffers would grow by copying for each
-    /// write, which took a quarter of the CPU time of long responses.
+    /// Collected output is written to the socket when it reaches this size. Even with one more
+    /// frame, it fits into one of the buffers that `ListenerLoop` reuses. A larger buffer would
+    /// have to grow by copying for each write, which took a quarter of the CPU time of long
+    /// responses.
     static let writtenBytes = 96 << 10
-    /// The work after which a connection yields to the others of its event loop, in received gRPC
-    /// messages or stream resets: about a fifth of a millisecond.
+    /// The work that a connection may do before it yields to the other connections of its event
+    /// loop. One received gRPC message or one stream reset counts as 1. The whole budget takes
+    /// about 0.2 ms.
     static let workBudget = 128
-    /// The work of sending `writtenBytes`, or of letting emptied streams add more output.
+    /// How much of `workBudget` it costs to send `writtenBytes` of output, or to let streams that
+    /// have become writable add more output.
     static let outputWork = 64
-    /// The delay before a connection continues. NIO polls its sockets only when no task is due,
-    /// and has no other way to yield to them. Polling takes about as long, so no time is lost.
+    /// The delay before a connection that has yielded continues. NIO polls its sockets only when no
+    /// task is due, so a delay is the only way to let it read other connections. Polling takes
+    /// about as long as this delay, so no time is lost.
     static let yieldDelay = TimeAmount.microseconds(5)
     /// Body parts that wait for a slow handler are joined up to this size.
     static let joinedPartBytes = 16 << 10
-    /// Unsent body bytes of one stream at which `isWritable` becomes false, and true again.
+    /// `isWritable` becomes false when a stream has this many unsent body bytes, and true again at
+    /// `streamLowWater`.
     static let streamHighWater = 256 << 10
     static let streamLowWater = 64 << 10
 }

@@ -1,4 +1,5 @@
-//  The header fields of an HTTP/2 request that is no gRPC call, validated by `HTTP2FieldCheck`.
+//  The header fields of an HTTP/2 request that is not a gRPC call. `HTTP2FieldCheck` has validated
+//  them.
 
 import EtcdNet
 import NIOHTTP1
@@ -6,7 +7,8 @@ import NIOHTTP1
 struct HTTP2RequestFields {
     private(set) var method = ""
     private(set) var path = ""
-    /// Any text, as Go accepts it, not only host names; `nil` if empty.
+    /// The value of `:authority` or Host; `nil` if empty. As in Go, it may be any text, not only a
+    /// host name.
     private(set) var authority: String?
     private(set) var fields: [(String, String)] = []
     let isTooLarge: Bool
@@ -42,7 +44,7 @@ struct HTTP2RequestFields {
         }
     }
 
-    /// `nil` if the target is malformed.
+    /// Returns the request head for handlers, or `nil` if the target is malformed.
     func head(_ info: ConnectionInfo) -> HTTPRequestHead? {
         var path = path
         let isValid = path.withUTF8 { bytes in

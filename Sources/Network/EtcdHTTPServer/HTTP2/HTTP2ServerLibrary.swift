@@ -14,8 +14,9 @@ enum HTTP2ServerLibrary {
         ) { options in
             // `HTTP2FieldCheck` and `HTTP2Stream.accepts` replace the checks that this disables.
             nghttp2_option_set_no_http_messaging(options, 1)
-            // No limit, because clients of etcd cancel the stream of every single lease renewal. A
-            // cancelled call costs no more than another one, and counts towards the work budget.
+            // Resets have no rate limit, because clients of etcd cancel the stream of every single
+            // lease keep-alive. A cancelled call costs no more than any other call, and counts
+            // towards the work budget.
             nghttp2_option_set_stream_reset_rate_limit(options, .max, .max)
         }
     }
@@ -109,16 +110,16 @@ enum HTTP2ServerLibrary {
 }
 
 extension nghttp2_frame {
-    /// Whether this frame begins a request, and does not have trailers.
+    /// Whether this is the HEADERS frame that begins a request, as opposed to its trailers.
     fileprivate var isRequest: Bool {
         UInt32(hd.type) == NGHTTP2_HEADERS.rawValue && headers.cat == NGHTTP2_HCAT_REQUEST
     }
 }
 
 extension HTTP2Session {
-    /// Calls `body` with the session that owns the libnghttp2 session. Without reference counting,
-    /// which a dozen callbacks per request would make expensive; the channel pipeline retains the
-    /// owner.
+    /// Calls `body` with the `HTTP2Session` that owns the libnghttp2 session. It avoids reference
+    /// counting, which would be expensive with a dozen callbacks for each request. That is safe,
+    /// because the channel pipeline retains the owner.
     fileprivate static func with(
         _ context: UnsafeMutableRawPointer?, _ body: (HTTP2Session) -> Int32
     ) -> Int32 {

@@ -16,7 +16,8 @@ extension HTTP2Session {
         return false
     }
 
-    /// Pings the client whenever it is silent, until the connection closes.
+    /// Pings the client whenever nothing has arrived for the ping interval, until the connection
+    /// closes.
     func startPinging() {
         guard loop.settings.http2.pingMilliseconds > 0 else { return }
         checkKeepAlive()

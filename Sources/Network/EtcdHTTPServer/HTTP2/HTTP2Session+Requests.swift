@@ -37,7 +37,8 @@ extension HTTP2Session {
         }
     }
 
-    /// False for a call of a web page that is not allowed, which is rejected like other requests.
+    /// Whether the arriving gRPC call passes the check of origins. A call from a web page that is
+    /// not allowed is treated as a plain HTTP request, and is rejected as such.
     private var admitsCall: Bool {
         guard fields.value(of: "origin") != nil else { return true }
         guard let head = copiedFields().head(info) else { return false }

@@ -46,7 +46,7 @@ extension HTTP2Session {
 
     // MARK: calls
 
-    /// Queues the response headers of a call, which messages follow.
+    /// Queues the response headers of a gRPC call that will send messages.
     func submitCallHead(_ stream: GRPCServerStream) {
         guard context != nil else { return }
         if stream.contentSubtype == nil {
@@ -108,8 +108,9 @@ extension HTTP2Session {
         flushSoon()
     }
 
-    /// Handles the end of a response. If the client is still sending its request, discards the
-    /// rest if possible, because curl 7.88 takes a reset for a failure of the request.
+    /// Handles the end of a response. If the client is still sending its request, the rest of the
+    /// request is discarded where possible. A reset is the last resort, because curl 7.88 reports a
+    /// reset as a failure of the request.
     func responseSent(_ stream: HTTP2Stream) {
         guard !stream.requestHasEnded else { return }
         if stream.canDiscardRest, !loop.isDraining { return stream.discardRest() }

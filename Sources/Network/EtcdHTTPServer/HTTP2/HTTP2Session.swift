@@ -11,7 +11,7 @@ final class HTTP2Session: ChannelDuplexHandler, ServerConnection, RequestHolder 
     typealias OutboundIn = ByteBuffer
     typealias OutboundOut = ByteBuffer
 
-    /// The life of the connection. It only moves down this list, and may skip phases.
+    /// The phases of a connection. A connection only moves down this list, and may skip phases.
     private enum Phase: Comparable {
         case serving
         /// The client has sent GOAWAY. The connection closes with its last stream.
@@ -65,7 +65,8 @@ final class HTTP2Session: ChannelDuplexHandler, ServerConnection, RequestHolder 
     let collectedBytesMax: Int
     /// Held bytes of heads and responses (`HTTP2Stream.expectEnd`, `holdResponse`).
     var streamBytes = 0
-    /// The progress of unfinished requests, to which pings and other frames do not add.
+    /// The total of received body bytes. It measures the progress of unfinished requests, so pings
+    /// and other frames do not count.
     var receivedBodyBytes = 0
     /// Processed bytes that have not been returned to the connection's flow-control window.
     var withheldWindowBytes = 0
@@ -138,7 +139,7 @@ final class HTTP2Session: ChannelDuplexHandler, ServerConnection, RequestHolder 
         flushSoon()
     }
 
-    /// No later handler needs this event.
+    /// Does not pass the event on, because no later handler needs it.
     func channelReadComplete(context: ChannelHandlerContext) {}
 
     /// Passes input to libnghttp2 until a pause begins or the work budget is spent.
@@ -196,7 +197,7 @@ final class HTTP2Session: ChannelDuplexHandler, ServerConnection, RequestHolder 
 
     // MARK: Output
 
-    /// Has `flush` called at the end of this event loop iteration.
+    /// Schedules `flush` for the end of this event loop iteration.
     func flushSoon() {
         guard context != nil else { return }
         switch flushState {
@@ -280,7 +281,8 @@ final class HTTP2Session: ChannelDuplexHandler, ServerConnection, RequestHolder 
 
     // MARK: Unfinished requests
 
-    /// The size of an incomplete header block, before whose end no other frame can follow.
+    /// The size of the header block that is still arriving; 0 if there is none. HTTP/2 permits no
+    /// other frame before the end of that block.
     private var openBlockBytes: Int {
         fields.isEmpty ? 0 : min(headerLimiter.blockBytes, HTTP2Library.headerListBytes)
     }
@@ -295,7 +297,8 @@ final class HTTP2Session: ChannelDuplexHandler, ServerConnection, RequestHolder 
         return openBlockBytes > 0 || streams.contains { $0.awaitsClient }
     }
 
-    /// Resets only the streams with unfinished requests, if they are what the connection holds.
+    /// Resets the streams whose requests are unfinished. Closes the whole connection if there are
+    /// no such streams, or if a header block is incomplete.
     func dropUnfinished() {
         let unfinished = streams.filter { $0.awaitsClient }
         guard !isClosing, openBlockBytes == 0, !unfinished.isEmpty else {
@@ -303,23 +306,25 @@ final class HTTP2Session: ChannelDuplexHandler, ServerConnection, RequestHolder 
             return connectionLost()
         }
         for stream in unfinished where stream.session != nil {
-            // Clients may repeat a refused request, and gRPC reports it as UNAVAILABLE.
+            // Clients may retry a refused request, and gRPC reports it as UNAVAILABLE.
             let error = stream.isUnserved ? NGHTTP2_REFUSED_STREAM : NGHTTP2_ENHANCE_YOUR_CALM
             // A complete response stays valid only after NO_ERROR (RFC 9113 8.1).
             reset(stream, stream.isDiscardingRest ? NGHTTP2_NO_ERROR : error)
-            // Now, because the reset cannot be sent to a client that does not read.
+            // Releases the stream now, because a client that does not read never gets the reset.
             streamClosed(stream)
         }
     }
 
     // MARK: Closing
 
-    /// The acknowledgement proves that the client has received the GOAWAY before this ping.
+    /// The payload of the ping that follows the first GOAWAY. Its acknowledgement proves that the
+    /// client has received the GOAWAY.
     static let drainPing: [UInt8] = [1, 0, 0, 0, 0, 0, 0, 0]
 
-    /// Closes the connection with two GOAWAY frames (RFC 9113 6.8). After the first the client
-    /// opens no new streams here, and those already in flight are served. With only one they would
-    /// be lost, and clients do not retry a write with an unknown result.
+    /// Closes the connection gracefully, with two GOAWAY frames (RFC 9113 6.8). After the first
+    /// frame the client opens no new streams, and the requests that are already on their way are
+    /// still served. With a single GOAWAY those requests would be lost, and clients do not retry a
+    /// write whose result is unknown.
     func drain() {
         guard phase < .announcingShutdown else { return }
         advance(to: .announcingShutdown)
@@ -381,9 +386,9 @@ final class HTTP2Session: ChannelDuplexHandler, ServerConnection, RequestHolder 
         loop.eventLoop.assumeIsolated().scheduleTask(in: delay) { [weak self] in self?.closeNow() }
     }
 
-    /// Releases everything but the channel, which is closed later without being read. A client that
-    /// deliberately violates the protocol would otherwise reconnect immediately, at the expense of
-    /// other clients of this event loop.
+    /// Releases everything but the channel, which is no longer read and is closed after a delay.
+    /// Without the delay, a client that deliberately violates the protocol would reconnect
+    /// immediately, at the expense of the other clients of this event loop.
     private func linger() {
         guard let context, loop.linger(context.channel) else { return closeNow() }
         connectionLost()

@@ -24,7 +24,7 @@ package class HTTP2Stream {
     final var remainingLength: Int?
     /// Held bytes of the request, which count against the connection's limit.
     private(set) final var collectedBytes = 0
-    /// The memory of the head, while the request cannot be served before its end.
+    /// The memory charged for the request head while the handler waits for the end of the request.
     private final var headBytes = 0
     /// The bytes that a complete response is charged with until it has been sent.
     private final var responseBytes = 0
@@ -71,22 +71,24 @@ package class HTTP2Stream {
 
     // MARK: Unfinished requests
 
-    /// States that the request is not served before its end, so that the client must send it.
-    /// Call it while the head is passed to the handler.
+    /// Marks the request as unfinished: it is served only after its end, so the limits for
+    /// unfinished requests apply. Call it while the head is passed to the handler.
     package final func expectEnd() {
         guard let session, !requestHasEnded, headBytes == 0 else { return }
         headBytes = HTTP2Limits.streamBytes + session.headerLimiter.blockBytes
         session.streamBytes += headBytes
     }
 
-    /// Counts a complete response until the stream closes, since a client can request thousands
-    /// and receive none. A single long one counts little: its client may read at any pace.
+    /// Charges a complete response to the connection's memory until the stream closes, because a
+    /// client can send thousands of requests and read no response. A long response is charged only
+    /// up to `HTTP2Limits.streamHighWater`, so that its client may read it slowly.
     final func holdResponse(bytes: Int) {
         responseBytes = HTTP2Limits.streamBytes + min(bytes, HTTP2Limits.streamHighWater)
         session?.streamBytes += responseBytes
     }
 
-    /// Whether the handler still waits for the end of the request, which has thus had no effect.
+    /// Whether the handler still waits for the end of the request. Such a request has had no effect
+    /// yet.
     final var isUnserved: Bool { headBytes > 0 }
 
     /// Whether the stream holds a part of a request, and the client has yet to send the rest.
@@ -94,7 +96,8 @@ package class HTTP2Stream {
         !requestHasEnded && (isDiscardingRest || headBytes + collectedBytes > 0)
     }
 
-    /// Whether the rest of the request is on its way, and of no use to the handler.
+    /// Whether the rest of the request may be read and discarded: the client is sending it, and the
+    /// handler does not need it.
     var canDiscardRest: Bool { false }
 
     /// Keeps the stream open after its response, within the limits of unfinished requests.
@@ -142,7 +145,7 @@ package class HTTP2Stream {
         closed()
     }
 
-    /// Has libnghttp2 request output again, because there is more or the body has ended.
+    /// Tells libnghttp2 to ask for output again, because there is more or the body has ended.
     final func outputChanged() {
         guard let session else { return }
         if isWaitingForOutput {

@@ -1,5 +1,6 @@
-//  The rate limit for header blocks, which HPACK can expand from a few bytes to a megabyte. Input
-//  of a client that exceeds it is read more slowly, so that others are served in time.
+//  The rate limit for header blocks, which HPACK can expand from a few bytes to a megabyte. The
+//  server reads more slowly from a client that exceeds the limit, so that other clients are served
+//  in time.
 
 import EtcdNet
 import NIOCore
@@ -11,7 +12,7 @@ struct TokenBucket {
     private let perSecond: Int
     /// Used tokens that were not refilled by `since`.
     private var used = 0
-    /// Limits the wait after any use.
+    /// The debt of the bucket is at most this many seconds of refills, which limits the wait.
     private static let debtSeconds = 60
     private var since: NIODeadline?
 
@@ -20,7 +21,8 @@ struct TokenBucket {
         self.perSecond = perSecond
     }
 
-    /// A cheap check that ignores refills since the last use; `wait` includes them.
+    /// Whether more than `burst` tokens are in use. This cheap check ignores refills since the last
+    /// use; `wait` includes them.
     var isExhausted: Bool { used > burst }
 
     mutating func use(_ amount: Int, now: @autoclosure () -> NIODeadline) {
@@ -48,9 +50,9 @@ struct TokenBucket {
 
 /// Limits the processing of large header blocks. Blocks of usual size do not count.
 struct HeaderBlockLimiter {
-    /// Bytes of each block that do not count.
+    /// The first bytes of each block, which do not count against the rate limit.
     static let freeBytes = 16 << 10
-    /// One block of maximum size.
+    /// The burst allows one header block of the maximum size.
     private static let burst = HTTP2Library.headerListBytes
     private static let perSecond = 256 << 10
 

@@ -19,9 +19,10 @@ package final class RequestFields {
         }
     }
 
-    /// Retains their buffers.
+    /// The names and values. This object holds a reference to each of their buffers.
     private var fields: [(name: Text, value: Text)] = []
-    /// A bit for each length of a name, modulo 64. Most fields that handlers look up are absent.
+    /// A filter that speeds up lookups, most of which are for absent fields. Bit `n` is set if the
+    /// length of some name, modulo 64, is `n`.
     private var nameLengths: UInt64 = 0
     private(set) var isTooLarge = false
 
@@ -30,8 +31,8 @@ package final class RequestFields {
 
     deinit { removeAll() }
 
-    /// Names are in lower case; requests with other names are rejected before a handler receives
-    /// them. `HeaderBlockLimiter` limits the size of all fields.
+    /// Adds a field. Its name is in lower case, because requests with other names are rejected
+    /// before a handler receives them. `HeaderBlockLimiter` limits the size of all fields.
     func add(name: Text, value: Text) {
         guard fields.count < HTTPServerLimits.headerFieldsMax else { return stop() }
         nghttp2_rcbuf_incref(name.buffer)

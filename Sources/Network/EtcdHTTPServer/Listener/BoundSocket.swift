@@ -1,17 +1,17 @@
-//  A bound socket that does not listen yet. It lets the daemon detect at start that an address is
-//  in use, before it changes anything.
+//  A bound socket that does not listen yet. With it, a member detects at startup that an address is
+//  in use, before the member changes anything.
 
 import Glibc
 import NIOCore
 
-/// The caller must close it unless it passes it to a `Listener`.
+/// A socket that is bound to an address. The caller must close it or pass it to a `Listener`.
 package struct BoundSocket: Sendable {
     package let address: ListenAddress
     let descriptor: CInt
-    /// The socket file to remove when closing.
+    /// The socket file to delete when closing.
     let ownedPath: String?
 
-    /// A socket that systemd has bound. Its socket file is not removed.
+    /// Wraps a socket that systemd has bound. Closing it does not delete its socket file.
     package init(inherited descriptor: CInt) {
         address = .unix(path: "")
         self.descriptor = descriptor
@@ -51,8 +51,8 @@ package struct BoundSocket: Sendable {
         return descriptor
     }
 
-    /// Removes the socket file of an earlier process, but no other file: only a socket cannot be
-    /// opened because of its kind.
+    /// Deletes the socket file that an earlier process has left at `path`, but no other kind of
+    /// file. A socket file is recognized by the error ENXIO from `open`.
     private static func removeSocketFile(_ path: String) {
         let descriptor = open(path, O_RDONLY | O_NONBLOCK | O_CLOEXEC)
         if descriptor >= 0 {
@@ -71,7 +71,7 @@ package struct BoundSocket: Sendable {
     }
 
     /// Resets the queued connections, and refuses new ones until the next `listen`. Has no effect
-    /// on unix sockets, which cannot listen again, nor on those of systemd.
+    /// on unix sockets, which cannot listen again, or on sockets inherited from systemd.
     package func stopListening() {
         if case .tcp = address { shutdown(descriptor, CInt(SHUT_RD)) }
     }

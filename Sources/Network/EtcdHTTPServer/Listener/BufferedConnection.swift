@@ -4,8 +4,9 @@
 import EtcdNet
 import NIOCore
 
-/// The base class of the handlers. Use on `loop` only. NIO calls only the methods that are declared
-/// here, and overrides of them.
+/// The base class of the handlers of HTTP/1.1 and WebSocket connections. Use on `loop` only. NIO
+/// calls only the handler methods that this class declares, and their overrides. It does not call a
+/// handler method that only a subclass declares.
 class BufferedConnection: ChannelDuplexHandler, ServerConnection, RequestHolder {
     typealias InboundIn = ByteBuffer
     typealias InboundOut = ByteBuffer
@@ -77,7 +78,8 @@ class BufferedConnection: ChannelDuplexHandler, ServerConnection, RequestHolder 
 
     final var clientAddress: String { context?.channel.remoteAddress?.endpointText ?? "" }
 
-    /// Call it after input was processed or discarded.
+    /// Reports the memory of the unfinished request to the event loop's `UnfinishedRequests`. Call
+    /// it after input was processed or discarded.
     final func reportHeldBytes() {
         let bytes =
             closing == .no ? requestBytes + (input.readableBytes > 0 ? input.capacity : 0) : 0
@@ -113,7 +115,8 @@ class BufferedConnection: ChannelDuplexHandler, ServerConnection, RequestHolder 
         if input.readableBytes == 0 { input = ByteBuffer() }
     }
 
-    /// The channel requests the next read by itself. This delays it for backpressure.
+    /// Called when the channel asks for the next read. Delays that read while `mustNotRead` is
+    /// true, which applies backpressure to the client.
     final func read(context: ChannelHandlerContext) {
         if mustNotRead { holdsRead = true } else { context.read() }
     }

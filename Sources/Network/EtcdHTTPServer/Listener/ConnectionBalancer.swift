@@ -4,11 +4,11 @@ import EtcdNet
 import NIOCore
 import NIOPosix
 
-/// Use on the accepting event loop only.
+/// Chooses the event loop for each new connection. Use on the accepting event loop only.
 ///
-/// NIO assigns a connection to the group's next loop, round robin. This calls `next()` until the
-/// chosen loop is the next one, because NIO offers no other choice. If another listener calls
-/// `next()` in between, one connection is merely on a busier loop.
+/// NIO always assigns a connection to the next loop of the group, round robin. So this class calls
+/// the group's `next()` until the loop that it has chosen is the next one. If another listener
+/// calls `next()` in between, the only harm is that one connection is on a busier loop.
 final class ConnectionBalancer {
     private let group: MultiThreadedEventLoopGroup
     /// In the order of the group's round robin.

@@ -3,7 +3,8 @@
 
 import NIOCore
 
-/// The first handler of a server channel. Use on the accepting event loop only.
+/// The first handler of a listening channel, which counts connections and pauses accepting. Use on
+/// the accepting event loop only.
 final class ConnectionLimiter: ChannelDuplexHandler {
     typealias InboundIn = any Channel
     typealias InboundOut = any Channel
@@ -47,9 +48,9 @@ final class ConnectionLimiter: ChannelDuplexHandler {
         context.fireChannelRead(data)
     }
 
-    /// Without file descriptors or memory, accepting resumes after a delay, when connections may
-    /// have closed. The channel would retry the failed read immediately unless `autoRead` is
-    /// disabled.
+    /// Pauses accepting after an error, such as a lack of file descriptors or memory. Accepting
+    /// resumes after a delay, when connections may have closed. `autoRead` is disabled meanwhile,
+    /// because the channel would otherwise retry immediately.
     func errorCaught(context: ChannelHandlerContext, error: any Error) {
         guard !isRetrying else { return }
         isRetrying = true

@@ -8,9 +8,10 @@ package enum ListenAddress: Sendable, Hashable, CustomStringConvertible {
     case tcp(host: String, port: Int)
     case unix(path: String)
 
-    /// Creates an address from the parts of a URL. `http` and `https` listen on TCP; `unix` and
-    /// `unixs` on a socket file. As in etcd its name consists of host, port and `path`:
-    /// `unix://localhost:2379` is the file `localhost:2379`. `nil` for any other scheme.
+    /// Creates an address from the parts of a URL, or returns `nil` for an unknown scheme. `http`
+    /// and `https` listen on TCP, and `unix` and `unixs` on a socket file. As in etcd, the name of
+    /// the file consists of host, port and `path`: `unix://localhost:2379` is the file
+    /// `localhost:2379`.
     package init?(scheme: String, host: String, port: Int?, path: String = "") {
         switch scheme {
         case "http", "https":

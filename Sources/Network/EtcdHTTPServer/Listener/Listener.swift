@@ -5,17 +5,17 @@ import Glibc
 package import NIOCore
 import NIOPosix
 
-/// Usable from any thread.
+/// A listening socket that accepts and serves connections. Usable from any thread.
 package final class Listener: Sendable {
     /// `ip:port` as the kernel assigned it, or the path of the socket file.
     package let localAddress: String
-    /// `nil` for a socket file.
+    /// The TCP port; `nil` for a socket file.
     package let port: Int?
 
     private let channel: any Channel
     private let limiter: NIOLoopBound<ConnectionLimiter>
     private let connections: ConnectionTable
-    /// The socket file to remove when closing.
+    /// The socket file to delete when closing.
     private let ownedPath: String?
 
     private init(
@@ -173,7 +173,7 @@ private struct ConnectionTable: Sendable {
         }
     }
 
-    /// Called on the loop of `channel`.
+    /// Returns the listener's state on the event loop of `channel`. Call it on that loop.
     func loop(of channel: any Channel) -> ListenerLoop {
         guard let entry = entries.first(where: { $0.loop === channel.eventLoop }) else {
             return ListenerLoop(eventLoop: channel.eventLoop, settings: settings)

@@ -39,12 +39,14 @@ extension ServerConnection {
 
 /// The limits of one listener that must not grow with the number of its event loops. Thread-safe.
 final class SharedListenerLimits: Sendable {
-    /// The spare output buffers of all loops, each of which may keep one large buffer at least.
+    /// The maximum size of the spare output buffers of all event loops together. Each loop may keep
+    /// at least one large buffer, even if that exceeds its share.
     static let spareBytesMax = 4 << 20
 
     let loopCount: Int
     let handshakesMax: Int
-    /// The TLS handshakes since the start, and those in progress.
+    /// The number of TLS handshakes that have begun since the listener opened. `openHandshakes` is
+    /// the number of those still in progress.
     let begunHandshakes = Atomic(0)
     let openHandshakes = Atomic(0)
 
@@ -54,7 +56,7 @@ final class SharedListenerLimits: Sendable {
     }
 }
 
-/// Use on `eventLoop` only.
+/// The state that the connections of one listener share on one event loop. Use on `eventLoop` only.
 final class ListenerLoop {
     let eventLoop: any EventLoop
     let settings: ListenerSettings
@@ -68,7 +70,7 @@ final class ListenerLoop {
     private var waitingForFlush: [any ServerConnection] = []
     private var yielding: [any ServerConnection] = []
     private var spareBuffers: [ByteBuffer] = []
-    /// The bytes that `spareBuffers` may still take of this loop's share.
+    /// How many more bytes `spareBuffers` may hold before this loop's share is used up.
     private var spareRoom: Int
     private var connections: [ObjectIdentifier: any ServerConnection] = [:]
 
@@ -78,7 +80,7 @@ final class ListenerLoop {
     /// The limit of `lingering`, because each such connection occupies a file descriptor.
     private static let lingeringMax = 1_024
     private static let lingerTime = TimeAmount.milliseconds(250)
-    /// Connections that are flushed together; each needs a buffer meanwhile.
+    /// The number of connections that are flushed together. Each needs a buffer meanwhile.
     private static let groupSize = 16
     private static let bufferBytes = 4_096
     private static let spareBufferBytesMax = 128 << 10
@@ -95,7 +97,7 @@ final class ListenerLoop {
         unfinished = UnfinishedRequests(eventLoop: eventLoop, budget: settings.budget)
     }
 
-    /// `HTTPDate.length` bytes.
+    /// Returns the value of the Date header for the current second, in `HTTPDate.length` bytes.
     func date() -> [UInt8] { dates.current() }
 
     // MARK: Flushing
@@ -109,9 +111,9 @@ final class ListenerLoop {
         eventLoop.assumeIsolated().execute { self.flushAll() }
     }
 
-    /// Schedules `connection.flush()` for a time when the event loop has read from other
-    /// connections. It reads only when no task is due, so all connections share one scheduled task,
-    /// which is created after all of them have been served.
+    /// Schedules `connection.flush()` for after the event loop has read from its other connections.
+    /// NIO reads only when no task is due. Therefore all connections that yield share one timer,
+    /// which is set only after all of them have been served.
     func flushAfterPolling(_ connection: any ServerConnection) {
         yielding.append(connection)
         guard yielding.count == 1 else { return }

@@ -5,19 +5,20 @@ import Glibc
 package import NIOCore
 package import RuntimeCore
 
+/// The settings of one `Listener`.
 package struct ListenerSettings: Sendable {
     /// Maximum open connections; further ones wait in the kernel's accept queue.
     package var maxConnections: Int
     /// Timeout for the rest of a request head after its first bytes.
     package var headerTimeout: TimeAmount
     package var http2 = HTTP2Settings()
-    /// `nil` for plain text only.
+    /// The TLS settings; `nil` if the listener serves only plain text.
     package var tls: ListenerTLS?
     /// Whether all connections use the first event loop instead of being distributed.
     package var usesFirstLoop = false
     /// Records the memory that is held for connections.
     package var memoryMonitor: ClientMemoryMonitor?
-    /// The web pages that may use the listener; by default only its own.
+    /// The web pages that may use the listener. By default, only pages that it serves itself.
     package var origins = CORSPolicy()
     /// Limits the memory of the unfinished requests of all connections; `nil` for no limit.
     package var budget: RequestBudget?
@@ -58,7 +59,7 @@ package struct ListenerTLS: Sendable {
 /// A connection that failed during the TLS handshake.
 package struct TLSRejection: Sendable {
     package var remoteAddress: String
-    /// With Go's error text if there is one.
+    /// Why the handshake failed, with Go's error text if there is one.
     package var reason: String
     /// The names in the client's certificate; `nil` if the client sent none or an invalid one.
     package var names: (addresses: [String], dnsNames: [String])?
@@ -69,7 +70,7 @@ package struct TLSRejection: Sendable {
 
 /// Why listening on an address failed.
 package struct ListenError: Error, Sendable, CustomStringConvertible {
-    /// With Go's error text: `listen tcp 127.0.0.1:2379: bind: address already in use`.
+    /// The error as Go writes it: `listen tcp 127.0.0.1:2379: bind: address already in use`.
     package let description: String
 
     init(_ error: any Error, of address: ListenAddress) {

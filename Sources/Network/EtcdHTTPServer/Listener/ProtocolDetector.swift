@@ -14,7 +14,8 @@ final class ProtocolDetector: ChannelInboundHandler, RemovableChannelHandler, Se
 
     private let loop: ListenerLoop
     private let handler: any HTTPHandler
-    /// The connection inside TLS; `nil` if the bytes come directly from the socket.
+    /// Describes the connection if this handler runs behind TLS; `nil` if the bytes come directly
+    /// from the socket.
     private let knownInfo: ConnectionInfo?
     private var context: ChannelHandlerContext?
     private var received = ByteBuffer()

@@ -1,10 +1,11 @@
-//  Writes to the socket of a connection without NIO's queue, which takes 7 % of a small call.
+//  Writes directly to the socket of a connection. This bypasses NIO's write queue, which would take
+//  7 % of the time of a small gRPC call.
 
 import Glibc
 import NIOCore
 
-/// For a channel whose pipeline does not change outgoing bytes. All of them must pass this object.
-/// Use on the channel's event loop only.
+/// A writer for a channel whose pipeline does not change outgoing bytes, so not for TLS. All output
+/// of the channel must pass through this object. Use on the channel's event loop only.
 final class SocketWriter {
     private let socket: any NIOTransportAccessibleChannelCore<CInt>
     /// Writes that are in NIO's queue. Later ones must follow them there.
@@ -18,7 +19,8 @@ final class SocketWriter {
         self.socket = socket
     }
 
-    /// Passes what the socket does not accept at once to NIO, which also handles all errors.
+    /// Writes `buffer` to the socket. The bytes that the socket does not accept immediately go to
+    /// NIO's queue, and NIO also handles all errors.
     func write(_ buffer: ByteBuffer, orQueueIn context: ChannelHandlerContext) {
         let sent = queuedWrites == 0 ? send(buffer) : 0
         if sent == buffer.readableBytes { return }

@@ -107,10 +107,11 @@ final class TLSHandshake: ChannelDuplexHandler, RemovableChannelHandler, ServerC
         context?.close(promise: nil)
     }
 
-    /// Called for the oldest handshake if there are too many.
+    /// Rejects the connection, because the listener has too many handshakes and this is the oldest.
     func evict() { reject("tls: too many handshakes in progress") }
 
-    /// Called after `Limits.tlsHandshakeMilliseconds`.
+    /// Rejects the connection, because its handshake has exceeded
+    /// `Limits.tlsHandshakeMilliseconds`.
     func timeOut() { reject("tls: the handshake took too long") }
 
     // MARK: The client's certificate
@@ -193,7 +194,8 @@ final class TLSHandshake: ChannelDuplexHandler, RemovableChannelHandler, ServerC
         context.pipeline.syncOperations.removeHandler(self, promise: nil)
     }
 
-    /// Arranges that the connection ends when its chain is revoked. Returns why it already is.
+    /// Arranges for the connection to close when a certificate in the client's chain is revoked.
+    /// Returns the reason for a rejection if one is revoked already, and otherwise `nil`.
     private func watchRevocation(of leaf: X509Certificate, on channel: any Channel) -> String? {
         guard !tls.context.options.revocationFile.isEmpty, let chains else { return nil }
         let address = remoteAddress
@@ -201,7 +203,8 @@ final class TLSHandshake: ChannelDuplexHandler, RemovableChannelHandler, ServerC
         return tls.context.watchRevocation(of: chains.serials(of: leaf), on: channel) {
             [rejected = tls.rejected] reason in
             channel.eventLoop.execute {
-                // Below TLS, which would pass on requests while it waits for a close_notify.
+                // Closes below the TLS handler, which would go on delivering requests while it
+                // waits for the client's close_notify.
                 let pipeline = channel.pipeline.syncOperations
                 try? pipeline.context(handlerType: NIOSSLServerHandler.self).close(promise: nil)
                 rejected(TLSRejection(remoteAddress: address, reason: reason, names: names))

@@ -24,10 +24,11 @@ final class TLSHandshakeQueue {
         self.shared = shared
     }
 
-    /// Registers a handshake. While the listener has too many, ends the oldest of this loop.
+    /// Registers a handshake. While the listener has too many handshakes, ends the oldest one of
+    /// this event loop.
     ///
-    /// Older ones may wait on other loops, and a flood may reach this one alone. So a handshake is
-    /// ended only if as many as the limit have begun after it.
+    /// Other loops may have older handshakes, and a flood may reach this loop alone. So a handshake
+    /// is ended only if at least `handshakesMax` others have begun after it.
     func begin(_ handshake: TLSHandshake) {
         let number = shared.begunHandshakes.add(1, ordering: .relaxed).newValue
         shared.openHandshakes.add(1, ordering: .relaxed)

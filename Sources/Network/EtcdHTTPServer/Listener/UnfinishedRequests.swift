@@ -1,9 +1,9 @@
-//  Bounds the time and the total memory of requests that clients have begun and not finished. No
+//  Limits the time and the total memory of requests that clients have begun and not finished. No
 //  permission can be checked before a request is complete, so any client can cause this cost.
 //
-//  There is one timeout, which only progress restarts, and one limit of memory. Beyond that limit,
-//  the requests that have been without progress for the longest time are dropped early. A stream
-//  between two messages holds nothing, and is not affected.
+//  There is one timeout, which restarts whenever the request makes progress, and one memory limit.
+//  When that limit is exceeded, the requests that have made no progress for the longest time are
+//  dropped early. A stream that is idle between two messages holds no memory, and is not affected.
 
 import NIOCore
 import Synchronization
@@ -25,8 +25,9 @@ package final class RequestBudget: Sendable {
         self.report = report
     }
 
-    /// Returns whether a user that holds `bytes` must release some. An event loop can drop only its
-    /// own connections, so it does that only while it holds more than an equal share.
+    /// Returns whether an event loop that holds `bytes` must drop requests. That is so if the total
+    /// exceeds the budget, and the loop holds more than an equal share of the budget. Shares are
+    /// needed because an event loop can drop only its own connections.
     fileprivate func isExceeded(byUserWith bytes: Int) -> Bool {
         heldBytes.load(ordering: .relaxed) > bytesMax
             && bytes > bytesMax / max(1, users.load(ordering: .relaxed))
@@ -45,14 +46,16 @@ protocol RequestHolder: AnyObject {
 /// The connections of a listener on one event loop that have unfinished requests. Use on that loop
 /// only.
 final class UnfinishedRequests {
-    /// Times are counted in ticks, so that a pause of this process is not blamed on clients.
+    /// The interval of the timer. Timeouts count its ticks instead of elapsed time, so that clients
+    /// do not time out because this process was paused.
     static let tick = TimeAmount.milliseconds(500)
-    /// Bytes that count as progress.
+    /// A connection has made progress when it has received this many more bytes.
     static let progressBytes = 1_024
     /// A request is dropped when it has waited thirty seconds for progress.
     static let timeoutTicks = 60
     /// The bytes of each connection that do not count towards the budget. The connection itself
-    /// costs more, and usual requests are thus served however much others hold.
+    /// costs more memory than this. So requests of usual size are served, however much memory other
+    /// connections hold.
     static let freeBytes = 16 << 10
 
     private struct Entry {
@@ -79,8 +82,8 @@ final class UnfinishedRequests {
         self.budget = budget
     }
 
-    /// Sets the bytes that a connection holds. Retains it until they are 0. Never calls it back
-    /// before it returns.
+    /// Records how many bytes of unfinished requests `holder` holds, and retains `holder` until
+    /// that number is 0. If requests must be dropped, that happens after this method has returned.
     ///
     /// - Parameter receivedBytes: the bytes of requests that the connection has received so far.
     func update(_ holder: some RequestHolder, bytes: Int, receivedBytes: Int) {

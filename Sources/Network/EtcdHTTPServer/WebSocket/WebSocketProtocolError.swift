@@ -53,7 +53,7 @@ struct WebSocketProtocolError: Error, Equatable {
         if frame.maskKey == nil { throw .unmasked }
     }
 
-    /// The payload of the close frame that acknowledges a client's.
+    /// Returns the payload of the close frame that responds to a client's close frame.
     static func response(toClosing payload: ByteBuffer) throws(WebSocketProtocolError) -> ByteBuffer
     {
         var rest = payload

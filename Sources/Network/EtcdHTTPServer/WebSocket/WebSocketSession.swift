@@ -4,12 +4,13 @@
 import NIOCore
 import NIOWebSocket
 
-/// Decodes one frame at a time, and only when it can be processed. For a client that does not read
-/// its responses, only the received bytes are held, not decoded frames.
+/// The channel handler of a WebSocket connection. It decodes one frame at a time, and only when the
+/// frame can be processed. So for a client that does not read its responses, it holds only the
+/// received bytes, and no decoded frames.
 final class WebSocketSession: BufferedConnection, WebSocketWriter {
     private let plan: WebSocketPlan
     private let decoder: WebSocketFrameDecoder
-    /// Must be directly behind this handler in the pipeline.
+    /// Receives the decoded frames. It must directly follow this handler in the pipeline.
     let catcher = FrameCatcher()
     /// The payload of an incomplete message.
     private var fragments: ByteBuffer?
@@ -163,7 +164,8 @@ final class WebSocketSession: BufferedConnection, WebSocketWriter {
 
     // MARK: Closing
 
-    /// As over HTTP/1.1, a call in progress may continue until `closeNow`.
+    /// Closes the connection if no message has arrived yet. Otherwise the call in progress may
+    /// continue until `closeNow`, as over HTTP/1.1.
     override func drain() {
         if !hasReceived { closeNow() }
     }

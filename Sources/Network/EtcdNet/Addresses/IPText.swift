@@ -3,7 +3,8 @@
 import Glibc
 
 package enum IPText {
-    /// 4 or 16 bytes; 4 for an IPv4-mapped IPv6 address. `nil` if `text` is no address.
+    /// Parses an IP address, and returns its 4 or 16 bytes. An IPv4-mapped IPv6 address has 4
+    /// bytes. Returns `nil` if `text` is not an IP address.
     package static func bytes(_ text: String) -> [UInt8]? {
         var v4 = [UInt8](repeating: 0, count: 4)
         if inet_pton(AF_INET, text, &v4) == 1 { return v4 }

@@ -4,9 +4,12 @@ import Dispatch
 package import NIOCore
 import RuntimeCore
 
-/// Runs one lookup at a time for each key, on a thread of its own, so that a slow one delays no
-/// other. A result is used for a second, which bounds the queries however often a dial is repeated.
-/// The result of a slow lookup is used for longer, so that the next attempt does not wait again.
+/// A cache of DNS lookups. Each key has at most one lookup at a time, which runs on its own thread,
+/// so that a slow lookup does not delay other keys.
+///
+/// A result is cached for one second, which limits the DNS queries when a dial is retried often.
+/// The duration of the lookup is added to that second, up to five seconds, so that the next attempt
+/// does not wait for a slow DNS server again.
 package final class SharedLookups<Key: Hashable & Sendable, Value: Sendable>: Sendable {
     package struct Entry {
         package var latest: Value?

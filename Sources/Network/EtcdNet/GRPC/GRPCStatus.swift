@@ -1,4 +1,4 @@
-//  The result of a call, as server and as client: a code and a message.
+//  The status of a gRPC call: a code and a message. Servers and clients both use it.
 
 import RuntimeCore
 
@@ -26,7 +26,7 @@ package struct GRPCStatus: Error, Sendable, Hashable, CustomStringConvertible {
     }
 
     package var code: Code
-    /// Clients compare it literally (Protocol/grpc-v3.md 12).
+    /// The text of the status. Clients of etcd compare it literally (Protocol/grpc-v3.md 12).
     package var message: String
 
     package init(_ code: Code, _ message: String) {
@@ -39,8 +39,9 @@ package struct GRPCStatus: Error, Sendable, Hashable, CustomStringConvertible {
     package static let deadlineExceeded = GRPCStatus(
         .deadlineExceeded, "context deadline exceeded")
     package static let noLeader = GRPCStatus(.unavailable, "etcdserver: no leader")
-    /// The member stops. etcd closes the connection instead, which its clients report with this
-    /// text; the code makes them retry with another member.
+    /// The status of calls that end because the member shuts down. etcd closes the connection
+    /// instead, and its clients report that with this text. The code makes clients retry with
+    /// another member.
     package static let memberStops = GRPCStatus(.unavailable, "error reading from server: EOF")
 
     /// Throws if a response is too long to be sent.
@@ -52,7 +53,7 @@ package struct GRPCStatus: Error, Sendable, Hashable, CustomStringConvertible {
                 + "(\(responseBytes) vs. \(Limits.maxResponseBytes))")
     }
 
-    /// The message alone.
+    /// The message without the code, or a text with the code if the message is empty.
     package var description: String {
         message.isEmpty ? "the call failed with status \(code.rawValue)" : message
     }
@@ -62,7 +63,7 @@ package struct GRPCStatus: Error, Sendable, Hashable, CustomStringConvertible {
 }
 
 extension GRPCStatus.Code {
-    /// Maps an HTTP status without a gRPC status.
+    /// Creates the code for a response that has an HTTP status but no gRPC status.
     package init(httpStatus: Int) {
         switch httpStatus {
         case 400: self = .internal
@@ -74,7 +75,7 @@ extension GRPCStatus.Code {
         }
     }
 
-    /// As Go writes it: `OK`, `Canceled`, `InvalidArgument`.
+    /// The name of the code as Go writes it: `OK`, `Canceled`, `InvalidArgument`.
     package var name: String {
         if self == .ok { return "OK" }
         let text = "\(self)"

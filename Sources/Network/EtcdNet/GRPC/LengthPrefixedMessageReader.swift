@@ -5,8 +5,8 @@ package import RuntimeCore
 /// Splits the input of one stream into messages.
 package struct LengthPrefixedMessageReader {
     package static let headBytes = 5
-    /// Memory is reserved for at most so many times the received bytes, because the announced
-    /// length may be false.
+    /// The reader reserves memory for at most this multiple of the bytes that it has received,
+    /// because the announced length of a message may be false.
     private static let reserveFactor = 4
 
     package enum Step {
@@ -24,13 +24,15 @@ package struct LengthPrefixedMessageReader {
 
     package init() {}
 
-    /// Whether no message has begun, so that the stream may end.
+    /// Whether no message is partly received, so that the stream may end here.
     package var isBetweenMessages: Bool { headCount == 0 }
 
     /// Buffered bytes of an incomplete message.
     package var heldBytes: Int { body.count }
 
-    /// - Parameter messageBytesMax: the longest accepted message.
+    /// Reads from `bytes` up to the end of the next message.
+    ///
+    /// - Parameter messageBytesMax: the size of the longest message that is accepted.
     package mutating func next(
         _ bytes: UnsafeRawBufferPointer, messageBytesMax: Int
     ) -> Step {

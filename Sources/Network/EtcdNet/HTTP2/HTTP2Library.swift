@@ -5,11 +5,12 @@ package import CNGHTTP2
 package enum HTTP2Library {
     /// Receive window of the connection and of every stream.
     static let window: Int32 = 1 << 20
-    /// Bytes of all fields of one request, counted as HPACK does (Go's value).
+    /// The maximum size of all header fields of one request, counted as HPACK does (Go's value).
     package static let headerListBytes = 1 << 20
-    /// Queued acknowledgements of PING and SETTINGS for a peer that does not read.
+    /// The maximum number of PING and SETTINGS acknowledgements that are queued while the other
+    /// side does not read.
     static let outboundAcknowledgements = 1_000
-    /// Entries of one SETTINGS frame.
+    /// The maximum number of entries in one SETTINGS frame.
     static let settingsEntries = 32
 
     /// The functions of libnghttp2 that create a session.

@@ -1,14 +1,14 @@
-//  Tells a slow connection from one that has stalled.
+//  Distinguishes a slow TCP connection from a stalled one.
 
 import Glibc
 package import NIOCore
 
 extension Channel {
-    /// The bytes that the other end has acknowledged since the connection was opened; 0 unless it
-    /// is an open TCP connection. Call it on the event loop.
+    /// The number of bytes that the other end has acknowledged since the connection was opened. It
+    /// is 0 unless the channel is an open TCP connection. Call it on the event loop.
     ///
-    /// Writes show progress much later: the kernel takes more only when a third of its buffer is
-    /// free, which takes ten seconds at 1 Mbit/s.
+    /// Completed writes would show progress much later: the kernel accepts more data only when a
+    /// third of its buffer is free, which takes ten seconds at 1 Mbit/s.
     package var acknowledgedBytes: UInt64 {
         // Linux's `struct tcp_info` up to `tcpi_bytes_acked`, which that of glibc lacks.
         var info = [UInt64](repeating: 0, count: 16)

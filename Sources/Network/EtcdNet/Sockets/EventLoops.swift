@@ -7,17 +7,17 @@ import RuntimePosix
 /// A fixed set of event loop threads. Usable from any thread.
 package final class EventLoops: Sendable {
     package let group: MultiThreadedEventLoopGroup
-    /// In the order in which `next()` returns them; never empty.
+    /// All event loops, in the order in which `next()` returns them. Never empty.
     package let all: [any EventLoop]
 
     /// Each loop has descriptors for epoll, for its timer, and for waking it.
     private static let descriptorsPerLoop = 3
 
-    /// One for each processor that the process uses.
+    /// The recommended number of event loops: one for each processor that the process uses.
     package static var suitableCount: Int { Processors.current.count }
 
-    /// The limit of descriptors, less those of the loops that `Limits.reservedDescriptors` does not
-    /// cover: all but two.
+    /// The process's limit of file descriptors, minus the descriptors of the event loops. Two loops
+    /// are not subtracted, because `Limits.reservedDescriptors` already includes them.
     package var descriptorsLeft: Int {
         FileDescriptors.limit - max(0, all.count - 2) * Self.descriptorsPerLoop
     }
@@ -29,7 +29,7 @@ package final class EventLoops: Sendable {
         for loop in all { loop.execute { CrashReport.prepareThread() } }
     }
 
-    /// Round robin over all loops.
+    /// Returns the next event loop, in round-robin order.
     package func next() -> any EventLoop { group.next() }
 
     /// Closes open channels and ends the threads. Do not call it on an event loop.

@@ -31,14 +31,15 @@ package enum TCPOptions {
 }
 
 extension ClientBootstrap {
-    /// For TCP connections only, not unix sockets.
+    /// Adds the options of `TCPOptions.all`. Do not use it for unix sockets.
     package func withTCPOptions() -> ClientBootstrap {
         TCPOptions.all.reduce(self) { $0.channelOption($1.option, value: $1.value) }
     }
 }
 
 extension ServerBootstrap {
-    /// Accepted sockets inherit these options on Linux, which saves system calls per connection.
+    /// Adds the options of `TCPOptions.all` to the listening socket. On Linux, accepted sockets
+    /// inherit them, which saves system calls for each connection.
     package func withTCPOptions() -> ServerBootstrap {
         TCPOptions.all.reduce(serverChannelOption(.socketOption(.so_reuseaddr), value: 1)) {
             $0.serverChannelOption($1.option, value: $1.value)

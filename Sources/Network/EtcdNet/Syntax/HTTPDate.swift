@@ -3,10 +3,10 @@
 import RuntimeCore
 
 package enum HTTPDate {
-    /// Bytes of `Mon, 02 Jan 2006 15:04:05 GMT`.
+    /// The length of every date in this format, such as `Mon, 02 Jan 2006 15:04:05 GMT`.
     static let length = 29
 
-    /// Seconds since 1970 as `Mon, 02 Jan 2006 15:04:05 GMT`.
+    /// Formats seconds since 1970 as `Mon, 02 Jan 2006 15:04:05 GMT`.
     package static func text(unixSeconds: Int64) -> String {
         let date = CivilDate(unixSeconds: Int(unixSeconds))
         return "\(weekdays[date.weekday]), \(padded(date.day)) \(months[date.month - 1]) "

@@ -3,8 +3,8 @@
 package import RuntimeCore
 
 package enum PercentCoding {
-    /// Replaces `%XX`, and `+` by a space if `plusIsSpace`. A bad escape is reported as Go does,
-    /// with up to three bytes from the percent sign on.
+    /// Decodes each `%XX`, and replaces `+` by a space if `plusIsSpace` is set. The error for an
+    /// invalid escape quotes up to three bytes from the percent sign on, as Go does.
     package static func decode(
         _ text: some Collection<UInt8>, plusIsSpace: Bool
     ) throws(TargetError) -> Bytes {
@@ -70,15 +70,15 @@ package enum PercentCoding {
         text.append(digits.utf8Start[Int(byte & 15)])
     }
 
-    /// Encodes bytes outside of ASCII, which may be invalid UTF-8.
+    /// Percent-encodes the bytes outside of ASCII, which may be invalid UTF-8.
     package static func escapedNonASCII(_ bytes: some Sequence<UInt8>) -> [UInt8] {
         bytes.reduce(into: []) { text, byte in
             if byte < 0x80 { text.append(byte) } else { append(byte, to: &text) }
         }
     }
 
-    /// A path as Go writes it into a URL (`Location` headers): unreserved bytes and `$&+,/:;=@`
-    /// as they are, everything else as `%XX`.
+    /// Encodes a path as Go does in a URL, for example for a `Location` header. Unreserved bytes
+    /// and `$&+,/:;=@` stay unchanged, and every other byte becomes `%XX`.
     package static func encode(path: Bytes) -> String {
         var encoded: [UInt8] = []
         encoded.reserveCapacity(path.count)
@@ -98,7 +98,8 @@ package enum PercentCoding {
         return String(decoding: encoded, as: UTF8.self)
     }
 
-    /// A name or value of a query or form: unreserved bytes as they are, everything else as `%XX`.
+    /// Encodes a name or a value for a query or a form. Unreserved bytes stay unchanged, and every
+    /// other byte becomes `%XX`.
     package static func encode(form text: Bytes) -> String {
         let encoded = text.array.reduce(into: [UInt8]()) { encoded, byte in
             switch byte {
@@ -114,8 +115,9 @@ package enum PercentCoding {
 }
 
 package enum PathCleaning {
-    /// The path that Go's request router redirects to: rooted, without empty, `.` and `..`
-    /// elements, a final slash kept. Equal to `path` if no redirect is needed.
+    /// Returns the path to which Go's request router would redirect. It begins with a slash, has no
+    /// empty, `.` or `..` elements, and keeps a final slash. For example, `/a//b/../c/` becomes
+    /// `/a/c/`. The result equals `path` if no redirect is needed.
     package static func cleaned(_ path: Bytes) -> Bytes {
         guard needsCleaning(path) else { return path }
         let slash = UInt8(ascii: "/")
@@ -143,7 +145,7 @@ package enum PathCleaning {
         return Bytes(result)
     }
 
-    /// One pass for the usual case, a clean path.
+    /// Returns false if the path is certainly clean. This usual case needs only one pass.
     private static func needsCleaning(_ path: Bytes) -> Bool {
         path.withUnsafeBytes { raw in
             guard raw.first == UInt8(ascii: "/") else { return true }
@@ -175,7 +177,8 @@ package enum HTMLText {
 }
 
 enum GoQuoting {
-    /// `bytes` in double quotes as Go's `%q` writes them; enough for the three bytes of an escape.
+    /// Returns `bytes` in double quotes, as Go's `%q` writes them. It implements only as much of
+    /// `%q` as the error for an invalid percent escape needs.
     static func quoted(_ bytes: some Sequence<UInt8>) -> String {
         var text = "\""
         for scalar in String(decoding: Array(bytes), as: UTF8.self).unicodeScalars {

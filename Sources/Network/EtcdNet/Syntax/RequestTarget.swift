@@ -41,11 +41,12 @@ package struct RequestTarget: Sendable, Equatable {
 /// Fields of a query or of an `application/x-www-form-urlencoded` body, decoded, in order of
 /// appearance.
 package struct FormFields: Sendable {
-    /// Go's limit. A field of two bytes takes some fifty in memory.
+    /// The maximum number of fields (Go's value). Without a limit, a body of tiny fields would fill
+    /// the memory: a field of two bytes takes about fifty bytes once it is parsed.
     private static let fieldsMax = 10_000
 
     package private(set) var fields: [(name: Bytes, value: Bytes)] = []
-    /// The first malformed field. Well-formed fields after it are kept, as in Go.
+    /// The error of the first malformed field. As in Go, valid fields after it are still parsed.
     package private(set) var error: TargetError?
 
     package init(_ encoded: Bytes) {

@@ -6,9 +6,9 @@ import SwiftASN1
 enum AlternativeName: Sendable, Hashable {
     case dns(String)
     case email(String)
-    /// - Parameter host: without the port; empty if the URI has none.
+    /// A URI, and its host without the port. The host is empty if the URI has none.
     case uri(String, host: String)
-    /// 4 or 16 bytes.
+    /// An IP address of 4 or 16 bytes.
     case address([UInt8])
 
     /// Parses the content of the extension. Ignores other kinds of names.
@@ -130,7 +130,9 @@ extension X509Certificate {
             : "x509: certificate is valid for \(valid), not \(host)"
     }
 
-    /// `*` matches exactly one label, the first. An invalid host name matches only itself.
+    /// Returns whether a DNS name of a certificate matches `host`. A leading `*` matches exactly
+    /// one label: `*.example.com` matches `a.example.com`, but not `a.b.example.com`. An invalid
+    /// host name matches only itself.
     private static func matches(_ pattern: String, _ host: String) -> Bool {
         let pattern = pattern.lowercased()
         let host = host.lowercased()

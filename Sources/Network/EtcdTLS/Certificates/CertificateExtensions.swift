@@ -3,19 +3,19 @@
 import SwiftASN1
 
 struct CertificateExtensions: Sendable {
-    /// `nil` without basic constraints.
+    /// Whether this is the certificate of a CA; `nil` without the basic constraints extension.
     private(set) var isAuthority: Bool?
     /// Maximum number of intermediate certificates between this one and the leaf.
     private(set) var pathLength: Int?
-    /// Whether the key usage permits signing certificates. True if the key usage permits nothing at
-    /// all, as if it were missing.
+    /// Whether the key usage permits signing certificates. A key usage that permits nothing at all
+    /// counts as missing, and so permits signing.
     private(set) var permitsSigning = true
     /// The extended key usage; empty for any purpose.
     private(set) var purposes: [ASN1ObjectIdentifier] = []
-    /// `nil` without the extension.
+    /// The subject alternative names; `nil` without that extension.
     private(set) var names: [AlternativeName]?
     private(set) var nameConstraints: NameConstraints?
-    /// `nil` without the extension.
+    /// The certificate policies; `nil` without that extension.
     private(set) var policies: Set<ASN1ObjectIdentifier>?
     /// The number of further certificates in the chain that need no valid policy
     /// (`requireExplicitPolicy`).
@@ -26,6 +26,8 @@ struct CertificateExtensions: Sendable {
     /// Whether there is an unknown critical extension.
     private(set) var hasUnknownCritical = false
 
+    /// Parses the extensions of a certificate.
+    ///
     /// - Parameter node: the field with the list of extensions; `nil` for none.
     init(_ node: ASN1Node?) throws(TLSError) {
         guard let node else { return }

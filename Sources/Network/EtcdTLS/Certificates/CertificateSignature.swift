@@ -4,6 +4,7 @@
 import CNIOBoringSSL
 import SwiftASN1
 
+/// The public key of a certificate.
 struct PublicKey: Sendable, Hashable {
     enum Kind: Sendable, Hashable { case rsa, ecdsa, ed25519, other }
 
@@ -13,7 +14,7 @@ struct PublicKey: Sendable, Hashable {
     /// The encoded key with its algorithm.
     let der: ArraySlice<UInt8>
 
-    /// `nil` if Go does not support the algorithm.
+    /// Parses the public key of a certificate. Returns `nil` if Go does not support its algorithm.
     static func read(_ node: ASN1Node) throws(TLSError) -> PublicKey? {
         var fields = DERFields(node)
         var algorithm = DERFields(fields?.next(.sequence))
@@ -49,7 +50,7 @@ struct PublicKey: Sendable, Hashable {
         }
     }
 
-    /// P-224, P-256, P-384, P-521.
+    /// The supported elliptic curves: P-224, P-256, P-384 and P-521.
     private static let curves: Set<ASN1ObjectIdentifier> = [
         [1, 3, 132, 0, 33], [1, 2, 840, 10045, 3, 1, 7], [1, 3, 132, 0, 34], [1, 3, 132, 0, 35],
     ]
@@ -63,10 +64,11 @@ struct PublicKey: Sendable, Hashable {
     }
 }
 
+/// The algorithm with which a certificate is signed.
 struct SignatureAlgorithm: Sendable, Hashable {
     enum Digest: Sendable, Hashable { case md5, sha1, sha256, sha384, sha512, none }
 
-    /// Go's name.
+    /// The name of the algorithm in Go, such as `SHA256-RSA`.
     let name: String
     let key: PublicKey.Kind
     let digest: Digest
@@ -105,7 +107,7 @@ struct SignatureAlgorithm: Sendable, Hashable {
         self.digest = digest
     }
 
-    /// `nil` if Go does not support the algorithm.
+    /// Parses an algorithm identifier. Returns `nil` if Go does not support the algorithm.
     init?(_ node: ASN1Node) {
         var fields = DERFields(node)
         guard let id = fields?.next()?.objectIdentifier else { return nil }

@@ -8,7 +8,7 @@ import NIOTLS
 package struct CertificateSummary: Sendable, Hashable {
     /// The common name, or the organization if there is none.
     package let name: String
-    /// Seconds since 1970. Both are included in the period of validity.
+    /// The period of validity in seconds since 1970. It includes both `notBefore` and `notAfter`.
     package let notBefore: Int
     package let notAfter: Int
     /// Whether its extended key usage permits client authentication.

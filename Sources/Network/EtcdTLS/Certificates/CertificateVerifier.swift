@@ -8,7 +8,7 @@ struct CertificateVerifier: Sendable {
     /// The role of the certificate's owner.
     enum Purpose: Sendable, Hashable {
         case client
-        /// - Parameter host: the name or address that was dialled.
+        /// A server, with the name or address under which it was dialled.
         case server(host: String)
 
         var identifier: ASN1ObjectIdentifier {
@@ -19,9 +19,10 @@ struct CertificateVerifier: Sendable {
     /// Maximum length of RSA keys, which bounds the verification time (Go's value).
     private static let keyBitsMax = 8_192
 
-    /// The trusted certificate authorities by subject.
+    /// The certificates of the trusted CAs, by subject.
     private let authorities: [ArraySlice<UInt8>: [X509Certificate]]
-    /// The encoded authorities. A leaf certificate that is one of them needs no valid signature.
+    /// The DER encodings of the trusted CA certificates. A leaf certificate that is one of them
+    /// needs no valid signature.
     private let trusted: Set<[UInt8]>
 
     init(_ authorities: [X509Certificate]) {
@@ -31,12 +32,13 @@ struct CertificateVerifier: Sendable {
         self.trusted = trusted
     }
 
-    /// Throws unless the first certificate is trusted.
+    /// Throws unless the first certificate of `presented` is trusted.
     ///
     /// - Parameters:
     ///   - presented: the leaf certificate and further ones, as sent by the other side.
     ///   - now: seconds since 1970.
-    /// - Returns: when the first of the authorities expires on which the decision depends.
+    /// - Returns: the time, in seconds since 1970, until which the CA certificates of at least one
+    ///   valid chain have not expired.
     @discardableResult
     func verify(_ presented: [X509Certificate], as purpose: Purpose, now: Int = time(nil))
         throws(TLSError) -> Int
@@ -101,8 +103,9 @@ struct CertificateVerifier: Sendable {
         return usable
     }
 
-    /// Throws if an authority may not issue certificates for a name below it. Called for trusted
-    /// chains only: otherwise any client could send constraints that take long to check.
+    /// Throws if a certificate of the chain has a name that the name constraints of a CA above it
+    /// do not permit. Call it for trusted chains only: otherwise any client could send constraints
+    /// that take long to check.
     private static func checkNames(_ chain: [X509Certificate]) throws(TLSError) {
         for (place, authority) in chain.enumerated() {
             guard let constraints = authority.extensions.nameConstraints else { continue }
@@ -112,11 +115,12 @@ struct CertificateVerifier: Sendable {
         }
     }
 
-    /// Whether the certificates below an authority that requires a policy have one in common
-    /// (RFC 5280, 6.1). Policy mappings are ignored, which can only reject a chain.
+    /// Returns whether the chain satisfies its policy constraints: if a CA requires a policy, the
+    /// certificates below it must have one in common (RFC 5280, 6.1). Policy mappings are ignored.
+    /// That may reject a valid chain, but never accepts an invalid one.
     private static func hasRequiredPolicy(_ chain: [X509Certificate]) -> Bool {
         let anyPolicy: ASN1ObjectIdentifier = [2, 5, 29, 32, 0]
-        /// `nil` while all policies are permitted.
+        /// The policies that all certificates so far have in common; `nil` while any is permitted.
         var common: Set<ASN1ObjectIdentifier>?
         // The number of further certificates that may lack a valid policy, or permit all policies.
         var withoutPolicy = Int.max
@@ -140,7 +144,7 @@ struct CertificateVerifier: Sendable {
     }
 }
 
-/// Builds the chains from one certificate to the trusted authorities.
+/// Builds the chains from one certificate to the trusted CAs.
 private struct ChainSearch {
     /// Maximum number of issuers to consider, because any client can send many intermediates (Go's
     /// value).
@@ -161,11 +165,11 @@ private struct ChainSearch {
         self.now = now
     }
 
-    /// Returns all continuations of `chain`, which begins with the leaf, up to a trusted authority.
-    /// Throws if there are none.
+    /// Returns all ways to extend `chain`, which begins with the leaf, up to a trusted CA. Throws
+    /// if there are none.
     ///
-    /// Signatures are checked from the authority down to the leaf, so that only trusted keys are
-    /// used: checks with some keys take long, and the client chooses those of intermediates.
+    /// Signatures are checked from the CA down to the leaf, so that only trusted keys are used. A
+    /// check with some keys takes long, and the client chooses the keys of the intermediates.
     mutating func chains(above chain: [X509Certificate]) throws(TLSError) -> [[X509Certificate]] {
         guard let child = chain.last else { return [] }
         var found: [[X509Certificate]] = []

@@ -5,7 +5,8 @@ import SwiftASN1
 struct DERFields {
     private var nodes: ASN1NodeCollection.Iterator
 
-    /// `nil` if `node` has no fields.
+    /// Creates a reader of the fields of `node`, or returns `nil` if `node` is not a constructed
+    /// node.
     init?(_ node: ASN1Node?) {
         guard case .constructed(let fields)? = node?.content else { return nil }
         nodes = fields.makeIterator()

@@ -1,5 +1,5 @@
-//  The names for which an authority may issue certificates (RFC 5280, 4.2.1.10), with the rules and
-//  error texts of Go.
+//  The names for which a CA may issue certificates (RFC 5280, 4.2.1.10), with the rules and error
+//  texts of Go.
 
 import EtcdNet
 import SwiftASN1
@@ -18,7 +18,7 @@ struct NameConstraints: Sendable {
     /// Whether there are constraints of other kinds, such as directory names.
     private(set) var hasUnknownKind = false
 
-    /// - Parameter value: the content of the extension.
+    /// Parses the content of a name constraints extension.
     init(_ value: ArraySlice<UInt8>) throws(TLSError) {
         let failure = "x509: invalid NameConstraints extension"
         var fields = try DERFields(value, or: failure)
@@ -99,7 +99,7 @@ struct NameConstraints: Sendable {
     /// names (Go's value).
     private static let comparisonsMax = 250_000
 
-    /// Throws if the authority may not issue certificates for one of the names.
+    /// Throws if the CA may not issue certificates for one of the names.
     func check(_ names: [AlternativeName]) throws(TLSError) {
         guard names.count * (permitted.count + excluded.count) <= Self.comparisonsMax else {
             throw TLSError("x509: unknown error")
@@ -126,8 +126,8 @@ struct NameConstraints: Sendable {
                 + reason)
     }
 
-    /// The name in error messages. Throws if it is malformed, which is an error only if there are
-    /// constraints.
+    /// Returns the name as error messages show it. Throws if the name is malformed, which is an
+    /// error only in a chain with name constraints.
     private static func text(_ name: AlternativeName) throws(TLSError) -> String {
         switch name {
         case .dns(let text):
@@ -150,7 +150,8 @@ struct NameConstraints: Sendable {
         }
     }
 
-    /// `nil` if the two are of different kinds.
+    /// Returns whether `name` lies within `limit`, or `nil` if they are of different kinds, such as
+    /// a DNS name and a range of IP addresses.
     private static func matches(_ name: AlternativeName, _ limit: Limit) throws(TLSError) -> Bool? {
         switch (name, limit) {
         case (.dns(let text), .dns(let domain)): return isBelow(text, domain)

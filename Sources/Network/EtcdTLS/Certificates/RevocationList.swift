@@ -6,7 +6,7 @@ import SwiftASN1
 struct RevocationList: Sendable {
     private let serials: Set<[UInt8]>
 
-    /// - Parameter bytes: one or more lists, as DER or PEM.
+    /// Parses one or more revocation lists in DER or PEM.
     init(_ bytes: [UInt8]) throws(TLSError) {
         do {
             if bytes.first != 0x30 {
@@ -22,17 +22,18 @@ struct RevocationList: Sendable {
         }
     }
 
-    /// - Parameter serial: big-endian.
+    /// Returns whether the certificate with this big-endian serial number is revoked.
     func contains(_ serial: some Collection<UInt8>) -> Bool {
         serials.contains(Self.significant(serial))
     }
 
-    /// Without leading zeros.
+    /// Returns `number` without its leading zeros.
     private static func significant(_ number: some Collection<UInt8>) -> [UInt8] {
         Array(number.drop { $0 == 0 })
     }
 
-    /// Skips other documents, such as the certificate of the CA.
+    /// Returns the DER bytes of all revocation lists in a PEM file. Skips other PEM documents, such
+    /// as the certificate of the CA.
     private static func unwrapped(_ bytes: [UInt8]) throws -> [UInt8] {
         // A list in DER between the documents would be taken for a comment.
         if bytes.contains(0) { throw ASN1Error.invalidPEMDocument(reason: "PEM mixed with DER") }

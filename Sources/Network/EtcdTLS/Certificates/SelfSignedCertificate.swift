@@ -7,9 +7,9 @@ import SwiftASN1
 import X509
 
 package struct SelfSignedCertificate: Sendable {
-    /// PEM.
+    /// The certificate in PEM.
     package let certificate: String
-    /// PEM, in SEC 1 format.
+    /// The private key in PEM, in the format SEC 1.
     package let key: String
 
     /// Creates a certificate like etcd's: P-521, for servers, with the organization "etcd".

@@ -1,17 +1,17 @@
-//  Compares the certificate authorities of two ports.
+//  Compares the CAs that two ports trust.
 
 package enum SharedAuthority {
-    /// Returns whether a port that trusts the authorities of the file `trusted` accepts
-    /// certificates that one of the file `issuers` has signed: that one is among them, or is signed
-    /// by one of them.
+    /// Returns whether a port that trusts the CAs in the file `trusted` accepts certificates that a
+    /// CA in the file `issuers` has signed. That is so if the issuing CA is one of the trusted CAs,
+    /// or is signed by one of them.
     ///
-    /// An empty path stands for the authorities of the system. Files that cannot be read are
-    /// compared by their paths.
+    /// An empty path stands for the CAs of the system. Files that cannot be read are compared by
+    /// their paths.
     package static func exists(issuers: String, trusted: String) -> Bool {
         if issuers == trusted { return true }
         let roots = Dictionary(grouping: authorities(in: trusted), by: \.subject)
         return authorities(in: issuers).contains { issuer in
-            // A renewed certificate of an authority has other bytes, but the same key.
+            // A renewed certificate of a CA has other bytes, but the same key.
             roots[issuer.subject, default: []].contains { $0.publicKey == issuer.publicKey }
                 || roots[issuer.issuer, default: []].contains { hasSigned($0, issuer) }
         }

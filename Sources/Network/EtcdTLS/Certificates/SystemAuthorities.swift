@@ -1,4 +1,4 @@
-//  Reads PEM certificates, and the system's certificate authorities.
+//  Reads PEM certificates, and the CA certificates of the system.
 
 import FoundationEssentials
 import Glibc
@@ -25,9 +25,9 @@ enum PEMText {
     }
 }
 
-/// The system's certificate authorities, which are trusted if none are configured.
+/// The CAs of the operating system, which are trusted if no CA is configured.
 enum SystemAuthorities {
-    /// The paths on Debian, Fedora, openSUSE and Alpine.
+    /// The paths of the CA bundle on Debian, Fedora, openSUSE and Alpine.
     private static let files = [
         "/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt",
         "/etc/ssl/ca-bundle.pem", "/etc/pki/ca-trust/extracted/pem/tls-ca-bundle.pem",

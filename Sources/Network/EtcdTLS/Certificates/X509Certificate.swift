@@ -4,28 +4,29 @@
 import RuntimeCore
 import SwiftASN1
 
+/// A parsed X.509 certificate.
 package struct X509Certificate: Sendable {
     let der: [UInt8]
-    /// 1 to 3.
+    /// The X.509 version, from 1 to 3.
     let version: Int
-    /// Big-endian.
+    /// The serial number, in big-endian bytes.
     let serial: [UInt8]
     /// The signed bytes (`tbsCertificate`).
     let signedPart: ArraySlice<UInt8>
-    /// `nil` if Go does not support it.
+    /// The algorithm of `signature`; `nil` if Go does not support it.
     let signatureAlgorithm: SignatureAlgorithm?
     let signature: ArraySlice<UInt8>
-    /// The encoded name. An authority's subject must have the same bytes.
+    /// The encoded name of the issuer. The subject of the issuing CA must have the same bytes.
     let issuer: ArraySlice<UInt8>
     let subject: ArraySlice<UInt8>
     /// The last common name of the subject; empty if it has none.
     package let commonName: String
     /// The first organization of the subject; empty if it has none.
     let organization: String
-    /// Seconds since 1970. Both are included in the period of validity.
+    /// The period of validity in seconds since 1970. It includes both `notBefore` and `notAfter`.
     let notBefore: Int
     let notAfter: Int
-    /// `nil` if Go does not support the algorithm.
+    /// The subject's key; `nil` if Go does not support its algorithm.
     let publicKey: PublicKey?
     let extensions: CertificateExtensions
 
@@ -102,7 +103,7 @@ package struct X509Certificate: Sendable {
     }
 }
 
-/// The attributes of a name that are used.
+/// The attributes of a subject or issuer name that this program uses.
 private struct X509Name {
     private(set) var commonName = ""
     private(set) var organization = ""
@@ -149,13 +150,13 @@ private enum X509String {
             return text
         case .printableString:
             return try ascii(bytes, "PrintableString") { byte in
-                // The last two are invalid, but authorities use them.
+                // `*` and `&` are invalid in this type, but CAs use them.
                 isAlphanumeric(byte) || " '()+,-./:=?*&".utf8.contains(byte)
             }
         case .ia5String: return try ascii(bytes, "IA5String") { $0 < 0x80 }
         case .numericString:
             return try ascii(bytes, "NumericString") { (0x30...0x39).contains($0) || $0 == 0x20 }
-        // Decoded as Latin-1, which authorities use.
+        // Decoded as Latin-1, because that is what CAs put there.
         case .teletexString:
             return String(String.UnicodeScalarView(bytes.map { Unicode.Scalar($0) }))
         case .bmpString: return try twoByteText(bytes)
@@ -206,8 +207,8 @@ enum X509Time {
         }
     }
 
-    /// `[YY]YYMMDDhhmm[ss]` and `Z` or an offset; only times with a two-digit year may omit the
-    /// seconds.
+    /// Parses `[YY]YYMMDDhhmm[ss]`, followed by `Z` or an offset, to seconds since 1970. Only a
+    /// time with a two-digit year may omit the seconds.
     private static func seconds(_ text: ArraySlice<UInt8>, yearDigits: Int) -> Int? {
         let digits = text.prefix { (0x30...0x39).contains($0) }.map { Int($0) - 0x30 }
         let zone = text.dropFirst(digits.count)

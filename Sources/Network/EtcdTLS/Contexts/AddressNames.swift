@@ -13,7 +13,7 @@ enum AddressNames {
         return listed.isEmpty ? recorded(of: address) : listed
     }
 
-    /// - Parameter hosts: the content of `/etc/hosts`.
+    /// Returns the names of `address` in `hosts`, which is the content of `/etc/hosts`.
     static func names(of address: String, in hosts: [UInt8]) -> [String] {
         guard let wanted = IPText.bytes(address) else { return [] }
         return String(decoding: hosts, as: UTF8.self).split(whereSeparator: \.isNewline).flatMap {

@@ -24,7 +24,9 @@ struct ReloadableFiles<Value: Sendable>: Sendable {
         value = try make()
     }
 
-    /// - Parameter substitute: the value to use whenever `make` has failed.
+    /// Creates the value without throwing.
+    ///
+    /// - Parameter substitute: provides the value to use whenever `make` has failed.
     init(
         _ paths: [String], substitute: @escaping @Sendable (TLSError) -> Value,
         make: () throws(TLSError) -> Value
@@ -46,7 +48,8 @@ struct ReloadableFiles<Value: Sendable>: Sendable {
     /// previous value stays in use, unless there is a substitute.
     ///
     /// - Parameter isForced: whether to recreate the value even if the files are unchanged.
-    /// - Returns: the event to report; an error only once until the files change again.
+    /// - Returns: the event to report, if any. An error is returned only once, until the files
+    ///   change again.
     mutating func refresh(
         isForced: Bool = false, make: () throws(TLSError) -> Value
     ) -> TLSNotice? {
@@ -75,7 +78,8 @@ struct ReloadableFiles<Value: Sendable>: Sendable {
 /// The result of reloading changed TLS files.
 package enum TLSNotice: Sendable {
     case reloaded([String])
-    /// The previous content stays in use, except that of a revocation list.
+    /// The files cannot be used. Their previous content stays in use, unless the file is a
+    /// revocation list.
     case failed(TLSError, [String])
 }
 

@@ -1,15 +1,18 @@
-//  Remembers the chains of clients, which a resumed session does not contain.
+//  Remembers the certificate chains of clients, because a resumed TLS session contains only the
+//  leaf certificate.
 
 import RuntimeCore
 
-/// The chains behind the sessions of one server context. Usable from any thread.
+/// The certificate chains of the TLS sessions of one server context. Usable from any thread.
 package final class SessionChains: Sendable {
     private static let entriesMax = 4_096
 
-    /// By the encoded leaf, the serial numbers of the certificates that were last sent with it.
+    /// For each leaf certificate in DER, the serial numbers of the other certificates that a client
+    /// last sent with it.
     private let others = Locked<[[UInt8]: [[UInt8]]]>([:])
 
-    /// Adds a verified chain. Returns false if there are so many that the sessions must end.
+    /// Adds a verified chain. Returns false if the table is full; the caller must then end all TLS
+    /// sessions and start a new table.
     func add(_ chain: [X509Certificate]) -> Bool {
         guard let leaf = chain.first else { return true }
         return others.withLock { others in

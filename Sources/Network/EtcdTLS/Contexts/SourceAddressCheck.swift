@@ -8,11 +8,11 @@ package struct SourceAddressCheck: Sendable {
     package enum Decision: Sendable, Hashable {
         case passed
         case rejected(String)
-        /// Call `lookUp`, which queries DNS.
+        /// The decision needs DNS. The caller must call `lookUp`.
         case undecided
     }
 
-    /// By the client's address and the names in its certificate.
+    /// The cached results of `lookUp`, by the client's address and the names in its certificate.
     package static let lookups = SharedLookups<[String], Decision>()
 
     package let certificate: X509Certificate
@@ -36,8 +36,8 @@ package struct SourceAddressCheck: Sendable {
         return .undecided
     }
 
-    /// Resolves the names of the address, then the addresses of the names in the certificate.
-    /// Blocks.
+    /// Decides with the help of DNS, and blocks meanwhile. First looks up the names of the client's
+    /// address, and then the addresses of the names in the certificate.
     package func lookUp() -> Decision {
         let names = certificate.dnsNames.filter { !$0.hasPrefix("*.") }
         let suffixes = certificate.dnsNames.filter { $0.hasPrefix("*.") }.map { $0.dropFirst() }

@@ -1,5 +1,5 @@
-//  TLS for connections of clients or of members: certificates, trusted authorities, and reloading
-//  of their files while the process runs.
+//  TLS for the connections of clients or of members: certificates, trusted CAs, and reloading of
+//  their files while the process runs.
 
 import EtcdNet
 import Glibc
@@ -7,14 +7,16 @@ package import NIOCore
 package import NIOSSL
 import RuntimeCore
 
-/// Usable from any thread. All connections of clients, or all of members, must share one object, so
-/// that TLS sessions can be resumed.
+/// The TLS configuration of a set of connections. Usable from any thread. All client connections
+/// must share one object, and so must all peer connections, so that TLS sessions can be resumed.
 package final class TLSContext: Sendable {
     private struct Contexts: Sendable {
         var serverConfiguration: TLSConfiguration?
-        /// Holds the sessions of clients. Replaced to end them.
+        /// The context for accepted connections. It holds the TLS sessions of clients, so replacing
+        /// it ends them.
         var server: NIOSSLContext?
-        /// Replaced with `server`. Empty without a revocation list.
+        /// The certificate chains of the sessions in `server`, and replaced together with it. Empty
+        /// without a revocation list.
         var chains = SessionChains()
         var client: NIOSSLContext?
         /// Verifies clients and dialled servers, because BoringSSL's rules differ from etcd's.
@@ -24,8 +26,8 @@ package final class TLSContext: Sendable {
     private enum Revoked: Sendable {
         case noList
         case list(RevocationList)
-        /// The file is invalid, and may revoke any certificate. As in etcd, new connections with a
-        /// client certificate are rejected, and open ones stay.
+        /// The file of the revocation list is invalid, so any certificate may be revoked. As in
+        /// etcd, new connections with a client certificate are rejected, and open ones stay.
         case unknown(TLSError)
 
         func rejection(of serials: [[UInt8]]) -> String? {
@@ -51,9 +53,11 @@ package final class TLSContext: Sendable {
     private struct State: Sendable {
         var contexts: ReloadableFiles<Contexts>
         var revoked: ReloadableFiles<Revoked>
-        /// When an authority expires on which the sessions of clients depend.
+        /// When the TLS sessions of clients must end, because a CA that they depend on expires. In
+        /// seconds since 1970.
         var sessionsEnd = Int.max
-        /// Empty without a revocation list.
+        /// The connections to close if their certificates are revoked. Empty without a revocation
+        /// list.
         var connections: [ObjectIdentifier: Connection] = [:]
         var isPolling = false
 
@@ -107,13 +111,13 @@ package final class TLSContext: Sendable {
     /// Creates the first handler of an accepted connection. Checks all files for changes, with one
     /// system call each, and reloads changed ones.
     ///
-    /// A resumed session has no chain to check. Therefore only a chain that passes all checks gets
-    /// a session, and all sessions end when the result for a chain may change: with the
-    /// authorities, with the revocation list, and when an authority expires. `TLSHandshake` checks
-    /// the leaf of every connection.
+    /// A resumed TLS session has no chain to check. Therefore only a chain that passes all checks
+    /// gets a session. All sessions end when the result of those checks may change: when the CA
+    /// file or the revocation list changes, and when a CA expires. `TLSHandshake` checks the leaf
+    /// certificate of every connection.
     ///
     /// - Parameter rejected: called before the handshake fails, with the reason, and with the
-    ///   client's certificate if an authority has signed it.
+    ///   client's certificate if a trusted CA has signed it.
     package func serverHandler(rejected: @escaping (TLSError, X509Certificate?) -> Void)
         throws(TLSError)
         -> (NIOSSLServerHandler, SessionChains)
@@ -215,7 +219,7 @@ package final class TLSContext: Sendable {
         }
     }
 
-    /// Returns why a client is rejected although an authority has signed its certificate, or `nil`.
+    /// Returns why a client is rejected although a trusted CA has signed its certificate, or `nil`.
     package func rejection(ofClient certificate: X509Certificate) -> String? {
         nameRejection(certificate) ?? listRejection(certificate)
     }
@@ -224,8 +228,9 @@ package final class TLSContext: Sendable {
         state.withLock { $0.revoked.value }.rejection(of: [certificate.serial])
     }
 
-    /// Calls `close` with the reason when a later revocation list has one of the serial numbers,
-    /// once and on any thread. Returns the reason instead if the present list has one.
+    /// Calls `close` with the reason when a later revocation list contains one of the serial
+    /// numbers. It is called at most once, on any thread. If the current list already contains one,
+    /// returns the reason instead.
     package func watchRevocation(
         of serials: [[UInt8]], on channel: any Channel, close: @escaping @Sendable (String) -> Void
     ) -> String? {
@@ -242,7 +247,8 @@ package final class TLSContext: Sendable {
         return rejection
     }
 
-    /// Checks the list for changes while connections depend on it, since no new one may arrive.
+    /// Checks the revocation list for changes every second while connections depend on it.
+    /// Otherwise only a new connection would notice a change, and none may arrive.
     private func pollList(on loop: any EventLoop) {
         loop.scheduleTask(in: .seconds(1)) { [weak self] in
             guard let self else { return }
@@ -288,7 +294,7 @@ package final class TLSContext: Sendable {
             state.contexts.amend { contexts in
                 guard endsSessions || contexts.server == nil else { return }
                 contexts.chains = SessionChains()
-                // Not from the files, which may be invalid at this moment.
+                // Uses the stored configuration, because the files may be invalid at this moment.
                 contexts.server = contexts.serverConfiguration.flatMap {
                     try? TLSContextMaker(options).server($0)
                 }
@@ -304,8 +310,8 @@ package final class TLSContext: Sendable {
 
     private static func makeContexts(_ options: TLSOptions) throws(TLSError) -> Contexts {
         var contexts = Contexts()
-        // Without files the client trusts the system's authorities. Their list is long and read
-        // only when needed.
+        // Without files the client trusts the system's CAs. Their list is long, so it is read only
+        // when it is needed.
         if options.files.isEmpty { return contexts }
         let maker = TLSContextMaker(options)
         if options.hasCertificate {

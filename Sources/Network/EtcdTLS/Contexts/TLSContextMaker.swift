@@ -19,7 +19,7 @@ struct TLSContextMaker {
         configuration.applicationProtocols = ["h2", "http/1.1"]
         if options.verifiesClients {
             configuration.certificateVerification = .noHostnameVerification
-            // Only used for the names of accepted authorities, which clients receive.
+            // Only used for the names of the accepted CAs, which the server sends to clients.
             configuration.trustRoots = .certificates(
                 options.trustedCAFile.isEmpty
                     ? []
@@ -31,8 +31,8 @@ struct TLSContextMaker {
         return configuration
     }
 
-    /// Reads no file. The context has ticket keys of its own, so that it resumes no session of
-    /// another one.
+    /// Creates a server context without reading a file. Each context has its own session ticket
+    /// keys, so it does not resume the sessions of another context.
     func server(_ configuration: TLSConfiguration) throws(TLSError) -> NIOSSLContext {
         try context(configuration, options.certificateFile, options.keyFile)
     }
@@ -76,7 +76,8 @@ struct TLSContextMaker {
         if !name.isEmpty { throw TLSError("cert has non empty Common Name (\(name)): \(path)") }
     }
 
-    /// `nil` if any server is trusted.
+    /// Creates the verifier for the trusted CAs. Returns `nil` if no certificate is verified: any
+    /// server is trusted, and clients need none.
     func verifier() throws(TLSError) -> CertificateVerifier? {
         if options.trustsAnyServer, !options.verifiesClients { return nil }
         return CertificateVerifier(
@@ -138,7 +139,7 @@ struct TLSContextMaker {
     private func authorities() throws(TLSError) -> [X509Certificate] {
         let path = options.trustedCAFile
         let found = PEMText.certificates(in: try FileText.read(path))
-        if found.isEmpty { throw TLSError("no certificate of an authority (\(path))") }
+        if found.isEmpty { throw TLSError("no CA certificate in the file (\(path))") }
         do throws(TLSError) {
             return try found.map { der throws(TLSError) in try X509Certificate(der: der) }
         } catch {

@@ -8,7 +8,9 @@ package enum TLSFailure {
     /// The other side has closed the connection.
     package static let end = "EOF"
 
-    /// - Parameter addresses: of the other side and of this process.
+    /// Returns Go's text for the error of a TLS connection.
+    ///
+    /// - Parameter addresses: the addresses of the other side and of this process.
     package static func text(_ error: any Error, addresses: (remote: String, local: String))
         -> String
     {

@@ -1,30 +1,31 @@
 //  The TLS options for connections of clients or of members.
 
-/// Files and rules. An empty path or list means that the option is not set.
+/// The files and rules of a TLS configuration. An empty path or list means that the option is not
+/// set.
 package struct TLSOptions: Sendable, Hashable {
     package enum Version: Sendable, Hashable { case tls12, tls13 }
 
-    /// PEM: the certificate of this process as a server, with its intermediates.
+    /// The path of the PEM file with this process's server certificate and its intermediates.
     package var certificateFile = ""
     package var keyFile = ""
-    /// The certificate of this process as a client; `certificateFile` if empty.
+    /// The path of this process's client certificate. If it is empty, `certificateFile` is used.
     package var clientCertificateFile = ""
     package var clientKeyFile = ""
-    /// Whether the certificate of this process as a client must have no common name, because
-    /// servers would take all its requests for those of this user.
+    /// Whether this process's client certificate must have no common name. Servers would treat that
+    /// name as the user of every request that this process sends.
     package var rejectsOwnCommonName = false
-    /// PEM: the trusted authorities; the system's list if empty.
+    /// The path of the PEM file with the trusted CAs. If it is empty, the system's CAs are trusted.
     package var trustedCAFile = ""
-    /// Whether clients must have a certificate. Also required if `trustedCAFile` is set.
+    /// Whether clients must present a certificate (mTLS). They also must if `trustedCAFile` is set.
     package var requiresClientCertificate = false
-    /// DER or PEM: a certificate revocation list.
+    /// The path of a certificate revocation list, in DER or PEM.
     package var revocationFile = ""
     /// Permitted common names of the other side's certificate.
     package var allowedCommonNames: [String] = []
     /// The other side's certificate must be valid for one of these host names.
     package var allowedHostNames: [String] = []
-    /// IANA names of TLS 1.2 cipher suites, all supported by BoringSSL; those with ECDHE if
-    /// empty.
+    /// The IANA names of the permitted TLS 1.2 cipher suites, each of which BoringSSL must support.
+    /// If the list is empty, the suites with ECDHE are permitted.
     package var cipherSuites: [String] = []
     package var minimumVersion = Version.tls12
     package var maximumVersion = Version.tls13

@@ -7,7 +7,7 @@ import NIOTLS
 final class VerificationReport: ChannelInboundHandler, RemovableChannelHandler {
     typealias InboundIn = ByteBuffer
 
-    /// Set during the handshake.
+    /// Why the server's certificate was rejected. The verifier sets it during the handshake.
     var failure: TLSError?
 
     func errorCaught(context: ChannelHandlerContext, error: any Error) {

@@ -7,13 +7,16 @@ import NIOCore
 import Raft
 import RuntimeCore
 
-/// Callable from any thread. Connections that this member opens live on the peer's loop, those that
-/// the peer opens on their own loops; this class only chooses between them.
+/// Another member of the cluster, with all connections to it. Callable from any thread.
+///
+/// The connections that this member opens run on the peer's event loop (`context.loop`). Each
+/// connection that the peer opens runs on the loop that serves it. This class only chooses the
+/// connection for each message.
 final class Peer: Sendable {
     enum Role {
         case member
-        /// Known only from its own requests, until the log adds it as a member. Receives messages
-        /// by POST only.
+        /// A sender that is known only from its own requests, until a Raft log entry adds it as a
+        /// member. Messages to it are sent by POST only.
         case remote
     }
 
@@ -169,8 +172,8 @@ final class Peer: Sendable {
     }
 }
 
-/// The connections that this member opens to the peer: two streams and the probe. Confined to the
-/// peer's loop.
+/// The connections that this member opens to the peer: two streams and the probe. Use on the peer's
+/// event loop only.
 final class PeerLinks {
     private let readers: [PeerStreamReader]
     private let probe: PeerProbe

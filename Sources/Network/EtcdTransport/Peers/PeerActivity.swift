@@ -5,13 +5,14 @@ import Raft
 import RuntimeCore
 import Synchronization
 
-/// A peer is active while a stream from it is open, or if the last POST to it succeeded. Callable
-/// from any thread.
+/// Tracks whether a peer is active (reachable). It is active while a stream from it is open, or if
+/// the last POST to it succeeded. Callable from any thread.
 final class PeerActivity: Sendable {
     fileprivate struct State {
         var since: Instant?
         var streams = 0
-        /// The last logged failure. It is logged once, because attempts repeat every 100 ms.
+        /// The last failure that was logged. The same failure is not logged again, because the
+        /// connection is retried every 100 ms.
         var failure = ""
     }
 
@@ -22,8 +23,8 @@ final class PeerActivity: Sendable {
     /// When the peer last forwarded a proposal, in nanoseconds of the monotonic clock.
     private let forwardedAt = Atomic<UInt64>(0)
 
-    /// After it has forwarded a proposal, a peer is assumed to have clients that wait for a commit,
-    /// for this long.
+    /// For this time after a peer has forwarded a proposal, it is assumed to have clients that wait
+    /// for a commit.
     private static let forwardingNanoseconds: UInt64 = 100_000_000
 
     init(peer: MemberID, counters: PeerCounters, logger: Logger) {
@@ -32,7 +33,7 @@ final class PeerActivity: Sendable {
         self.logger = logger
     }
 
-    /// `nil` while the peer is unreachable.
+    /// Since when the peer has been reachable; `nil` while it is unreachable.
     var since: Instant? { state.withLock { $0.since } }
 
     /// Whether a stream from the peer is open.
@@ -102,14 +103,15 @@ final class PeerActivity: Sendable {
 }
 
 extension PeerActivity.State {
-    /// Returns true if the peer was inactive.
+    /// Marks the peer as active. Returns true if it was inactive before.
     mutating func activate(at now: Instant) -> Bool {
         failure = ""
         defer { since = since ?? now }
         return since == nil
     }
 
-    /// Returns true if the peer was active.
+    /// Marks the peer as inactive, unless a stream from it is open. Returns true if that is a
+    /// change.
     mutating func deactivate() -> Bool {
         if streams > 0 { return false }
         defer { since = nil }

@@ -8,6 +8,7 @@ import NIOCore
 import Raft
 import RuntimeCore
 
+/// The state and the services that all connections of one peer share.
 struct PeerContext: Sendable {
     let peer: MemberID
     let identity: PeerIdentity
@@ -26,8 +27,9 @@ struct PeerContext: Sendable {
     let snapshots: SnapshotTransfers
     let logger: Logger
 
-    /// Whether the peer has reported another history. Streams are rejected then, but they may have
-    /// been opened before this member knew its own.
+    /// Whether the peer has reported another lineage, which means that it belongs to another
+    /// cluster with the same ID. New streams are rejected then, but open streams may date from
+    /// before this member knew its own lineage.
     var hasOtherLineage: Bool { identity.hasOtherLineage(program.last) }
 
     /// Called when the peer reports that this member was removed from the cluster.
@@ -48,7 +50,7 @@ struct PeerContext: Sendable {
     }
 }
 
-/// The last check of messages before consensus receives them.
+/// The result of the last check of messages before the consensus role receives them.
 enum PeerDelivery {
     case complete
     case removedSender
@@ -56,7 +58,9 @@ enum PeerDelivery {
     /// A snapshot message without its database. A member that applied it could not start again.
     case snapshotWithoutDatabase
 
-    /// - Returns: why a message was left out.
+    /// Passes the acceptable messages to `delegate`, and drops the rest.
+    ///
+    /// - Returns: `.complete`, or why a message was rejected.
     static func deliver(
         _ messages: [Message], databasesAreDurable: Bool, to delegate: any PeerTransportDelegate,
         identity: PeerIdentity, members: MemberDirectory, statistics: PeerStatistics,
@@ -107,14 +111,15 @@ enum PeerDelivery {
     }
 }
 
-/// The addresses of a peer and the one to try next. Confined to the peer's loop.
+/// The URLs of a peer, and which of them to try next. Use on the peer's event loop only.
 final class PeerURLs {
     private var urls: [String]
     private var picked = 0
 
     init(_ urls: [String]) { self.urls = urls }
 
-    /// An empty string, which no connection attempt accepts, if the peer has no address.
+    /// The URL to try next. If the peer has no URL, it is an empty string, which makes the
+    /// connection attempt fail.
     var current: String { urls.isEmpty ? "" : urls[picked] }
 
     func update(_ urls: [String]) {
@@ -122,7 +127,7 @@ final class PeerURLs {
         picked = 0
     }
 
-    /// Selects the next address, unless another connection has already done so.
+    /// Selects the next URL after `url` has failed, unless another connection has already done so.
     func failed(_ url: String) {
         if url == current, !urls.isEmpty { picked = (picked + 1) % urls.count }
     }

@@ -1,5 +1,6 @@
-//  Warnings about incompatible members: another cluster, another release, a wrong address.
-//  Connection attempts repeat every 100 ms, but each warning is logged once a minute.
+//  Warnings about incompatible members: those of another cluster, of an incompatible release, or at
+//  a wrong address. Connections are retried every 100 ms, but each warning is logged only once a
+//  minute.
 
 import EtcdHTTPClient
 import Logging
@@ -8,7 +9,7 @@ import NIOHTTP1
 import Raft
 import RuntimeCore
 
-/// Callable from any thread.
+/// Logs rejected requests between this member and incompatible ones. Callable from any thread.
 final class PeerDisagreements: Sendable {
     private static let pauseMilliseconds: UInt64 = 60_000
 
@@ -32,7 +33,8 @@ final class PeerDisagreements: Sendable {
         let message =
             switch rejection {
             case PeerRejection.clusterIDMismatch: "request cluster ID mismatch"
-            case PeerRejection.lineageMismatch: "rejected request of a member with another history"
+            case PeerRejection.lineageMismatch:
+                "rejected a request from a member of another lineage"
             case PeerRejection.incompatibleVersion: "failed to check version compatibility"
             default: "ignored streaming request; ID mismatch"
             }
@@ -63,8 +65,8 @@ final class PeerDisagreements: Sendable {
             ])
     }
 
-    /// Logs that `peer` has rejected a POST of this member, if it is in another cluster. Programs
-    /// look for this message of etcd.
+    /// Logs a warning if `peer` has rejected a POST of this member because their cluster IDs
+    /// differ. The text is etcd's, because other programs search the log for it.
     func note(_ response: HTTPClientResponse, of peer: MemberID, _ url: String, at now: Instant) {
         let rejection = PeerRejection.clusterIDMismatch
         guard response.status == 412, String(buffer: response.body).contains(rejection) else {
@@ -88,7 +90,7 @@ final class PeerDisagreements: Sendable {
                 now < $0.value.advanced(byMilliseconds: Self.pauseMilliseconds)
             }
             let known = Case(message: message, member: member)
-            // No cluster has more members than this limit, so further ids are invalid.
+            // No cluster has more members than this limit, so further IDs are invalid.
             guard warnedAt[known] == nil, warnedAt.count < PeerTransport.remotesMax else {
                 return false
             }
@@ -108,12 +110,12 @@ final class PeerDisagreements: Sendable {
     private static func correction(_ rejection: String) -> String? {
         switch rejection {
         case PeerRejection.clusterIDMismatch:
-            "members of a new cluster need equal --initial-cluster and --initial-cluster-token; "
-                + "one that joins a running cluster needs an empty data directory and "
-                + "--initial-cluster-state existing"
+            "bootstrap all members of a new cluster with the same --initial-cluster and "
+                + "--initial-cluster-token; a member that joins a running cluster needs an empty "
+                + "data directory and --initial-cluster-state=existing"
         case PeerRejection.receiverMismatch:
-            "compare the addresses in --initial-cluster, or those that member list shows, with the "
-                + "--listen-peer-urls of each member"
+            "check that each peer URL in --initial-cluster, or in `etcdctl member list`, matches "
+                + "the --listen-peer-urls of that member"
         default: nil
         }
     }

@@ -14,7 +14,7 @@ enum PeerHeader {
     static let minimumVersion = "X-Min-Cluster-Version"
     static let to = "X-Raft-To"
     static let peerURLs = "X-Peerurls"
-    /// Only between members of this program; etcd ignores it.
+    /// Identifies a member that runs etcd-swift. etcd ignores this header.
     static let program = "X-Etcd-Swift"
 }
 
@@ -25,12 +25,13 @@ struct PeerIdentity: Sendable {
     let localPeerURLs: [String]
     let serverVersion: SemanticVersion
     let minimumClusterVersion: String
-    /// The version of this program, not of the release that it reports.
+    /// The version of etcd-swift itself, as opposed to the etcd release in `serverVersion`.
     let programVersion: String
     let v2Keys: @Sendable () -> V2KeysCopy
     var lineage: @Sendable () -> LineageID = { .unknown }
 
-    /// The header by which other members recognise this program.
+    /// The value of the header `X-Etcd-Swift`, by which other members recognize etcd-swift. Its
+    /// field `history` has the lineage ID.
     var program: String { "\(programVersion); \(v2Keys()); history=\(lineage().text)" }
 
     var clusterIDText: String { String(clusterID, radix: 16) }
@@ -66,17 +67,19 @@ struct PeerIdentity: Sendable {
         peer?.lineage?.differs(from: lineage()) ?? false
     }
 
-    /// Major and minor version, which decide on compatibility. Releases before 2.1 do not send
-    /// their version; like etcd, assume 2.0.
+    /// Returns the major and minor version in the header `name`, which decide compatibility.
+    /// Releases before 2.1 do not send their version, so a missing header counts as 2.0, as in
+    /// etcd.
     static func release(_ headers: HTTPHeaders, _ name: String) -> SemanticVersion? {
         SemanticVersion(headers.first(name: name) ?? "2.0.0")?.line
     }
 }
 
+/// The texts with which a member rejects the request of a peer. Senders compare them.
 enum PeerRejection {
     static let incompatibleVersion = "incompatible version"
     static let clusterIDMismatch = "cluster ID mismatch"
-    /// Not in etcd.
+    /// The sender has another lineage. etcd does not have this error.
     static let lineageMismatch = "history mismatch"
     static let removedMember = "removed member"
     static let receiverMismatch = "to field mismatch"

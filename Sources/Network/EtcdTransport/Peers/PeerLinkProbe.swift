@@ -9,14 +9,16 @@ import NIOHTTP1
 package import Raft
 package import RuntimeCore
 
-/// Makes members connect to the peer URLs of this process, without a change of the cluster. It must
-/// be the handler of the peer port meanwhile.
+/// Tests whether the members of a cluster and this process can connect to each other, without
+/// changing the cluster. This object must be the handler of the peer port during the test.
 ///
-/// Each member receives a pre-vote request of term 1 from an id that is no member. Every cluster
-/// that has elected a leader is in a later term, so Raft rejects the request and changes no state.
-/// The transport, etcd's as well, posts the rejection to the URLs that came with the request.
-/// etcd 3.3 ignores the request, and rejects only an outdated heartbeat. That comes second, because
-/// etcd may drop a response to its leader in favour of this rejection.
+/// Each member receives a pre-vote request for term 1 from an ID that is not a member. Every
+/// cluster that has elected a leader is in a later term, so Raft rejects the request and changes no
+/// state. The member then posts the rejection to the peer URLs that came with the request, which
+/// proves that it can connect. etcd does the same.
+///
+/// etcd 3.3 ignores the pre-vote request, but rejects an outdated heartbeat. The heartbeat is only
+/// the second attempt, because etcd may drop a response to its leader in favour of this rejection.
 package final class PeerLinkProbe: HTTPHandler {
     private static let timeoutMilliseconds: Int64 = 2_000
     private static let pollMilliseconds: Int64 = 20
@@ -31,12 +33,13 @@ package final class PeerLinkProbe: HTTPHandler {
         self.serverVersion = serverVersion
     }
 
-    /// The sender's id. It depends on the URLs only, because members keep the URLs of each id.
+    /// Returns the ID under which the test messages are sent. It depends only on the URLs, because
+    /// members remember the URLs of each ID that has contacted them.
     static func senderID(at peerURLs: [String]) -> MemberID {
         Member(name: "", peerURLs: peerURLs, token: "link test", addedAt: nil).id
     }
 
-    /// Tests all members side by side. Call it from one task at a time.
+    /// Tests all members concurrently. Call it from one task at a time.
     package func run(
         _ members: [Member], clusterID: UInt64, client: HTTPClient, loop: any EventLoop
     ) async -> [MemberID: PeerLink] {
@@ -95,7 +98,8 @@ package final class PeerLinkProbe: HTTPHandler {
         .ignore
     }
 
-    /// Rejects every request, because it may be meant for a lost member that had this address.
+    /// Records which member has connected, and rejects the request. The request may be meant for a
+    /// lost member that had this address before.
     package func handle(
         _ head: EtcdHTTPServer.HTTPRequestHead, body: ByteBuffer, responder: any HTTPResponder
     ) {

@@ -4,9 +4,9 @@
 import Raft
 
 enum PeerMessageCheck {
-    /// Terms and indexes start at zero and grow by one. Larger numbers come from an attacker or a
-    /// broken sender, and the sum of two could overflow. A power of two, so that one test of the
-    /// combined bits covers any number of values.
+    /// The limit of terms and indexes. They start at zero and grow by one, so larger numbers come
+    /// from an attacker or a faulty sender, and the sum of two could overflow. The limit is a power
+    /// of two, so that one comparison checks the bitwise OR of many values.
     static let numberLimit: UInt64 = 1 << 62
 
     static func check(_ message: Message) throws(PeerCodecError) {
@@ -47,7 +47,7 @@ enum PeerMessageCheck {
         }
     }
 
-    /// True for types that a member sends only to itself.
+    /// Returns whether this is a type of message that a member sends only to itself.
     static func isLocal(_ kind: Message.Kind) -> Bool {
         switch kind {
         case .hup, .beat, .unreachable, .snapshotStatus, .checkQuorum, .storageAppend,

@@ -8,14 +8,14 @@ import NIOHTTP1
 import Raft
 import RuntimeCore
 
-/// Takes messages on any thread and posts them on the peer's loop, several at once, so that they
-/// may arrive out of order.
+/// Sends Raft messages as single POST requests. It takes messages on any thread and posts them on
+/// the peer's event loop. Several requests run at once, so messages may arrive out of order.
 final class PeerPipeline: Sendable {
     /// The maximum number of concurrent POST requests (etcd's value).
     static let parallelMax = 4
     /// The maximum number of queued messages (etcd's value).
     static let queueMax = 64
-    /// The time for which a POST may make no progress.
+    /// A POST fails when it has made no progress for this time.
     static let timeout = TimeAmount.seconds(10)
 
     private struct Queue {
@@ -33,7 +33,10 @@ final class PeerPipeline: Sendable {
         self.urls = urls
     }
 
-    /// - Returns: how many of the messages, counted from the end, were rejected.
+    /// Queues messages for sending.
+    ///
+    /// - Returns: how many messages at the end of the array were dropped, because the queue is full
+    ///   or stopped.
     func post(_ messages: [Message]) -> Int {
         let (rejected, wakes) = queue.withLock { queue in
             if queue.isStopped { return (messages.count, false) }

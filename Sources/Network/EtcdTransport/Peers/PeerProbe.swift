@@ -7,9 +7,10 @@ import NIOCore
 import Raft
 import RuntimeCore
 
-/// Confined to the peer's loop.
+/// Requests `/raft/probing` from one peer at regular intervals. Use on the peer's event loop only.
 final class PeerProbe {
-    /// Larger clock differences make the expiry of keys unreliable (etcd's value).
+    /// The largest clock difference without a warning (etcd's value). Larger differences make the
+    /// expiry of keys unreliable.
     private static let driftMaxNanoseconds: UInt64 = 1_000_000_000
     /// The number of failed probes from one warning to the next (etcd: every 30 s).
     private static let probesPerWarning = 8
@@ -19,7 +20,8 @@ final class PeerProbe {
     private var task: RepeatedTask?
     private var driftingProbes = 0
     private var failedProbes = 0
-    /// In nanoseconds. As in etcd, the metric has this, so that one slow probe raises no alert.
+    /// The moving average of the round-trip time, in nanoseconds. As in etcd, the metric records
+    /// this average, so that one slow probe raises no alert.
     private var smoothedRoundTrip: UInt64?
 
     init(context: PeerContext, urls: PeerURLs) {

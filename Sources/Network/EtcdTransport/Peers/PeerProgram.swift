@@ -1,14 +1,14 @@
-//  The program that another member runs, as its headers report it. Only this program keeps the v2
-//  keys of clusters from 3.6 on, and knows the identity of its history.
+//  The program that another member runs, etcd or etcd-swift, as its headers report it. Only
+//  etcd-swift keeps the v2 keys in clusters of version 3.6 or later, and only it reports a lineage.
 
 package import EtcdMembership
 package import NIOHTTP1
 package import Raft
 package import RuntimeCore
 
-/// A member's copy of the v2 keys.
+/// The state of a member's copy of the v2 keys.
 package struct V2KeysCopy: Sendable, Hashable, CustomStringConvertible {
-    /// The last log entry with a v2 request in the copy.
+    /// The index of the last Raft log entry with a v2 request that the copy contains.
     package let lastChange: LogIndex
     /// Whether the copy contains every request.
     package let isCurrent: Bool
@@ -21,15 +21,18 @@ package struct V2KeysCopy: Sendable, Hashable, CustomStringConvertible {
     package var description: String { "v2=\(lastChange); current=\(isCurrent ? 1 : 0)" }
 }
 
+/// What the headers of a peer report about its program.
 package struct PeerProgram: Sendable, Hashable {
-    /// The release of etcd that it reports, if any.
+    /// The etcd release that the peer reports, if any.
     package let release: SemanticVersion?
-    /// `nil` for etcd.
+    /// The state of the peer's v2 keys; `nil` if the peer runs etcd.
     package let v2Keys: V2KeysCopy?
-    /// `nil` for etcd.
+    /// The peer's lineage; `nil` if the peer runs etcd.
     package let lineage: LineageID?
 
-    /// - Parameter release: the release if the headers do not contain it.
+    /// Parses the headers of a peer's request or response.
+    ///
+    /// - Parameter release: the release to use if the headers do not contain one.
     package init(_ headers: HTTPHeaders, release: SemanticVersion? = nil) {
         self.release =
             headers.first(name: PeerHeader.version).flatMap { SemanticVersion($0) } ?? release

@@ -15,8 +15,9 @@ package protocol PeerTransportDelegate: Sendable {
     func receive(_ messages: [Message])
     /// Messages to the peer were lost.
     func peerUnreachable(_ id: MemberID)
-    /// The streams from the peer have closed, and it has refused a new one: its process has ended,
-    /// or a firewall says so. Repeated for the next few attempts.
+    /// The streams from the peer have closed, and it has refused a new connection. Either its
+    /// process has ended, or a firewall rejects connections. Called again for each of the next few
+    /// attempts.
     func peerRefused(_ id: MemberID)
     /// The receiver has stored the snapshot durably and accepted its message, or the transfer
     /// failed.
@@ -25,7 +26,8 @@ package protocol PeerTransportDelegate: Sendable {
     func localMemberRemoved(_ reason: String)
 }
 
-/// Callable from any thread.
+/// The network between this member and its peers: sends Raft messages and snapshots, and passes
+/// received ones to a `PeerTransportDelegate`. Callable from any thread.
 package final class PeerTransport: Sendable {
     package struct Settings: Sendable {
         package var localID: MemberID
@@ -38,8 +40,8 @@ package final class PeerTransport: Sendable {
         package var programVersion: String
         /// The state of the local copy of the v2 keys.
         package var v2Keys: @Sendable () -> V2KeysCopy
-        /// The identity of the local history. No messages are exchanged with members of another
-        /// one.
+        /// Returns the lineage of this member. No messages are exchanged with members of another
+        /// lineage.
         package var lineage: @Sendable () -> LineageID
 
         package init(
@@ -59,8 +61,8 @@ package final class PeerTransport: Sendable {
         }
     }
 
-    /// The maximum number of members known only from their own requests. No cluster has that many,
-    /// so further ids are invalid.
+    /// The maximum number of senders that are known only from their own requests. No cluster has
+    /// that many members, so further IDs are invalid.
     static let remotesMax = 64
 
     private struct State {
@@ -79,11 +81,12 @@ package final class PeerTransport: Sendable {
     let disagreements: PeerDisagreements
     let logger: Logger
     let client: HTTPClient
-    /// The damaged members to which a database is being delivered.
+    /// The members with corrupted data to which a database is being sent for their repair.
     let deliveries = Locked<Set<MemberID>>([])
     private let loops: [any EventLoop]
     private let state = Locked(State())
-    /// Counters of all peers since the start, so that totals survive the replacement of a peer.
+    /// The counters of all peers. They are kept here, so that totals survive when a `Peer` object
+    /// is replaced.
     private let counters = Locked<[MemberID: PeerCounters]>([:])
 
     package init(
@@ -135,7 +138,7 @@ package final class PeerTransport: Sendable {
         peer?.update(urls: member.peerURLs)
     }
 
-    /// Closes the connections to a peer and forgets it. Ignores an unknown id.
+    /// Closes the connections to a peer and forgets it. Ignores an unknown ID.
     package func remove(_ id: MemberID) {
         let (peer, remote) = state.withLock {
             ($0.peers.removeValue(forKey: id), $0.remotes.removeValue(forKey: id))
@@ -160,8 +163,8 @@ package final class PeerTransport: Sendable {
         }
     }
 
-    /// Stores the addresses that an unknown member sends, so that this member can respond before
-    /// the log contains the new member.
+    /// Stores the URLs that an unknown member has sent, so that this member can respond before it
+    /// has applied the Raft log entry that adds the new member.
     func remember(_ id: MemberID, urls: [String]) {
         let areUsable = urls.allSatisfy { url in
             ["http://", "https://", "unix://", "unixs://"].contains { url.hasPrefix($0) }
@@ -269,7 +272,8 @@ package final class PeerTransport: Sendable {
     /// Returns since when a peer has been reachable, or `nil` if it is not.
     package func activeSince(_ id: MemberID) -> Instant? { peer(id)?.context.activity.since }
 
-    /// Returns which of the two members has a stream open that it has dialled.
+    /// Returns in which directions a stream is open: dialled by this member (`outbound`), and
+    /// dialled by the peer (`inbound`).
     package func link(to id: MemberID) -> PeerLink {
         let peer = peer(id)
         return PeerLink(
@@ -280,7 +284,8 @@ package final class PeerTransport: Sendable {
     /// Returns the program that a peer has reported last, even if it is disconnected.
     package func program(of id: MemberID) -> PeerProgram? { peer(id)?.context.program.last }
 
-    /// Stores what a peer has reported in response to another request than those of the transport.
+    /// Stores the program that a peer has reported outside of the streams, for example in its
+    /// response to `/version`.
     package func note(_ program: PeerProgram, of id: MemberID) {
         peer(id)?.context.program.store(program)
     }
@@ -292,7 +297,7 @@ package final class PeerTransport: Sendable {
     package var leaderStatistics: LeaderStatistics { statistics.leader }
     package var serverStatistics: ServerStatistics { statistics.server(at: clock.monotonic()) }
 
-    /// Sorted by id.
+    /// The traffic counters of all peers, sorted by member ID.
     package var traffic: [(id: MemberID, counters: PeerCounters)] {
         counters.withLock { $0 }.sorted { $0.key < $1.key }.map { ($0.key, $0.value) }
     }

@@ -31,9 +31,10 @@ package struct ClusterQueries: Sendable {
         self.loop = loop
     }
 
-    /// Returns the first response from `urls`, tried in order, or `nil` if none responds.
+    /// Returns the member list from the first of `urls` that has one, or `nil` if none has.
     ///
-    /// Ignores empty lists: a new member does not know the members until it has received the log.
+    /// Ignores empty lists: a new member does not know the members until it has received the Raft
+    /// log.
     package func members(from urls: [String], timeout: TimeAmount) async -> RunningCluster? {
         for url in urls {
             let response = await get("/members", at: url, timeout: timeout)
@@ -77,8 +78,8 @@ package struct ClusterQueries: Sendable {
             program: PeerProgram(response.headers, release: server))
     }
 
-    /// Returns whether a downgrade of the cluster is in progress; false if no member responds.
-    /// Members do not respond while they need the new member for their quorum.
+    /// Returns whether a downgrade of the cluster is in progress, or false if no member responds.
+    /// Members cannot respond while they have no quorum without the joining member.
     package func isDowngrading(from urls: [String], timeout: TimeAmount) async -> Bool {
         for url in urls {
             if let response = await get("/downgrade/enabled", at: url, timeout: timeout) {
@@ -88,8 +89,8 @@ package struct ClusterQueries: Sendable {
         return false
     }
 
-    /// Returns the traffic on the page of metrics of the first member that responds at these client
-    /// URLs.
+    /// Returns the peer traffic that the first responding member reports at `/metrics`. `urls` are
+    /// client URLs.
     package func traffic(from urls: [String], timeout: TimeAmount) async -> PeerTraffic? {
         for url in urls {
             guard let response = await fetch("/metrics", at: url, timeout, bodyMax: 16 << 20),
@@ -100,7 +101,8 @@ package struct ClusterQueries: Sendable {
         return nil
     }
 
-    /// Returns the first member that responds at the client URLs, or `nil` if it has a leader.
+    /// Asks the first member that responds at these client URLs whether it has a leader. Returns
+    /// that member's ID if it has none. Returns `nil` if it has one, or if no member responds.
     package func memberWithoutLeader(at urls: [String], timeout: TimeAmount) async -> MemberID? {
         for url in urls {
             guard let response = await fetch("/metrics", at: url, timeout, bodyMax: 16 << 20)
@@ -115,11 +117,12 @@ package struct ClusterQueries: Sendable {
         return nil
     }
 
-    /// Returns whether the etcd at `url` is this member. The name in the URL may lead to another
-    /// one.
+    /// Returns whether the etcd process at `url` is the member with the ID `member`. That is not
+    /// certain, because the host name in the URL may lead to another member.
     ///
-    /// etcd does not report its id on the peer port. It rejects a stream that names no receiver:
-    /// with 412 if the sender is a peer, 410 if that was removed, and 404 if it is etcd itself.
+    /// etcd does not report its ID on the peer port. So this requests a stream in the name of
+    /// `member`, without naming a receiver. etcd rejects that with 412 if `member` is one of its
+    /// peers, with 410 if `member` was removed, and with 404 if `member` is that etcd itself.
     package func isEtcd(at url: String, member: MemberID, clusterID: UInt64, timeout: TimeAmount)
         async -> Bool
     {

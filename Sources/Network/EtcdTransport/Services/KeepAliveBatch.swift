@@ -1,22 +1,24 @@
-//  Many lease renewals in one request to the leader (Protocol/peer-and-disk.md 2).
+//  Many lease keep-alives in one request to the leader (Protocol/peer-and-disk.md 2).
 
 import EtcdProto
 import NIOCore
 import Protobuf
 import RuntimeCore
 
-/// The body of the request and of its response.
+/// A list of lease IDs with TTLs. It is the body of both the request and its response.
 struct KeepAliveBatch: ProtobufMessage {
     static let messageName = "etcdswift.RenewalBatch"
-    /// Keeps the body far below the limit of service requests.
+    /// The maximum number of keep-alives in a batch. It keeps the body far below the size limit of
+    /// service requests.
     static let countMax = 1_000
-    /// How long the leader lets the response wait for renewals that it cannot finish at once.
+    /// How long the leader delays its response for keep-alives that it cannot finish at once.
     static let waitMax = TimeAmount.milliseconds(50)
 
-    // What the response has instead of a TTL.
+    // Special values that a response has instead of a TTL.
     static let notFound: Int64 = 0
     static let failed: Int64 = -1
-    /// The sender should repeat the renewal by itself, so that it delays no others.
+    /// The leader has not finished this keep-alive in time. The sender should retry it in a request
+    /// of its own, so that it does not delay other keep-alives.
     static let unfinished: Int64 = -2
 
     var renewals: [LeaseKeepAliveResponse] = []
@@ -29,7 +31,7 @@ struct KeepAliveBatch: ProtobufMessage {
 /// Collects the results of a batch on the leader, from any thread, and responds once.
 final class KeepAliveBatchResponse: Sendable {
     private let reply: CrossThreadReply
-    /// `nil` once it is sent.
+    /// The response so far, and the number of missing results; `nil` once the response is sent.
     private let state: Locked<(batch: KeepAliveBatch, missing: Int)?>
 
     init(to request: KeepAliveBatch, _ reply: CrossThreadReply) {
@@ -40,7 +42,7 @@ final class KeepAliveBatchResponse: Sendable {
         state = Locked((KeepAliveBatch(renewals: renewals), renewals.count))
     }
 
-    /// Responds if this is the last result.
+    /// Records the result of the keep-alive at index `place`, and responds if it is the last one.
     func set(_ result: Result<Int64, PeerServiceError>, at place: Int) {
         let ttl =
             switch result {
@@ -67,15 +69,18 @@ final class KeepAliveBatchResponse: Sendable {
     }
 }
 
-/// The renewals that an event loop collects until it has read its sockets. Confined to that loop.
+/// The keep-alives that an event loop collects for the next batch, until it has finished reading
+/// its sockets. Use on that loop only.
 final class PendingKeepAlives {
     typealias KeepAlive = (lease: Int64, promise: EventLoopPromise<Int64>)
 
-    /// After this time a leader that took no batch is asked again, because it may be replaced.
+    /// How long keep-alives are sent singly to a leader that does not support batches. Batches are
+    /// then tried again, because that member may run another program by then.
     static let refusalLife = TimeAmount.seconds(60)
 
-    /// By the URLs of the leader.
+    /// The collected keep-alives, by the URLs of the leader.
     var waiting: [[String]: [KeepAlive]] = [:]
-    /// The last leader that took no batch, such as one that runs etcd.
+    /// The last leader that did not support batches, such as one that runs etcd, and until when no
+    /// batch is sent to it.
     var refusal: (leader: [String], until: NIODeadline)?
 }

@@ -13,10 +13,12 @@ import RuntimeCore
 extension PeerHTTPHandler {
     /// The maximum length of a service request (etcd's value).
     static let serviceBytesMax = 64 << 10
-    /// More than the maximum is read, so that a longer body gets etcd's error and not an HTTP one.
+    /// The size up to which a body is read. It is more than `serviceBytesMax`, so that a body that
+    /// is too long gets etcd's error instead of the HTTP server's.
     static let serviceBytesRead = 2 * serviceBytesMax
 
-    /// Without `services` these paths return 404, except for the downgrade status, which is false.
+    /// Handles a request for a lease, a promotion, a hash or a status. Without `services` these
+    /// paths return 404, except for the downgrade status, which is false.
     func serve(
         _ path: PeerPath, _ head: EtcdHTTPServer.HTTPRequestHead, body: ByteBuffer,
         _ reply: PeerReply

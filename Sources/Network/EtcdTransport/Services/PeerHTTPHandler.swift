@@ -12,8 +12,8 @@ import RuntimeCore
 
 /// Serves the peer port. Responds on the event loop of each request.
 package struct PeerHTTPHandler: HTTPHandler {
-    /// A POST carries one message of about a megabyte, or a single entry as large as a client may
-    /// write.
+    /// The maximum size of a Raft message in a POST. A message usually has up to a megabyte, but
+    /// may have a single entry as large as the largest write of a client.
     private static let messageBytesMax = 64 << 20
 
     private let transport: PeerTransport
@@ -89,7 +89,8 @@ package struct PeerHTTPHandler: HTTPHandler {
         PeerReply(responder: responder, identity: transport.identity)
     }
 
-    /// Stores the addresses of an unknown sender: this member needs them to send it the log.
+    /// Stores the URLs of an unknown sender, because this member needs them to send it the Raft
+    /// log.
     private func rememberSender(_ head: EtcdHTTPServer.HTTPRequestHead) {
         guard let id = MemberID(hexadecimal: head.headers.first(name: PeerHeader.from) ?? "")
         else { return }
@@ -157,8 +158,9 @@ package struct PeerHTTPHandler: HTTPHandler {
         peer.attach(kind, responder)
     }
 
-    /// Returns whether this history has removed the sender. After `--force-new-cluster` the two may
-    /// use the same terms differently, but the sender must still learn of its removal.
+    /// Returns whether the sender was removed from this cluster and its lineage has the same
+    /// beginning. After `--force-new-cluster` the two lineages may differ in later terms, but the
+    /// sender must still learn of its removal.
     private func wasRemoved(_ sender: Substring, _ head: EtcdHTTPServer.HTTPRequestHead) -> Bool {
         MemberID(hexadecimal: sender).map(transport.members.isRemoved) == true
             && PeerProgram(head.headers).lineage?.beginsDifferently(

@@ -2,6 +2,7 @@
 
 import EtcdMembership
 
+/// The kinds of requests that the peer port serves, by their paths.
 enum PeerPath: Equatable {
     case message
     case stream(PeerStreamKind?, from: Substring)

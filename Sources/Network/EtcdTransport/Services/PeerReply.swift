@@ -30,7 +30,7 @@ struct PeerReply {
     /// Responds with an error text.
     func error(_ status: Int, _ text: String) { error(status, text, headers) }
 
-    /// Responds with 404 and without the cluster id, which etcd adds only after it has checked path
+    /// Responds with 404 and without the cluster ID, which etcd adds only after it has checked path
     /// and method.
     func notFound() { error(404, "404 page not found", [:]) }
 
@@ -38,10 +38,10 @@ struct PeerReply {
         error(405, "Method Not Allowed", allowed.map { ["Allow": $0] } ?? [:])
     }
 
-    /// Responds with an error text, without the cluster id.
+    /// Responds with an error text, without the cluster ID.
     func bareError(_ status: Int, _ text: String) { error(status, text, [:]) }
 
-    /// Responds with a body of this content type, without the cluster id.
+    /// Responds with a body of this content type, without the cluster ID.
     func bare(_ status: Int, _ type: String, _ text: String) {
         bare(status, type, Array(text.utf8))
     }
@@ -51,19 +51,20 @@ struct PeerReply {
     /// Responds that the type of the message is not allowed on this path.
     func wrongType() { error(400, "wrong raft message type") }
 
-    /// Responds with the result of a message.
+    /// Responds to a posted Raft message, according to whether it was delivered.
     func decision(_ delivery: PeerDelivery) {
         let removed = "{\"message\":\"cannot process message from removed member\"}"
         switch delivery {
         case .complete: noContent()
         case .removedSender: json(403, Array(removed.utf8))
-        // Not etcd's 403: a sender that runs etcd takes that for its removal, and stops.
+        // etcd responds with 403 here. But a sender that runs etcd would take that for its own
+        // removal, and stop.
         case .wrongReceiver: error(412, PeerRejection.receiverMismatch)
         case .snapshotWithoutDatabase: wrongType()
         }
     }
 
-    /// Responds with a message, without the cluster id.
+    /// Responds with a protobuf message, without the cluster ID.
     func protobuf(_ message: some ProtobufMessage) {
         var bytes: [UInt8] = []
         message.encode(into: &bytes)
@@ -72,7 +73,9 @@ struct PeerReply {
 
     // MARK: Errors of services
 
-    /// - Parameter otherwise: the status of errors without a status of their own.
+    /// Responds with the error of a lease request.
+    ///
+    /// - Parameter otherwise: the HTTP status for errors that have no status of their own.
     func leaseError(_ error: PeerServiceError, otherwise: Int) {
         switch error {
         case .leaseNotFound: bareError(404, error.description)

@@ -9,22 +9,24 @@ import NIOHTTP1
 package import Raft
 import RuntimeCore
 
-/// Sends a request to the addresses of one member, in order, until one responds. Callable from any
-/// thread.
+/// A client for the peer ports of other members. It tries the URLs of one member in order, until
+/// one responds. Callable from any thread.
 ///
-/// Futures belong to the loop that the caller specifies, and fail only with `PeerServiceError`. The
-/// timeout covers all attempts; each address gets an equal share of the remaining time, as the
-/// timeout of `HTTPClient.execute`. The caller finds a new leader and retries.
+/// Futures belong to the event loop that the caller specifies, and fail only with
+/// `PeerServiceError`. The timeout covers all URLs: each gets an equal share of the remaining time,
+/// as the timeout of `HTTPClient.execute`. If the leader has changed, the caller must find the new
+/// leader and retry.
 package final class PeerServiceClient: Sendable {
     private let client: HTTPClient
     private let clusterIDText: String
     private let lineage: @Sendable () -> LineageID
-    /// By the loop of the caller. The limiter may belong to another loop, which then sends.
+    /// The request limiter for each event loop of callers. The limiter may belong to another loop,
+    /// which then sends the request.
     private let limiters: [ObjectIdentifier: NIOLoopBoundBox<RequestLimiter>]
     private let batches: [ObjectIdentifier: NIOLoopBoundBox<PendingKeepAlives>]
 
     /// - Parameters:
-    ///   - history: that of this member. Hashes of other histories are rejected.
+    ///   - lineage: returns this member's lineage. Hashes from another lineage are rejected.
     ///   - loops: the loops of the callers. Only the first few send, so that the limits of requests
     ///     and the idle connections do not grow with their number.
     package init(
@@ -51,9 +53,10 @@ package final class PeerServiceClient: Sendable {
 
     // MARK: Requests
 
-    /// Renews a lease. Returns its new time to live in seconds.
+    /// Sends a keep-alive for a lease. Returns its new TTL in seconds.
     ///
-    /// - Parameter patience: the limit of each exchange, without the wait for its turn.
+    /// - Parameter patience: the time limit of each HTTP request, without the time that it waits in
+    ///   the limiter's queue.
     package func keepAlive(
         _ lease: Int64, at urls: [String], on loop: any EventLoop, timeout: TimeAmount,
         patience: TimeAmount? = nil
@@ -69,8 +72,8 @@ package final class PeerServiceClient: Sendable {
         }
     }
 
-    /// Like `keepAlive`, but shares one request with the other renewals that the loop has at hand.
-    /// Call it on `loop`.
+    /// Like `keepAlive`, but shares one request with the other keep-alives of the current event
+    /// loop iteration. Call it on `loop`.
     package func keepAliveInBatch(
         _ lease: Int64, at urls: [String], on loop: any EventLoop, timeout: TimeAmount,
         patience: TimeAmount
@@ -149,8 +152,8 @@ package final class PeerServiceClient: Sendable {
         }
     }
 
-    /// Returns the times that leases had left at the end of a term that the member has led; none if
-    /// it runs etcd.
+    /// Asks a former leader how much time each lease had left when its term `term` ended. The
+    /// result is empty if that member runs etcd.
     package func leaseTimes(
         term: Term, at urls: [String], on loop: any EventLoop, timeout: TimeAmount
     ) -> EventLoopFuture<LeaseTimes> {
@@ -187,7 +190,7 @@ package final class PeerServiceClient: Sendable {
         query.body = ByteBuffer(bytes: HashKVText.write(request))
         return send(query, at: urls, on: loop, timeout: timeout) {
             [clusterIDText, lineage] response throws(PeerServiceError) in
-            // Older releases of etcd ignore the id in the request.
+            // Older releases of etcd ignore the cluster ID in the request.
             let cluster = response.headers.first(name: PeerHeader.clusterID)
             if let cluster, cluster != clusterIDText { throw .clusterMismatch }
             if PeerProgram(response.headers).lineage?.differs(from: lineage()) == true {
@@ -197,7 +200,7 @@ package final class PeerServiceClient: Sendable {
         }
     }
 
-    /// Returns the status of a member; its version alone if it runs another program.
+    /// Returns the status of a member. If the member runs etcd, the status has only its version.
     package func status(at urls: [String], on loop: any EventLoop, timeout: TimeAmount)
         -> EventLoopFuture<StatusResponse>
     {
@@ -262,7 +265,7 @@ struct PeerServiceRequest: Sendable {
     var headers: HTTPHeaders = [:]
     var body = ByteBuffer()
     var isRepeatable = true
-    /// The limit of each exchange; `nil` for its share of the timeout.
+    /// The time limit for each URL; `nil` if each may use its whole share of the timeout.
     var patience: TimeAmount?
     let maximumResponse: Int
 
@@ -292,7 +295,7 @@ struct PeerServiceRequest: Sendable {
     }
 }
 
-/// One request that tries the addresses in turn. Confined to its loop.
+/// One request that tries the URLs of a member in turn. Use on its event loop only.
 private final class ServiceAttempts<Value: Sendable> {
     private let query: PeerServiceRequest
     private var urls: ArraySlice<String>

@@ -7,7 +7,8 @@ import JSON
 import NIOCore
 import RuntimeCore
 
-/// Reads responses as etcd's members do, and by their text if a status has several meanings.
+/// Converts HTTP responses to results or errors, as etcd does. If a status code has several
+/// meanings, the text of the body decides.
 enum PeerServiceResponse {
     static func lease<Response: ProtobufMessage>(
         _ response: HTTPClientResponse

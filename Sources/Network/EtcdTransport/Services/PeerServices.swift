@@ -10,19 +10,19 @@ package import Raft
 /// documented otherwise.
 package enum PeerServiceError: Error, Sendable, Hashable, CustomStringConvertible {
     case leaseNotFound
-    /// Its applied index did not reach the commit index in time.
+    /// The member's applied index did not reach the commit index in time.
     case notCaughtUp
-    /// It is not the leader, or no longer: only a leader knows the remaining time of a lease.
+    /// The member is not the leader. Only the leader knows the remaining time of a lease.
     case notPrimary
     case memberNotFound
     case memberNotLearner
-    /// The learner's log is not in sync with the leader's yet.
+    /// The learner has not caught up with the leader's Raft log yet.
     case learnerNotReady
     case timeout
     case revisionCompacted
     case revisionInFuture
     case clusterMismatch
-    /// Client only: no address responded.
+    /// No URL of the member responded. This error occurs only at the sender.
     case unreachable(String)
     /// Any other error, with the text of the other member.
     case failed(String)
@@ -51,29 +51,33 @@ package enum PeerServiceError: Error, Sendable, Hashable, CustomStringConvertibl
 package protocol PeerServices: Sendable {
     typealias Done<Value> = @Sendable (Result<Value, PeerServiceError>) -> Void
 
-    /// Returns the new time to live of the lease, in seconds. If a committed entry may have revoked
-    /// it, must first wait for up to a second until that is applied, or fail with `.notCaughtUp`.
+    /// Renews a lease, and returns its new TTL in seconds. If a committed entry may have revoked
+    /// the lease, the implementation must first wait until that entry is applied. After a second of
+    /// waiting it fails with `.notCaughtUp`.
     func renewLease(_ id: Int64, done: @escaping Done<Int64>)
 
-    /// Waits in the same way, but for all committed entries. The response header is ignored.
+    /// Returns the remaining time of a lease. The implementation must first wait until all
+    /// committed entries are applied, or fail with `.notCaughtUp`. The response header is ignored.
     func leaseTimeToLive(
         _ id: Int64, withKeys: Bool, done: @escaping Done<LeaseTimeToLiveResponse>)
 
-    /// Returns the times of leases for the next leader; `nil` if the term has not ended here.
+    /// Returns the time that each lease had left when the requested term ended, for the next
+    /// leader. Returns `nil` if that term has not ended on this member.
     func leaseTimes(_ request: LeaseTimesRequest) -> LeaseTimes?
 
-    /// Returns the new member list.
+    /// Promotes a learner, and returns the new member list.
     ///
     /// - Parameter token: the auth token of the client that sent the request to the other member.
     func promote(_ id: MemberID, token: String?, done: @escaping Done<[Member]>)
 
-    /// Takes long, so it must not run on the caller's thread. Only the revision of the response
-    /// header is sent: the one at the time of the request.
+    /// Computes the hash of the keys. That takes long, so it must not run on the caller's thread.
+    /// Of the response header only the revision is sent, which is the revision at the time of the
+    /// request.
     func hashKV(_ request: HashKVRequest, done: @escaping Done<HashKVResponse>)
 
     /// Returns the status as the Maintenance service does.
     func status() -> StatusResponse
 
-    /// Linearizable.
+    /// Returns whether a downgrade is in progress, by a linearizable read.
     func downgradeEnabled(done: @escaping Done<Bool>)
 }

@@ -1,4 +1,4 @@
-//  Reads the traffic that a member of etcd reports, which it does only on its page of metrics.
+//  Reads the peer traffic of a member that runs etcd, which reports it only at `/metrics`.
 
 package import EtcdMembership
 import Raft
@@ -7,7 +7,7 @@ extension PeerTraffic {
     private static let memberPrefix = "etcd_server_id{server_id=\""
     private static let receivedPrefix = "etcd_network_peer_received_bytes_total{From=\""
 
-    /// Returns `nil` if the page names no member, as that of a proxy.
+    /// Parses the text of `/metrics`. Returns `nil` if it has no member ID, as with a proxy.
     package init?(metrics page: [UInt8]) {
         let lines = page.split(separator: UInt8(ascii: "\n"))
         func samples(_ prefix: String) -> [(MemberID, Double)] {

@@ -3,24 +3,27 @@
 import NIOCore
 import RuntimeCore
 
-/// The requests of one event loop, with a bounded queue for each member. Confined to its loop.
+/// Queues the requests of one event loop, with a bounded queue for each member. Use on that loop
+/// only.
 ///
-/// Every running request needs a connection. A burst to a member that responds quickly is served
-/// sooner by a few connections than by dialling many. But no request waits long for those before
-/// it, which may be slow, far away or on a dead connection.
+/// Every running request needs a connection. If a member responds quickly, a few connections serve
+/// a burst sooner than dialling many would. So only `promptMax` requests run at first. But running
+/// requests may be slow, far away or on a dead connection, so a request that has waited for
+/// `patience` starts as well, up to `runningMax`.
 final class RequestLimiter {
-    /// The requests that run without a wait.
+    /// The number of requests to one member that may run without waiting in the queue.
     static let promptMax = 16
     /// A request that has waited for this time gets another connection. Shorter waits are usual on
     /// busy machines, where more connections would only take memory.
     static let patience = TimeAmount.milliseconds(250)
-    /// The requests of all loops to one member, whose peer port has a limit of connections, too.
+    /// The maximum number of running requests of all event loops to one member, whose peer port has
+    /// a limit of connections, too.
     static let runningMax = 192
-    /// The most loops that send requests. With more, the share of each would be too small for the
-    /// renewals of one client.
+    /// The maximum number of event loops that send requests. With more, each loop's share of
+    /// `runningMax` would be too small for the keep-alives of one client.
     static let loopsMax = 6
-    /// For clients that renew leases through a follower. With more than this the leader is
-    /// overloaded, and waiting requests would only time out.
+    /// The maximum length of a queue. It is sized for clients that send lease keep-alives through a
+    /// follower. Beyond it the leader is overloaded, and waiting requests would only time out.
     static let waitingMax = 4_096
 
     private final class Queue {
@@ -33,7 +36,7 @@ final class RequestLimiter {
     private let loop: any EventLoop
     /// The share of this loop in `Self.runningMax`.
     private let runningMax: Int
-    /// By the URLs of the member; without idle ones.
+    /// The queues by the URLs of their member. A queue is dropped when it becomes idle.
     private var queues: [[String]: Queue] = [:]
 
     /// - Parameter loopCount: the number of loops that send requests, up to `loopsMax`.
@@ -61,7 +64,8 @@ final class RequestLimiter {
         admit(from: queue)
     }
 
-    /// A loop instead of recursion: a thousand queued requests may fail one after the other.
+    /// Starts the waiting requests that may run now. It uses a loop instead of recursion, because a
+    /// thousand queued requests may fail one after the other.
     private func admit(from queue: Queue) {
         if queue.isAdmitting { return }
         queue.isAdmitting = true

@@ -1,4 +1,4 @@
-//  Sends a database to a damaged member, outside of Raft (Repair.md, "The database").
+//  Sends a database to a member whose data is corrupted, outside of Raft (Repair.md).
 
 import EtcdHTTPClient
 package import EtcdHTTPServer
@@ -9,13 +9,16 @@ import NIOPosix
 package import Raft
 import RuntimeCore
 
-/// A member asks a peer for its database, and the peer posts it to that member's peer URL, as it
-/// does with a snapshot. So a stranger who asks receives nothing.
+/// The protocol by which a member obtains a peer's database. The member sends a request, and the
+/// peer posts the database to the peer URL that the cluster has for that member, as it does with a
+/// snapshot. So an attacker who sends the request receives nothing.
 package enum DatabaseDelivery {
-    /// Followed by the id of the member that asks. The response follows the delivery.
+    /// The path of the request, followed by the ID of the member that asks. The peer responds after
+    /// it has posted the database to `deliveryPath`.
     package static let requestPath = "/members/database/"
     package static let deliveryPath = "/members/database"
-    /// A random number in both requests, so that a stranger cannot deliver a database either.
+    /// A header with a random number that is the same in the request and in the delivery, so that
+    /// an attacker cannot deliver a database either.
     package static let tokenHeader = "X-Etcd-Swift-Token"
 
     package struct Failure: Error, CustomStringConvertible {
@@ -31,15 +34,16 @@ extension PeerTransport {
         to id: MemberID, token: String, image: () async -> (any DatabaseImage)?
     ) async throws(DatabaseDelivery.Failure) {
         guard let loop = peer(id)?.context.loop, let urls = members.member(id)?.peerURLs else {
-            throw DatabaseDelivery.Failure(description: "\(id) is no peer of this member")
+            throw DatabaseDelivery.Failure(description: "\(id) is not a peer of this member")
         }
-        // A stranger must not be able to keep this member busy with commits and transfers.
+        // An attacker must not be able to keep this member busy with commits and transfers.
         guard activeSince(id) == nil, deliveries.withLock({ $0.insert(id).inserted }) else {
-            throw DatabaseDelivery.Failure(description: "\(id) runs, or is receiving a database")
+            throw DatabaseDelivery.Failure(
+                description: "member \(id) is running, or is already receiving a database")
         }
         defer { deliveries.withLock { _ = $0.remove(id) } }
         guard let image = await image() else {
-            throw DatabaseDelivery.Failure(description: "it does not open its database now")
+            throw DatabaseDelivery.Failure(description: "the peer cannot open its database now")
         }
         var problems: [String] = []
         for url in urls {
@@ -68,8 +72,8 @@ extension PeerTransport {
     }
 }
 
-/// Stores a delivered database as that of the index 0, and responds when it is durable. Confined to
-/// the event loop of its request.
+/// Stores a delivered database under the snapshot index 0, and responds when the file is durable.
+/// Use on the event loop of its request only.
 package final class DatabaseReceiver: HTTPBodySink {
     private let responder: any HTTPResponder
     /// `nil` when the request has ended.

@@ -13,7 +13,8 @@ struct DatabaseImageError: Error, CustomStringConvertible {
     var description: String { "the database ends at \(offset) of \(imageBytes) bytes" }
 }
 
-/// Confined to the loop of its exchange; the image is read on background threads.
+/// Supplies the body of a snapshot upload part by part. Use on the event loop of the upload only.
+/// The image is read on background threads.
 final class SnapshotBody: HTTPClientBodySource {
     let length: Int
     private var start: ByteBuffer?
@@ -24,7 +25,8 @@ final class SnapshotBody: HTTPClientBodySource {
     private let background: NIOThreadPool
     private let loop: any EventLoop
 
-    /// - Parameter message: `nil` for the database alone.
+    /// - Parameter message: the Raft message that precedes the database; `nil` to send only the
+    ///   database.
     init(
         _ message: Message?, image: any DatabaseImage, background: NIOThreadPool,
         loop: any EventLoop

@@ -16,7 +16,7 @@ package protocol SnapshotFile: Sendable {
     func append(_ part: ByteBuffer) throws
     /// Makes the content durable under the name for `index`.
     func commit(index: UInt64) throws
-    /// Removes the file.
+    /// Deletes the file.
     func discard()
 }
 
@@ -28,8 +28,8 @@ package final class SnapshotDirectory: SnapshotFiles {
     private let check: @Sendable (_ path: String, _ index: UInt64) throws -> Void
     private let created = Atomic<UInt64>(0)
 
-    /// - Parameter check: checks a complete, synced file before it is renamed for that index.
-    ///   Throws to reject the file.
+    /// - Parameter check: checks a complete file after its fsync, before it gets the name for that
+    ///   index. Throws to reject the file.
     package init(
         path: String, fileSystem: any FileSystem & Sendable,
         check: @escaping @Sendable (_ path: String, _ index: UInt64) throws -> Void = { _, _ in }
@@ -53,13 +53,14 @@ package final class SnapshotDirectory: SnapshotFiles {
     }
 }
 
-/// The lock is uncontended: calls come one at a time, but from different threads.
+/// A received database under its temporary name. Its lock is never contended: calls come one at a
+/// time, but from different threads.
 private final class SnapshotTemporaryFile: SnapshotFile {
     private struct State {
         let file: any File
         var path: String
         var size = 0
-        /// Invariant: `syncedSize <= size`.
+        /// The size of the file at the last fsync. At most `size`.
         var syncedSize = 0
     }
 
@@ -85,7 +86,7 @@ private final class SnapshotTemporaryFile: SnapshotFile {
         try state.withLock { state in
             try state.file.write(Array(part.readableBytesView), at: state.size)
             state.size += part.readableBytes
-            // Sync in steps, so that the last sync does not delay the log for long.
+            // Calls fsync in steps, so that the last fsync does not delay the WAL for long.
             if state.size - state.syncedSize >= SnapshotLimits.unsyncedBytesMax {
                 try state.file.sync()
                 state.syncedSize = state.size
@@ -109,7 +110,7 @@ private final class SnapshotTemporaryFile: SnapshotFile {
     func discard() {
         state.withLock { state in
             state.file.close()
-            // If this fails, the next start removes the file.
+            // If this fails, the file is deleted at the next startup.
             try? fileSystem.remove(state.path)
         }
     }

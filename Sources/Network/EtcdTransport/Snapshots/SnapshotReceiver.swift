@@ -10,8 +10,8 @@ import NIOCore
 import Raft
 import RuntimeCore
 
-/// Confined to the event loop of its request. Keeps the file only if the database is complete and
-/// its message was delivered.
+/// Receives one snapshot and writes its database to a file. Use on the event loop of its request
+/// only. The file is kept only if the database is complete and the Raft message was delivered.
 final class SnapshotReceiver: HTTPBodySink {
     /// The state after the message was read.
     private struct Incoming {
@@ -30,7 +30,8 @@ final class SnapshotReceiver: HTTPBodySink {
     private var writer: SnapshotWriter?
     /// The response was sent or the connection is lost: further data is ignored.
     private var isOver = false
-    /// A write is in progress, so the sender is not responsible for a pause.
+    /// Whether a write to disk is in progress. The sender is then not to blame for a pause, and
+    /// does not time out.
     private var isWriting = false
     private var arrivedAt = NIODeadline.now()
     private var timer: Scheduled<Void>?
@@ -75,7 +76,8 @@ final class SnapshotReceiver: HTTPBodySink {
         return accepted
     }
 
-    /// The database is never held, only the message before it.
+    /// The buffered bytes of the Raft message. The database does not count, because it goes to
+    /// disk.
     var heldBytes: Int { isOver ? 0 : buffer.count }
 
     func complete() {
@@ -221,8 +223,8 @@ final class SnapshotReceiver: HTTPBodySink {
 
     // MARK: Timeout
 
-    /// Without a timeout, a sender that failed silently would keep the file and its slot
-    /// indefinitely.
+    /// Starts the timer that detects a stalled transfer. Without it, a sender that has disappeared
+    /// would occupy the file and one of the transfer slots indefinitely.
     private func startTimer(in time: TimeAmount) {
         timer = loop.assumeIsolated().scheduleTask(in: time) { [weak self] in
             self?.checkTime()

@@ -1,4 +1,5 @@
-//  Sends snapshots to a peer whose next log entries are compacted (Protocol/peer-and-disk.md 2.5).
+//  Sends snapshots to a peer that needs Raft log entries which have been compacted
+//  (Protocol/peer-and-disk.md 2.5).
 
 import EtcdHTTPClient
 import Logging
@@ -7,8 +8,9 @@ import NIOHTTP1
 import Raft
 import RuntimeCore
 
-/// Posts snapshots on the peer's loop; Raft has one at a time in flight to a peer. Callable from
-/// any thread. Calls `snapshotSent` of the delegate exactly once per snapshot.
+/// Posts snapshots to one peer, on that peer's event loop. Raft sends a peer one snapshot at a
+/// time. Callable from any thread. Calls `snapshotSent` of the delegate exactly once for each
+/// snapshot.
 final class SnapshotSender: Sendable {
     /// The uploads in progress. Confined to the peer's loop.
     private struct Running {

@@ -12,16 +12,18 @@ enum SnapshotLimits {
     static let chunkBytes = 256 << 10
     /// The maximum number of concurrent transfers per direction (etcd's value for sending).
     static let transfersMax = 16
-    /// A received database is synced after this many bytes, so that a final sync of a gigabyte does
-    /// not block other users of the disk.
+    /// The receiver of a database calls fsync each time it has written this many bytes, so that a
+    /// final fsync of a gigabyte does not block other users of the disk.
     static let unsyncedBytesMax = 32 << 20
-    /// The slowest check of a received database that its sender waits for.
+    /// The lowest speed at which a receiver is expected to check a database. The sender's timeout
+    /// allows for a check at this speed.
     static let checkedBytesPerSecondMin = 10 << 20
     /// The maximum length of the message before the database. It may contain a v2 store.
     static let messageBytesMax = 512 << 20
 }
 
-/// Passed to the transport at its start. Callable from any thread.
+/// The storage, threads, timeouts and counters that all snapshot transfers of a member share.
+/// Callable from any thread.
 package final class SnapshotTransfers: Sendable {
     let files: any SnapshotFiles
     let background: NIOThreadPool
@@ -29,7 +31,7 @@ package final class SnapshotTransfers: Sendable {
     private let responseTimeout: TimeAmount
     let reminderInterval: TimeAmount
     /// Durations for received databases, in seconds: `saving` from the first byte until the
-    /// database is durable, `syncing` for the final sync only.
+    /// database is durable, `syncing` for the final fsync only.
     package let saving = Histogram(first: 0.1, count: 10)
     package let syncing = Histogram(first: 0.001, count: 14)
     /// The bytes of databases received so far, those of unfinished transfers included.
@@ -56,16 +58,19 @@ package final class SnapshotTransfers: Sendable {
         self.reminderInterval = reminderInterval
     }
 
-    /// Returns how long the receiver of a database may take to respond. It reads all pages first.
+    /// Returns how long the receiver of a database of `bytes` bytes may take to respond. The time
+    /// grows with the size, because the receiver first checks all pages.
     func responseTimeout(bytes: Int) -> TimeAmount {
         responseTimeout + .seconds(Int64(bytes / SnapshotLimits.checkedBytesPerSecondMin))
     }
 
-    /// Returns false if too many are in progress; otherwise call `endSending` afterwards.
+    /// Reserves a slot for sending a snapshot. Returns false if none is free; otherwise call
+    /// `endSending` afterwards.
     func beginSending() -> Bool { Self.begin(sending) }
     func endSending() { sending.wrappingSubtract(1, ordering: .relaxed) }
 
-    /// Returns false if too many are in progress; otherwise call `endReceiving` afterwards.
+    /// Reserves a slot for receiving a snapshot. Returns false if none is free; otherwise call
+    /// `endReceiving` afterwards.
     func beginReceiving() -> Bool { Self.begin(receiving) }
     func endReceiving() { receiving.wrappingSubtract(1, ordering: .relaxed) }
 

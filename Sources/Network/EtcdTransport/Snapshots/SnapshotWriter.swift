@@ -3,7 +3,8 @@
 import NIOCore
 import NIOPosix
 
-/// Confined to the loop of its request; only background threads access the file.
+/// Writes one received database to a file. Use on the event loop of its request only. Only
+/// background threads access the file.
 final class SnapshotWriter {
     private let background: NIOThreadPool
     private let loop: any EventLoop
@@ -21,7 +22,8 @@ final class SnapshotWriter {
         last = file.map { _ in }
     }
 
-    /// Completes when the writer accepts more data; fails if an earlier write failed.
+    /// Appends `part`. The future completes when the writer accepts more data, and fails if an
+    /// earlier write has failed.
     func write(_ part: ByteBuffer) -> EventLoopFuture<Void> {
         bytes += part.readableBytes
         let isFull = chunk.readableBytes + part.readableBytes > SnapshotLimits.chunkBytes
@@ -44,7 +46,8 @@ final class SnapshotWriter {
         chunk.writeImmutableBuffer(part)
     }
 
-    /// Completes when the database is durable under its name. Only `discard` may follow.
+    /// Finishes the file. The future completes when the database is durable under the name for
+    /// `index`. Only `discard` may follow.
     func commit(index: UInt64) -> EventLoopFuture<Void> {
         let rest = chunk
         chunk = ByteBuffer()
@@ -55,7 +58,7 @@ final class SnapshotWriter {
         return last
     }
 
-    /// Removes the file after its pending jobs. No other call may follow.
+    /// Deletes the file after its pending writes. No other call may follow.
     func discard() {
         chunk = ByteBuffer()
         let file = file

@@ -8,7 +8,7 @@ package struct FollowerStatistics: Sendable {
     package private(set) var current = 0.0
     package private(set) var average = 0.0
     package private(set) var standardDeviation = 0.0
-    /// Before the first success, the large number that etcd shows there.
+    /// The lowest latency. Before the first success it is 2^63, which etcd shows, too.
     package private(set) var minimum = Double(UInt64(1) << 63)
     package private(set) var maximum = 0.0
     package private(set) var failures: UInt64 = 0
@@ -32,7 +32,7 @@ package struct FollowerStatistics: Sendable {
     mutating func failed() { failures += 1 }
 }
 
-/// All followers that received appends, sorted by id.
+/// All followers that received appends, sorted by ID.
 package struct LeaderStatistics: Sendable {
     package struct Follower: Sendable {
         package let id: MemberID
@@ -62,7 +62,7 @@ package struct ServerStatistics: Sendable {
 
 /// The most recent transfers of one direction.
 struct TransferSamples {
-    /// etcd's number of samples.
+    /// The number of samples that are kept (etcd's value).
     static let capacity = 200
     /// Without transfers for this long, there is no rate (etcd's value).
     static let staleNanoseconds: UInt64 = 1_000_000_000

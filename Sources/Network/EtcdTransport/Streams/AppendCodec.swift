@@ -1,12 +1,13 @@
-//  The append stream (Protocol/peer-and-disk.md 2.4, `msgappv2`): both sides track the last log
-//  position of the stream, so that most appends contain only entries and a commit index.
+//  The append stream (Protocol/peer-and-disk.md 2.4, `msgappv2`). Both ends track the Raft log
+//  position that the stream has reached, so that most appends contain only entries and a commit
+//  index.
 
 import EtcdProto
 package import NIOCore
 package import Raft
 import RuntimeCore
 
-/// The last log position that an end of the stream has seen.
+/// The last Raft log position that an end of the stream has seen.
 private struct AppendPosition {
     var term: UInt64 = 0
     var index: UInt64 = 0
@@ -75,7 +76,8 @@ package struct AppendDecoder {
         self.remote = remote
     }
 
-    /// Appends all complete messages; drops link heartbeats.
+    /// Decodes `chunk`, and appends the messages that are now complete to `messages`. Drops the
+    /// link heartbeats, which only keep the connection open.
     package mutating func feed(_ chunk: ByteBuffer, into messages: inout [Message])
         throws(PeerCodecError)
     {

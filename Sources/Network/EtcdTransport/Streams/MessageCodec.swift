@@ -29,7 +29,8 @@ package struct MessageDecoder {
 
     package init() {}
 
-    /// Appends all complete messages; drops link heartbeats.
+    /// Decodes `chunk`, and appends the messages that are now complete to `messages`. Drops the
+    /// link heartbeats, which only keep the connection open.
     package mutating func feed(_ chunk: ByteBuffer, into messages: inout [Message])
         throws(PeerCodecError)
     {

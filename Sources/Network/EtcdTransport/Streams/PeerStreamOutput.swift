@@ -6,7 +6,8 @@ import NIOCore
 import Raft
 import RuntimeCore
 
-/// Confined to the loop of the response.
+/// Encodes Raft messages and writes them to the HTTP response of a stream. Use on the event loop of
+/// that response only.
 final class PeerStreamOutput {
     /// The interval of link heartbeats on an idle stream (etcd: a third of the read timeout).
     static let heartbeatInterval = TimeAmount.milliseconds(
@@ -41,7 +42,8 @@ final class PeerStreamOutput {
 
     var isWritable: Bool { responder.isWritable }
 
-    /// Writes the first of `messages`, at least one, as one part of about `bytesMax` at most.
+    /// Writes messages from the start of `messages` as one part of the response. Writes at least
+    /// one, and stops when the part has reached `bytesMax`.
     func write(_ messages: ArraySlice<Message>, bytesMax: Int) -> Batch {
         var batch = Batch()
         for message in messages {

@@ -8,17 +8,19 @@ import NIOHTTP1
 import Raft
 import RuntimeCore
 
-/// Keeps one stream open: connects, reads, reconnects. Confined to the peer's loop.
+/// Keeps one stream from a peer open: connects, reads and reconnects. Use on the peer's event loop
+/// only.
 final class PeerStreamReader: HTTPClientStreamDelegate {
     /// The maximum length of an error text; the rest is ignored.
     private static let errorResponseBytesMax = 1_024
     private static let timeout = TimeAmount.milliseconds(
         Int64(Limits.peerStreamTimeoutMilliseconds))
-    /// Peers before 2.1 use other streams.
+    /// The oldest supported release of a peer. Releases before 2.1 use other streams.
     private static let oldestRelease = SemanticVersion(major: 2, minor: 1)
-    /// The refusals that are reported after the loss of a stream. One is not enough, because a late
-    /// message of the peer makes consensus forget it. Later ones say nothing new, and a peer that
-    /// this member cannot dial may well be able to dial this member.
+    /// How many refused connections are reported to the consensus role after a stream is lost. One
+    /// report is not enough, because a late message from the peer makes that role forget it. Later
+    /// reports would say nothing new, and a peer that this member cannot dial may still be able to
+    /// dial this member.
     private static let refusalReportsMax = 10
 
     private enum State {
@@ -147,7 +149,8 @@ final class PeerStreamReader: HTTPClientStreamDelegate {
 
     // MARK: Timeout and retry
 
-    /// Closes the stream if nothing was received for the timeout; link heartbeats prevent it.
+    /// Starts the timer that closes the stream if nothing arrives within `timeout`. A healthy peer
+    /// prevents that by sending link heartbeats while it is idle.
     private func startReadTimer(_ stream: any HTTPClientStream) {
         receivedAt = .now()
         startReadTimer(stream, in: Self.timeout)

@@ -7,24 +7,27 @@ import NIOCore
 import Raft
 import RuntimeCore
 
+/// The two streams from one member to another.
 package enum PeerStreamKind: String, Sendable, CaseIterable {
-    /// Any message.
+    /// The stream for Raft messages of any type.
     case message
-    /// Appends, in the compact encoding.
+    /// The stream for appends only, which has a more compact encoding.
     case append = "msgapp"
 
-    /// The name in etcd's logs.
+    /// The name of the stream in etcd's log messages.
     var title: String { self == .message ? "stream Message" : "stream MsgApp v2" }
 }
 
-/// Takes messages on any thread and writes them on the event loop of the response.
+/// The sending end of a stream. It takes messages on any thread, and writes them on the event loop
+/// of the HTTP response.
 ///
-/// Memory is bounded twice: messages are queued while the connection has too many unsent bytes, and
-/// rejected when `Limits.peerQueueMax` are queued.
+/// Its memory is bounded: messages wait in a queue while the connection has too many unsent bytes,
+/// and are rejected when the queue has `Limits.peerQueueMax` messages.
 final class PeerStreamWriter: Sendable {
-    /// The bytes per write. Batches above the connection's high-water mark save nothing.
+    /// The size at which a batch of messages is written. Batches above the connection's high-water
+    /// mark would save nothing.
     static let batchBytesMax = 256 << 10
-    /// The bytes written before other tasks of the loop run.
+    /// After writing this many bytes, the writer lets other tasks of the event loop run.
     static let passBytesMax = 4 << 20
     /// The maximum delay of a message with `mayWait`, so that it can share a write with later ones.
     static let batchDelay = TimeAmount.microseconds(500)
