@@ -12,20 +12,22 @@ package import Logging
 import NIOCore
 package import RuntimeCore
 
-/// Serves the v3 API with the help of a cluster. Callable from any thread.
+/// A proxy that serves the v3 API by forwarding calls to a cluster. Callable from any thread.
 package final class GRPCProxy: Sendable {
     package struct Settings: Sendable, Hashable {
         /// The address for clients, and the registration of this proxy.
         package var directory: ProxyDirectory.Settings
         /// The prefix of all keys; empty for none.
         package var namespace = ""
-        /// How long the response to a serializable range is repeated.
+        /// How long the response to a serializable range is served from the cache.
         package var cacheAgeMax = Duration.seconds(10)
         /// Whether revisions of serializable reads never decrease.
         package var isOrdered = false
-        /// The prefix of leasing keys; empty if the proxy owns no keys.
+        /// The prefix of the leasing keys, by which the proxy owns keys and serves their reads
+        /// itself; empty to disable that.
         package var leasingPrefix = ""
-        /// The interval at which the members become the endpoints; `nil` for never.
+        /// The interval at which the endpoints are replaced by the client URLs of the members;
+        /// `nil` for never.
         package var syncInterval: Duration?
         /// Whether all requests and responses are logged.
         package var logsMessages = false
@@ -39,7 +41,7 @@ package final class GRPCProxy: Sendable {
     package let pageHandler: any HTTPHandler
     private let settings: Settings
     private let connections: MemberConnections
-    /// For the calls of the proxy itself.
+    /// The client for the proxy's own calls.
     private let client: Client
     private let dispatchers: ReplyDispatchers
     private let directory: ProxyDirectory
@@ -153,7 +155,8 @@ package final class GRPCProxy: Sendable {
     }
 }
 
-/// The status of the cluster, as far as the proxy checks it: members reject calls themselves.
+/// A member status that passes every check. The proxy leaves those checks to the members, which
+/// reject calls themselves.
 private struct AssumedMemberStatus: MemberStatusSource {
     let knowsLeader = true
     let isLearner = false

@@ -3,13 +3,15 @@
 package import RuntimeCore
 import Synchronization
 
-/// Updated from any thread. Members have these metrics too, as in etcd, and they stay 0.
+/// The counters of the gRPC proxy. Updated from any thread. As in etcd, members expose these
+/// metrics too, where they stay 0.
 package final class ProxyCounters: Sendable {
     let cacheHits = Counter()
     let cacheMisses = Counter()
-    /// Events that were sent to a client without another one from a member.
+    /// The number of events that clients received beyond the single copy that a member sent.
     let coalescedEvents = Counter()
-    /// Watches of clients without a watch of their own on a member.
+    /// The number of client watches that share another watch on a member, instead of having their
+    /// own.
     let coalescedWatches = Atomic<Int>(0)
 
     package init() {}

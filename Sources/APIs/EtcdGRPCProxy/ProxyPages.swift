@@ -15,10 +15,10 @@ import struct NIOHTTP1.HTTPHeaders
 struct ProxyPages: HTTPHandler {
     /// Serves gRPC; `nil` for a listener with pages only.
     let grpcHandler: (any GRPCServerHandler)?
-    /// Those that serve the calls of the proxy's clients.
+    /// The clients through which the proxy forwards calls, one for each event loop.
     let clients: [Client]
     let watchProbe: Client
-    /// For the metrics of a member.
+    /// Fetches the metrics of a member.
     let requests: HTTPClient
     /// Origins of the members, in random order.
     let origins: [String]
@@ -85,7 +85,8 @@ struct ProxyPages: HTTPHandler {
             try await client.call(RangeRequest(key: Bytes("a")), timeout: .seconds(1))
             return nil
         } catch {
-            // The proxy has no user. A member checks that only after it has reached a quorum.
+            // The proxy has no user, so a denial counts as healthy: a member checks permissions
+            // only after it has reached a quorum.
             let isRejected =
                 error.code == .permissionDenied || error.message == "etcdserver: user name is empty"
             return isRejected ? nil : "GET ERROR:\(error)"

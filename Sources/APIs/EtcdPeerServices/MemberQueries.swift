@@ -1,11 +1,12 @@
-//  Requests of the daemon's tasks to the running member.
+//  Requests from the background tasks of a member to its own replica.
 
 package import EtcdBackend
 package import EtcdRequests
 import EtcdStateMachine
 package import NIOCore
 
-/// If the calling task is cancelled, every method returns at once with `nil` or false.
+/// Async requests to the local replica. If the calling task is cancelled, every method returns at
+/// once with `nil` or false.
 package struct MemberQueries: Sendable {
     private let handler: RequestHandler
     private let loop: any EventLoop
@@ -15,7 +16,8 @@ package struct MemberQueries: Sendable {
         self.loop = loop
     }
 
-    /// Returns true when all entries that were committed before are applied here.
+    /// Waits until this member has applied all entries that were committed before the call. Returns
+    /// false if that fails.
     package func barrier() async -> Bool {
         let reply = await fetch { address in
             handler.reads.linearizableBarrier(address: address).map { $0 }
@@ -26,7 +28,7 @@ package struct MemberQueries: Sendable {
 
     /// Returns the database as it is now; `nil` if the member stops.
     package func database() async -> BackendSnapshot? {
-        // The commit before it can take longer than a request on a slow disk.
+        // The database is committed first, which on a slow disk can exceed the request timeout.
         let reply = await fetch(within: .minutes(10)) {
             address -> Result<RequestID?, ServerError> in
             handler.maintenance.openDatabase(address: address).map { .failure($0) } ?? .success(nil)
@@ -35,8 +37,10 @@ package struct MemberQueries: Sendable {
         return nil
     }
 
-    /// - Parameter start: returns the request to unregister if no reply arrives, or `nil` if it
-    ///   registers none.
+    /// Sends a request to the replica and returns its reply, or `nil` after the timeout.
+    ///
+    /// - Parameter start: sends the request. Returns its ID, to be unregistered if no reply
+    ///   arrives, or `nil` if it has none.
     private func fetch(
         within limit: TimeAmount? = nil, _ start: (ReplyAddress) -> Result<RequestID?, ServerError>
     ) async -> Reply? {

@@ -67,7 +67,8 @@ package struct PeerRelay: QueryRelay, PromotionRelay, PeerStatusSource {
         }
     }
 
-    /// Only a short attempt joins a batch, so that a slow renewal does not delay others for long.
+    /// Forwards a keep-alive to the leader. Only an attempt with a short timeout joins a batch, so
+    /// that a slow keep-alive does not delay the rest of the batch for long.
     private func renew(
         _ id: Int64, at leader: [String], on loop: any EventLoop, patience: TimeAmount
     )

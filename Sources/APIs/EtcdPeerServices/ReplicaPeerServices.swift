@@ -16,7 +16,7 @@ package struct ReplicaPeerServices: PeerServices {
     private let dispatcher: ReplyDispatcher
     private let relay: any QueryRelay
 
-    /// - Parameter dispatcher: that of any event loop; the requests wait on this loop.
+    /// - Parameter dispatcher: the dispatcher of any event loop. The requests wait on that loop.
     package init(handler: RequestHandler, dispatcher: ReplyDispatcher, relay: any QueryRelay) {
         self.handler = handler
         self.dispatcher = dispatcher

@@ -43,7 +43,7 @@ final class ReplyFuture: ReplyPort {
 
     func deliver(_ replies: [AddressedReply]) { for each in replies { complete(each.reply) } }
 
-    /// Only the first call has an effect.
+    /// Sets the reply. Only the first call has an effect.
     func complete(_ reply: Reply?) {
         let body: (@Sendable (Reply?) -> Void)? = state.withLock { state in
             switch state {

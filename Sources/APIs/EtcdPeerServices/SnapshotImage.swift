@@ -1,4 +1,5 @@
-//  Sends pinned databases with the peer transport.
+//  Sends databases with the peer transport. A pinned database is a committed state that stays open
+//  for reading during the transfer.
 
 import EtcdBackend
 package import EtcdReplica
@@ -6,7 +7,8 @@ package import EtcdTransport
 package import Raft
 
 extension PeerTransport {
-    /// Sends messages; a snapshot message with the database that the apply role has pinned for it.
+    /// Sends Raft messages. Each snapshot message is sent with the database that the apply role has
+    /// pinned for it.
     package func send(_ messages: [Message], databases: SnapshotDatabases) {
         guard messages.contains(where: { $0.kind == .snapshot }) else { return send(messages) }
         send(messages.filter { $0.kind != .snapshot })
@@ -16,7 +18,8 @@ extension PeerTransport {
         }
     }
 
-    /// Sends the present database to a damaged member that has asked for it with `token`.
+    /// Sends the current database to a member with corrupted data that has asked for it with
+    /// `token`.
     package func deliverDatabase(to id: MemberID, token: String, from member: MemberQueries)
         async throws(DatabaseDelivery.Failure)
     {

@@ -7,7 +7,7 @@ package import EtcdTransport
 import Raft
 package import RuntimeCore
 
-/// `/v2/stats/self` and `/v2/stats/leader`.
+/// Supplies the data of `/v2/stats/self` and `/v2/stats/leader` from the peer transport.
 package final class TransportStatistics: SelfStatisticsSource, LeaderStatisticsSource {
     private struct SeenLeader {
         var id = MemberID.none

@@ -5,7 +5,7 @@ package import EtcdConfig
 package struct GatewayOptions: Sendable, Hashable {
     package var listenAddress: String
     package var endpoints: [String]
-    /// Empty: no DNS discovery.
+    /// The domain whose SRV records list the endpoints; empty for no DNS discovery.
     package var discoveryDomain: String
     package var discoveryName: String
     package var isDiscoveryInsecure: Bool

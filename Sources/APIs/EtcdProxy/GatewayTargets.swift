@@ -4,7 +4,8 @@
 package struct GatewayTarget: Sendable, Hashable {
     package let host: String
     package let port: UInt16
-    /// Lower values first; targets with a higher value are used only while all others have failed.
+    /// The priority, where lower values come first. A target is used only while all targets with
+    /// lower values have failed.
     package let priority: UInt16
     /// Share among the targets of one priority; targets with weight 0 have equal shares.
     package let weight: UInt16
@@ -56,7 +57,7 @@ struct GatewayTargets: Sendable {
         return weighted.last
     }
 
-    /// Returns false if the target was already inactive.
+    /// Marks a target as failed. Returns false if it was already marked.
     mutating func deactivate(_ index: Int) -> Bool { inactive.insert(index).inserted }
 
     mutating func activate(_ index: Int) { inactive.remove(index) }

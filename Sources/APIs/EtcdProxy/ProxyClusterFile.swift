@@ -4,7 +4,7 @@
 import JSON
 package import RuntimeCore
 
-/// `DATADIR/proxy/cluster`.
+/// The file `DATADIR/proxy/cluster`, which has the peer URLs of the members.
 package struct ProxyClusterFile: Sendable {
     package struct Malformed: Error, Sendable, CustomStringConvertible {
         package let description: String
@@ -23,8 +23,8 @@ package struct ProxyClusterFile: Sendable {
         let bytes = try files.contents(of: path)
         func rejection(_ reason: String) -> Malformed {
             Malformed(
-                description: "proxy cluster file \(path): \(reason); remove it to start from "
-                    + "--initial-cluster")
+                description: "proxy cluster file \(path): \(reason); delete the file, so that the "
+                    + "proxy uses --initial-cluster again")
         }
         let value: JSONValue
         do throws(JSONError) {
@@ -33,7 +33,7 @@ package struct ProxyClusterFile: Sendable {
             throw rejection(error.description)
         }
         guard let urls = value["PeerURLs"]?.strings else {
-            throw rejection("no list of texts named PeerURLs")
+            throw rejection("it has no list of strings named PeerURLs")
         }
         return urls.isEmpty ? nil : urls
     }

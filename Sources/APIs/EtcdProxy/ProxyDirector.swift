@@ -8,7 +8,7 @@ import RuntimeCore
 /// from any thread.
 package final class ProxyDirector: Sendable {
     package struct Endpoint: Sendable, Hashable {
-        /// Such as `http://127.0.0.1:2379`.
+        /// The client URL of a member, such as `http://127.0.0.1:2379`.
         package let origin: String
         /// Distinguishes endpoints with the same origin in successive lists: the new one has not
         /// failed.
@@ -54,7 +54,7 @@ package final class ProxyDirector: Sendable {
         }
     }
 
-    /// Does not use an endpoint for `failureWait`.
+    /// Marks an endpoint as failed, so that it is not used for `failureWait`.
     package func failed(_ endpoint: Endpoint) {
         let isNew = state.withLock { state in
             state.endpoints.contains(endpoint) && state.unavailable.insert(endpoint.id).inserted

@@ -10,8 +10,8 @@ import RuntimeCore
 
 import struct NIOHTTP1.HTTPHeaders
 
-/// Confined to the event loop of its responder. Retained by the responder and the forwarded
-/// request.
+/// One request on its way through the proxy. Use on the event loop of its responder only. Retained
+/// by the responder and by the forwarded request.
 final class ProxyExchange: HTTPClientStreamDelegate {
     private enum Response {
         case none
@@ -152,8 +152,8 @@ final class ProxyExchange: HTTPClientStreamDelegate {
         }
     }
 
-    /// There is no response: sends the request to the next endpoint, as etcd's proxy does, even if
-    /// this one may have executed it.
+    /// Handles an endpoint that has sent no response: forwards the request to the next endpoint. As
+    /// in etcd's proxy, that happens even if the failed endpoint may have executed the request.
     private func failed(_ error: HTTPClientError?) {
         let endpoint = endpoints[next]
         proxy.metrics.dropped(head.method, .failedSending)

@@ -114,8 +114,8 @@ package final class ProxyHandler: HTTPHandler {
             && head.headers.first(name: "content-type")?.hasPrefix("application/grpc") == true
     }
 
-    /// False for `*`, which cannot be forwarded: the failure would mark every endpoint as
-    /// unavailable.
+    /// Returns false for the request target `*`. It cannot be forwarded, and the failed attempts
+    /// would mark every endpoint as unavailable.
     private func namesResource(_ head: HTTPRequestHead) -> Bool { head.target.hasPrefix("/") }
 
     private func path(of head: HTTPRequestHead) -> String {
@@ -170,7 +170,7 @@ package final class ProxyHandler: HTTPHandler {
             ], body: ByteBuffer(string: text + "\n"))
     }
 
-    /// The status code of gRPC.
+    /// The gRPC status code UNIMPLEMENTED.
     private static let unimplemented = 12
 
     private func rejectCall(_ responder: any HTTPResponder) {

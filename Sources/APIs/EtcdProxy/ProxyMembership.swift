@@ -5,15 +5,16 @@ package import EtcdMembership
 package import Logging
 import RuntimeCore
 
-/// Requests the member list at the start and periodically. Safe to use from any thread.
+/// Requests the member list at startup and then periodically. Safe to use from any thread.
 package final class ProxyMembership: Sendable {
     /// Returns the member list of the first of these peer URLs that responds.
     package typealias Query = @Sendable (_ peerURLs: [String]) async -> [Member]?
 
-    /// From this interval on, a proxy without endpoints refreshes every second instead, as in etcd.
+    /// If the refresh interval is at least this long, a proxy without endpoints refreshes every
+    /// second instead, as in etcd.
     private static let longIntervalMilliseconds: UInt64 = 30_000
     private static let retryMilliseconds: UInt64 = 1_000
-    /// Shorter intervals would only cause load.
+    /// The shortest refresh interval. Shorter ones would only cause load.
     private static let intervalMillisecondsMin: UInt64 = 100
 
     private let director: ProxyDirector
@@ -52,10 +53,10 @@ package final class ProxyMembership: Sendable {
         state = Locked(State(peerURLs: peerURLs))
     }
 
-    /// Requests the member list once. Without a response, the proxy has no endpoints.
+    /// Requests the member list once. If no member responds, the proxy has no endpoints afterwards.
     ///
-    /// A response without peer URLs counts as none: the proxy would have no URL for its next
-    /// request.
+    /// A response without peer URLs counts as no response, because the proxy would have no URL for
+    /// its next request.
     package func refresh() async {
         let before = state.withLock { $0 }
         let members = await fetch(before.peerURLs) ?? []
@@ -81,11 +82,11 @@ package final class ProxyMembership: Sendable {
         noteEndpoints(clientURLs)
     }
 
-    /// Returns the URLs of the members without those that would give up TLS, and logs these.
+    /// Returns the URLs of the members, except those that would give up TLS. Logs the ignored URLs.
     ///
     /// Members may have TLS only among themselves, and a proxy may add TLS to a cluster without it.
-    /// If only the peers or only the proxy use TLS, http client URLs are therefore used when there
-    /// are no others. If both use TLS, they are never used.
+    /// So if only the peers or only the proxy use TLS, http client URLs are used when there are no
+    /// others. If both use TLS, they are never used.
     private func usableURLs(of members: [Member], knownAt known: [String])
         -> (peers: [String], clients: [String])
     {

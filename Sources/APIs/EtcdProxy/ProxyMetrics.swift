@@ -2,7 +2,7 @@
 
 package import RuntimeCore
 
-/// Updated on event loops.
+/// The request counters of the v2 proxy. Updated on event loops.
 package final class ProxyMetrics: Sendable {
     /// Why a request, or one attempt to forward it, failed.
     enum DropReason: String, Sendable {
@@ -44,6 +44,8 @@ package final class ProxyMetrics: Sendable {
         counts.withLock { $0.requests[$0.label(method), default: 0] += 1 }
     }
 
+    /// Counts a request to which a member has responded.
+    ///
     /// - Parameter seconds: time until the head of the response arrived.
     func handled(_ method: String, status: Int, seconds: Double) {
         let durations = counts.withLock { counts in

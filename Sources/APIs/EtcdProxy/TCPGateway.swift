@@ -8,7 +8,8 @@ import NIOCore
 import NIOPosix
 import RuntimeCore
 
-/// Safe to use from any thread.
+/// The server of `gateway start`, which forwards TCP connections to members. Safe to use from any
+/// thread.
 package final class TCPGateway: Sendable {
     /// Timeout for connecting to a target.
     private static let dialSeconds: Int64 = 10
@@ -38,7 +39,7 @@ package final class TCPGateway: Sendable {
         }
     }
 
-    /// Called on the event loop of `channel`, before the first read.
+    /// Sets up an accepted connection. Called on its event loop, before the first read.
     private func serve(_ channel: any Channel) throws {
         // Do not read before the connection to a target exists.
         try channel.syncOptions?.setOption(.autoRead, value: false)

@@ -6,7 +6,7 @@ package import RuntimeCore
 /// A key or range of keys in a request. The end of a range has the same meaning as in etcd's API.
 package struct NamedKeys: Sendable, Hashable {
     package var key: Bytes
-    /// Empty for a single key.
+    /// The end of the range; empty for a single key.
     package var rangeEnd: Bytes
 
     package init(_ key: Bytes, rangeEnd: Bytes = .empty) {
@@ -15,7 +15,7 @@ package struct NamedKeys: Sendable, Hashable {
     }
 }
 
-/// One client request.
+/// The audit record of one client request.
 package struct AuditRecord: Sendable {
     package enum API: String, Sendable {
         case grpc, gateway, v2, console, http
@@ -29,9 +29,9 @@ package struct AuditRecord: Sendable {
     package var method: String
     /// Whether the request can modify data.
     package var isWrite: Bool
-    /// Empty if the client did not identify itself.
+    /// The name of the user; empty if the client did not identify itself.
     package var user: String
-    /// Whether `user` is only the name that the client has given.
+    /// Whether `user` is only a name that the client has given, and that has not been verified.
     package var isUserClaimed = false
     /// `ip:port`, or the path of a unix socket.
     package var remoteAddress: String
@@ -41,9 +41,10 @@ package struct AuditRecord: Sendable {
     package var keys: [NamedKeys]
     /// The keys that a transaction compares or reads.
     package var readKeys: [NamedKeys] = []
-    /// How many of the first `readKeys` the user may not read.
+    /// The number of keys at the start of `readKeys` that the user may not read.
     package var deniedReadKeys = 0
-    /// Other objects, such as `role` or `lease`, by the names of their fields.
+    /// The other objects of the request, such as a `role` or a `lease`, each with its field name in
+    /// the audit log.
     package var details: [(name: String, value: Bytes)] = []
     /// The status returned to the client: a gRPC code such as `OK` or `PermissionDenied`, or an
     /// HTTP status code.

@@ -2,11 +2,13 @@
 
 import RuntimeCore
 
-/// Passes a record to the audit log exactly once: with its result, or as `abandoned` when the last
-/// reference to the request is released. Confined to the event loop of the request.
+/// The audit record of a request in progress. It passes the record to the audit log exactly once:
+/// with the request's result, or as `abandoned` when the last reference to it is released. Use on
+/// the event loop of the request only.
 package final class PendingRecord {
     package var record: AuditRecord
-    /// The user that the request names without proof. Recorded only if it is denied.
+    /// The user that the request names, before its credentials are verified. It is recorded only if
+    /// the request is denied.
     package var claimedUser = ""
     /// Whether the request may access data without credentials.
     package var needsNoUser = false
@@ -16,7 +18,7 @@ package final class PendingRecord {
     private let user: () -> String?
 
     /// - Parameter user: returns the user of the request's token or certificate, if it is valid;
-    ///   `nil` while auth is disabled.
+    ///   `nil` while authentication is disabled.
     package init(_ record: AuditRecord, _ trail: any AuditTrail, user: @escaping () -> String?) {
         self.record = record
         self.trail = trail
@@ -25,8 +27,9 @@ package final class PendingRecord {
 
     deinit { note("abandoned", isDenied: false) }
 
-    /// Looks up the user unless it is known. A token may become valid only after the request has
-    /// arrived, and the request itself may revoke it.
+    /// Looks up the user unless it is already known. This is done both before and after the
+    /// request: a token may become valid only after the request has arrived, and the request itself
+    /// may revoke the token.
     package func identify() {
         guard record.user.isEmpty else { return }
         if let name = user() { record.user = name } else { needsNoUser = true }
@@ -59,7 +62,7 @@ package final class PendingRecord {
     }
 
     /// Closes the record without writing it, for example because another record covers the request.
-    /// Releases the keys, since a stream may last long.
+    /// Frees the list of keys, because a stream may keep this object for a long time.
     package func discard() {
         isOpen = false
         needsNoUser = false
@@ -75,6 +78,6 @@ package final class PendingRecord {
 
 /// The writer of an HTTP response that records its status.
 package protocol AuditedResponder {
-    /// `nil` without an audit log.
+    /// The audit record of the request; `nil` without an audit log.
     var audit: PendingRecord? { get }
 }

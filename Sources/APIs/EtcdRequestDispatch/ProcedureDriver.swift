@@ -1,18 +1,22 @@
-//  Runs a procedure on an event loop.
+//  Runs a procedure on an event loop. A procedure is a state machine that queries the replica or
+//  other members, one step at a time.
 
 package import EtcdRequests
 package import EtcdStateMachine
 package import NIOCore
 package import RuntimeCore
 
-/// Sends the queries of procedures to other members. The daemon implements it with the peer client.
+/// Sends the queries of procedures to other members. A running member implements it with
+/// `PeerRelay`.
 package protocol QueryRelay: Sendable {
-    /// The future belongs to `eventLoop`. Its error counts as the response `.failed`.
+    /// Sends one query. The future belongs to `eventLoop`, and its error counts as the response
+    /// `.failed`.
     func send(_ query: PeerQuery, on eventLoop: any EventLoop) -> EventLoopFuture<PeerResponse>
 }
 
-/// The timer, reply port and network of a `Coordinator`. Use on the dispatcher's loop only. It
-/// keeps itself alive while the procedure waits.
+/// Runs one procedure, and provides the timer, the reply port and the network that its
+/// `Coordinator` needs. Use on the dispatcher's event loop only. It keeps itself alive while the
+/// procedure waits.
 package final class ProcedureDriver<Body: CoordinatedProcedure>: ReplyReceiver {
     private var coordinator: Coordinator<Body>
     private let dispatcher: ReplyDispatcher
@@ -33,7 +37,8 @@ package final class ProcedureDriver<Body: CoordinatedProcedure>: ReplyReceiver {
         self.done = done
     }
 
-    /// Passes an input, `.start` at first. May call `done` before it returns.
+    /// Passes an input to the procedure. The first input must be `.start`. May call `done` before
+    /// it returns.
     package func run(_ input: Coordinator<Body>.Input) {
         let loop = dispatcher.eventLoop
         let output = coordinator.run(input, now: loop.instant, address: newAddress)
@@ -66,7 +71,7 @@ package final class ProcedureDriver<Body: CoordinatedProcedure>: ReplyReceiver {
 
     package func receive(_ reply: Reply, token: UInt64) { run(.reply(reply, token: token)) }
 
-    /// Not called: the coordinator limits the time of queries.
+    /// Never called: queries are registered without a timeout, because the coordinator has its own.
     package func timedOut(token: UInt64) {}
 
     private func newAddress() -> ReplyAddress {
@@ -92,6 +97,6 @@ package final class ProcedureDriver<Body: CoordinatedProcedure>: ReplyReceiver {
 }
 
 extension EventLoop {
-    /// The time of the procedures on this loop.
+    /// The current time of this event loop, in the form that procedures use.
     package var instant: Instant { Instant(nanoseconds: now.uptimeNanoseconds) }
 }

@@ -5,7 +5,8 @@ package import EtcdStateMachine
 
 /// A read that waits for the ReadIndex result. Called on the event loop.
 package protocol ReadIndexWaiter: AnyObject {
-    /// Reads of the local state are linearizable now, unless there is a `failure`.
+    /// Called when the ReadIndex request has ended. Reads of the local state are linearizable now,
+    /// unless there is a `failure`.
     func barrierEnded(_ failure: ServerError?)
 }
 
@@ -15,7 +16,7 @@ package final class ReadIndexBatch: ReplyReceiver {
     private let dispatcher: ReplyDispatcher
     private let handler: RequestHandler
     private var waiters: [any ReadIndexWaiter] = []
-    /// How many waiters have left.
+    /// The number of waiters that have called `leave`.
     private var leftCount = 0
     private var token: UInt64?
     private var request: RequestID?
@@ -27,8 +28,8 @@ package final class ReadIndexBatch: ReplyReceiver {
 
     func join(_ waiter: any ReadIndexWaiter) { waiters.append(waiter) }
 
-    /// One of the waiters no longer needs the result. After the last one the request is cancelled;
-    /// until then all of them may still be called.
+    /// Records that one waiter no longer needs the result. The request is cancelled when all
+    /// waiters have left. Until then, even a waiter that has left may still be called.
     package func leave() {
         leftCount += 1
         guard leftCount == waiters.count, let token else { return }

@@ -1,6 +1,8 @@
-//  Passes replies of the roles to the requests that wait for them. Each event loop has one table of
-//  waiters, one wake-up per batch of replies and one coarse timer for all deadlines, instead of a
-//  task, future or timer per request.
+//  Passes replies from the replica's roles (consensus, WAL and apply) to the requests that wait for
+//  them.
+//
+//  Each event loop has one table of waiting requests, one wake-up for each batch of replies, and
+//  one coarse timer for all deadlines. That avoids a task, future or timer for each request.
 
 package import EtcdReplica
 package import EtcdRequests
@@ -9,7 +11,7 @@ package import NIOCore
 
 /// A request that waits for replies of the roles. Called on its event loop only.
 package protocol ReplyReceiver: AnyObject {
-    /// A reply for `token`. The waiter stays registered until it is cancelled.
+    /// Receives a reply for `token`. The waiter stays registered until it is cancelled.
     func receive(_ reply: Reply, token: UInt64)
     /// The time limit given at registration has passed; the waiter has been removed.
     func timedOut(token: UInt64)
@@ -19,7 +21,8 @@ package protocol ReplyReceiver: AnyObject {
 package protocol EndlessResponse: AnyObject {
     /// Ends the response because the member stops, so that the client retries with another member.
     func memberStops()
-    /// Ends the response if it depends on the progress of the member, which has stalled.
+    /// Called when the member has stalled and no longer applies entries. Ends the response if it
+    /// depends on that progress.
     func memberStalls()
 }
 
@@ -37,7 +40,7 @@ package final class ReplyDispatcher: ReplyPort {
     private let table: NIOLoopBoundBox<WaiterTable>
     /// The ReadIndex request to send at the end of this iteration of the loop.
     private let nextBatch: NIOLoopBoundBox<ReadIndexBatch?>
-    /// Open endless responses; `nil` once the member stops.
+    /// The open responses that do not end by themselves; `nil` once the member stops.
     private let endless: NIOLoopBoundBox<[ObjectIdentifier: any EndlessResponse]?>
 
     package init(number: Int, eventLoop: any EventLoop) {
@@ -48,7 +51,7 @@ package final class ReplyDispatcher: ReplyPort {
         endless = .makeBoxSendingValue([:], eventLoop: eventLoop)
     }
 
-    /// Callable from any thread.
+    /// Passes replies to their waiters on the event loop. Callable from any thread.
     package func deliver(_ replies: [AddressedReply]) {
         eventLoop.execute { self.dispatch(replies) }
     }
@@ -58,7 +61,7 @@ package final class ReplyDispatcher: ReplyPort {
     /// - Parameter timeoutMilliseconds: after this, `timedOut` is called and the waiter removed;
     ///   `nil` for no limit.
     package func register(_ waiter: any ReplyReceiver, timeoutMilliseconds: UInt64?) -> UInt64 {
-        // One more, because part of the current tick has passed.
+        // Adds one tick, because part of the current tick has already passed.
         let ticks = timeoutMilliseconds.map {
             UInt32(
                 clamping: ($0 + ReplyDispatcher.tickMilliseconds - 1)
@@ -72,8 +75,8 @@ package final class ReplyDispatcher: ReplyPort {
     /// Removes a waiter; later replies to its token are dropped. On the loop only.
     package func cancel(_ token: UInt64) { table.value.remove(token) }
 
-    /// Passes a registration with its time limit to another waiter. Returns false, and changes
-    /// nothing, if it has no limit. On the loop only.
+    /// Hands the registration `token` and its timeout over to another waiter. Returns false, and
+    /// changes nothing, if the registration has no timeout. On the loop only.
     package func redirect(_ token: UInt64, to waiter: any ReplyReceiver) -> Bool {
         table.value.replaceTimed(token, by: waiter)
     }
@@ -109,7 +112,7 @@ package final class ReplyDispatcher: ReplyPort {
         }
     }
 
-    /// On the loop only.
+    /// Unregisters a response that has ended. On the loop only.
     package func remove(_ response: any EndlessResponse) {
         endless.value?[ObjectIdentifier(response)] = nil
     }
@@ -150,8 +153,8 @@ package final class ReplyDispatcher: ReplyPort {
     }
 }
 
-/// Slots for waiters. A token consists of a slot and its generation, so that a late reply does not
-/// reach the next waiter in that slot.
+/// The table of waiting requests. A token consists of a slot number and the slot's generation, so
+/// that a late reply does not reach the next waiter in that slot.
 final class WaiterTable {
     private struct Slot {
         var waiter: (any ReplyReceiver)?
@@ -227,7 +230,8 @@ final class WaiterTable {
 /// The dispatchers of an event loop group.
 package final class ReplyDispatchers: Sendable {
     package let all: [ReplyDispatcher]
-    /// Identifies the loops of `all`, so that a search changes no shared reference count.
+    /// The identifiers of the event loops of `all`. Searching these, instead of `all`, changes no
+    /// reference count that threads share.
     private let loopIDs: [ObjectIdentifier]
 
     /// - Parameter firstNumber: the first dispatcher's number. The numbers of all dispatchers of a
@@ -239,16 +243,17 @@ package final class ReplyDispatchers: Sendable {
         }
     }
 
-    /// Ends all endless responses, and at once those that begin later.
+    /// Ends all responses that do not end by themselves, such as watch streams. Those that begin
+    /// later are ended at once.
     package func memberStops() {
         for dispatcher in all { dispatcher.eventLoop.execute { dispatcher.endResponses() } }
     }
 
     /// Ends the streams of clients while the apply role has stalled, so that the clients try
-    /// another one. Runs until the task is cancelled.
+    /// another member. Checks every two seconds until the task is cancelled.
     ///
     /// New streams are served until the next check, so that a client that knows no other member can
-    /// still renew its leases.
+    /// still send keep-alives for its leases.
     package func endStreams(whileApplyHasStalled status: ReplicaStatus) async {
         while (try? await Task.sleep(for: .seconds(2))) != nil {
             guard status.hasApplyStalled else { continue }

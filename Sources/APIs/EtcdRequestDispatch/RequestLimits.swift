@@ -3,7 +3,8 @@
 
 package import RuntimeCore
 
-/// Token buckets with the capacity of one second. Usable from any thread.
+/// The rate limits, as token buckets that each hold the requests of one second. Usable from any
+/// thread.
 package final class RequestLimits: Sendable {
     package struct PrefixLimit: Sendable, Hashable {
         package let prefix: Bytes
@@ -16,7 +17,8 @@ package final class RequestLimits: Sendable {
     }
 
     private struct Bucket {
-        /// In billionths of a request, so that a nanosecond at any rate adds a whole number.
+        /// The available tokens, in billionths of a request. With this unit, a nanosecond adds a
+        /// whole number of tokens at any rate.
         var tokens: UInt64
         var refilledAt: Instant
     }
@@ -30,8 +32,8 @@ package final class RequestLimits: Sendable {
     /// The tokens that a request takes.
     private static let oneRequest: UInt64 = 1_000_000_000
     private static let second: UInt64 = 1_000_000_000
-    /// Users with a bucket of their own. A bucket unused for a second is full and may be removed.
-    /// Users beyond this number share one bucket.
+    /// The maximum number of users with a bucket of their own. Further users share one bucket. A
+    /// bucket that was not used for a second is full again, and may be dropped to make room.
     private static let usersMax = 10_000
     private static let sharedBucketName = ""
 
@@ -123,7 +125,7 @@ extension NamedKeys {
 }
 
 extension String {
-    /// The address in `ip:port`; a path is returned unchanged.
+    /// This `ip:port` without its port. The path of a unix socket is returned unchanged.
     package var withoutPort: String {
         guard !hasPrefix("/"), let colon = lastIndex(of: ":") else { return self }
         return String(self[..<colon])

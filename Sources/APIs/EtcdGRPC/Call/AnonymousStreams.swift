@@ -1,4 +1,4 @@
-//  Bounds the streaming calls of clients that are not authenticated while auth is enabled. Such a
+//  Bounds the streaming calls of unauthenticated clients while authentication is enabled. Such a
 //  call costs a few bytes to open, and may stay open indefinitely without a request.
 
 import EtcdHTTPServer
@@ -6,24 +6,26 @@ import EtcdNet
 import NIOCore
 import RuntimeCore
 
-/// Counts the open calls. Shared by all event loops.
+/// Counts the open streaming calls of unauthenticated clients. Shared by all event loops.
 ///
-/// A health probe, or a client whose token has expired, has a few on its connection. These cost
-/// less than the connection itself, and have neither a limit nor a timeout.
+/// A health probe, or a client whose token has expired, has a few such calls on its connection.
+/// These cost less than the connection itself. So the first `freePerConnection` calls of a
+/// connection count against no limit and have no timeout.
 final class AnonymousStreams: Sendable {
     static let freePerConnection = 4
-    /// The limit of further calls, for all connections together.
+    /// The maximum number of calls beyond `freePerConnection`, for all connections together.
     static let sharedMax = 1_024
-    /// How long such a further call may stay open, unless it is a health watch.
+    /// How long a call beyond `freePerConnection` may stay open, unless it is a health watch.
     static let timeout = TimeAmount.seconds(30)
-    /// The error of calls without a token.
+    /// The error for a call without a token that exceeds the limit or the timeout.
     static let tooMany = GRPCStatus(
         .unavailable, "etcdserver: too many streams without a valid token or certificate")
 
-    /// Counts one call until it is released.
+    /// The place of one call in the count. Releasing this object frees the place.
     final class Slot {
         private let owner: AnonymousStreams
-        /// Retained, so that no other connection gets its identifier.
+        /// The call's connection. It is retained, so that no other connection gets its object
+        /// identifier.
         private let connection: ConnectionInfo
         /// Whether the call counts towards `sharedMax`.
         let isShared: Bool
@@ -48,7 +50,7 @@ final class AnonymousStreams: Sendable {
 
     private let state = Locked(State())
 
-    /// Returns `nil` if the limit is reached.
+    /// Counts a new call of `connection`. Returns `nil` if the limit is reached.
     func admit(_ connection: ConnectionInfo) -> Slot? {
         let client = ObjectIdentifier(connection)
         let isShared: Bool? = state.withLock { state in

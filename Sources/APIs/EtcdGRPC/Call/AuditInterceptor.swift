@@ -12,7 +12,7 @@ package struct AuditInterceptor: Sendable {
     let limits: RequestLimits?
     private let handler: RequestHandler
 
-    /// `nil` when neither is enabled.
+    /// Returns `nil` if neither the audit log nor rate limits are enabled.
     package init?(trail: (any AuditTrail)?, limits: RequestLimits?, handler: RequestHandler) {
         if trail == nil, limits == nil { return nil }
         self.trail = trail
@@ -35,8 +35,9 @@ package struct AuditInterceptor: Sendable {
         return PendingAudit(pending) { handler.access.deniedOperations(of: $0, metadata.context) }
     }
 
-    /// Whether the rate limits allow one more request. The logins from an address have a limit of
-    /// their own, which its other unauthenticated requests do not use up.
+    /// Returns whether the rate limits allow one more request. Authenticate requests from an
+    /// address have a limit of their own, so that its other unauthenticated requests cannot use it
+    /// up.
     func admits(_ user: String, _ metadata: CallMetadata, _ keys: [NamedKeys], isLogin: Bool)
         -> Bool
     {
@@ -62,7 +63,7 @@ extension NamedKeys {
         }
     }
 
-    /// In the order of the request: compared keys, then the keys of both branches.
+    /// Returns the keys of a transaction: first the compared keys, then the keys of both branches.
     private static func all(in txn: TxnRequest) -> [NamedKeys] {
         var found = txn.compare.map { NamedKeys($0.key, rangeEnd: $0.rangeEnd) }
         for operation in txn.success + txn.failure {

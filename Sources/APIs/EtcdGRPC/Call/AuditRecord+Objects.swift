@@ -41,14 +41,16 @@ extension AuditRecord {
         }
     }
 
-    /// Lists the operations that `response` reports; without one, those of both branches.
+    /// Records the keys of the operations that were executed according to `response`. Without a
+    /// response, records the keys of both branches.
     mutating func setKeys(of txn: TxnRequest, _ response: TxnResponse?) {
         keys = []
         readKeys = []
         addKeys(of: txn, response)
     }
 
-    /// Moves the keys of some operations to the front, because not all keys may be listed.
+    /// Moves the keys of the denied operations to the front, because the audit log may list only
+    /// the first keys of a request.
     mutating func listFirst(denied operations: [RequestOp]) {
         var denied = self
         denied.setKeys(of: TxnRequest(success: operations), nil)
@@ -60,7 +62,8 @@ extension AuditRecord {
         deniedReadKeys = first.count
     }
 
-    /// The revision identifies all changes of a request, even if not all its keys are listed.
+    /// Records the revision, which identifies all changes of a request even if not all its keys are
+    /// listed.
     mutating func setRevision(_ header: ResponseHeader?) {
         if let header { set("revision", "\(header.revision)") }
     }
@@ -149,7 +152,7 @@ extension AuditRecord {
         }
     }
 
-    /// Ids are hexadecimal, as `etcdctl` prints them.
+    /// Records a lease ID in hexadecimal, as `etcdctl` prints it.
     private mutating func setLease(_ id: Int64) {
         if id != 0 { set("lease", String(id, radix: 16)) }
     }

@@ -1,5 +1,5 @@
-//  The checks before every call: learners serve few methods, some clients require a leader, and
-//  rate limits may apply. Rejected calls never reach their service.
+//  The checks before every call: a learner serves only a few methods, some clients require a
+//  leader, and rate limits may apply. Rejected calls never reach their service.
 
 import EtcdNet
 import EtcdRequestDispatch
@@ -12,7 +12,7 @@ import RuntimeCore
 final class CallInterceptor: Sendable {
     let supervision: AuditInterceptor?
     let slowCalls: SlowCallLog?
-    /// `nil` if messages are not logged.
+    /// Logs all requests and responses; `nil` if they are not logged.
     let messages: MessageLog?
     let memberStatus: any MemberStatusSource
     /// Encodes long responses; `nil` to encode them on the event loop.
@@ -51,8 +51,8 @@ final class CallInterceptor: Sendable {
         }
         let isStreaming = endpoint.method.isStreaming
         traffic.callStarted(version: metadata.clientAPIVersion, isStreaming: isStreaming)
-        // Clients do not retry a stream after this error. A stream that begins during an election
-        // therefore has as much time as open ones (`LeaderLossMonitor`).
+        // Streams are not rejected here, because clients do not retry them after this error.
+        // `LeaderLossMonitor` gives a new stream as much time for an election as an open one.
         if metadata.requiresLeader, !isStreaming, !memberStatus.knowsLeader {
             throw .noLeader
         }
@@ -74,12 +74,13 @@ extension IncomingCall {
             throw rejection
         }
         let call = ServerCall<Response>(self, slot: slot)
-        // Of the streams with a single request, `PermissionGate` lets only health watches and
-        // `Observe` pass. The former may stay open, and the latter fails at its first read.
+        // The timeout is for bidirectional streams only. Of the other streams, `PermissionGate`
+        // admits only health watches, which may stay open, and `Observe`, which fails at its first
+        // read.
         if slot.isShared, endpoint.method.kind == .bidirectional {
             slot.timer = call.eventLoop.assumeIsolated().scheduleTask(in: AnonymousStreams.timeout)
             {
-                // This member may have applied the client's login meanwhile.
+                // This member may have applied the client's authentication meanwhile.
                 if let rejection = anonymousStreamError { call.interrupt(rejection) }
             }
         }
@@ -92,14 +93,15 @@ extension IncomingCall {
             let error = gate.handler.access.authenticationError(metadata.context)
         else { return nil }
         guard metadata.token?.isEmpty == false else { return AnonymousStreams.tooMany }
-        // Only this error makes a client log in again.
+        // Only this error makes a client authenticate again.
         return GRPCStatus(error, of: interceptor.memberStatus.serverVersion)
     }
 
     /// Runs all checks before a call with these keys.
     ///
-    /// - Parameter isPermitted: if false, the call counts for its caller's rate limit only, so that
-    ///   it cannot use up that of a prefix.
+    /// - Parameter isPermitted: whether the caller has permission for the keys. If not, the call
+    ///   counts only against the caller's own rate limit, so that it cannot use up the limit of a
+    ///   prefix.
     func admit(_ keys: @autoclosure () -> [NamedKeys], isPermitted: Bool = true) throws(GRPCStatus)
     {
         try interceptor.check(endpoint, metadata)

@@ -17,7 +17,8 @@ package final class CallMetadata: Sendable {
     package let clientAPIVersion: String?
     /// False if the client's API version is not valid UTF-8.
     package let hasValidAPIVersion: Bool
-    /// The client's span (W3C Trace Context). gRPC calls have it only if tracing is enabled.
+    /// The header field that identifies the client's span (W3C Trace Context). For gRPC calls it is
+    /// read only if tracing is enabled.
     package let traceparent: String?
     package let connection: ConnectionInfo
 

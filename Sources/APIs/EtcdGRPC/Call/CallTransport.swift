@@ -41,7 +41,7 @@ extension CallTransport {
     package func beginWaiting() -> Bool { true }
 }
 
-/// Receives the events of a transport.
+/// Receives notifications from the transport of a call.
 package protocol CallTransportDelegate: AnyObject {
     /// The client disconnected or cancelled the call before it was finished. Called once.
     func transportClosed()

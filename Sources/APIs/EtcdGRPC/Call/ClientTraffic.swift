@@ -4,8 +4,8 @@ import RuntimeCore
 
 /// Counts calls by the client's API version, and bytes of messages. Callable from any thread.
 final class ClientTraffic: Sendable {
-    /// The most version texts that are counted separately, since clients can send any text. Calls
-    /// with a new one beyond this number count as unknown.
+    /// The maximum number of client API versions that are counted separately, because clients can
+    /// send any text as their version. Calls with further versions count as `unknown`.
     private static let versionsMax = 64
 
     private struct Calls: Sendable {

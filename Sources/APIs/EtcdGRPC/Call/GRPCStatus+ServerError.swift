@@ -6,6 +6,8 @@ package import EtcdStateMachine
 package import RuntimeCore
 
 extension GRPCStatus {
+    /// Creates the status for an error of the replica.
+    ///
     /// - Parameter serverVersion: the release of etcd whose codes are used.
     package init(_ error: ServerError, of serverVersion: SemanticVersion = .etcd37) {
         var code = GRPCStatus.code(of: error)
@@ -18,15 +20,17 @@ extension GRPCStatus {
         self.init(code, GRPCStatus.text(of: error))
     }
 
-    /// The end of a stream whose `StreamPermit` is revoked. After this code, and no other, etcd's
-    /// client logs in again and resumes the watches that are still permitted.
+    /// Creates the status that ends a stream whose credentials or permissions were revoked. Only
+    /// after the code UNAVAILABLE does etcd's client authenticate again and resume the watches that
+    /// are still permitted.
     init(revocation error: ServerError) { self.init(.unavailable, error.text) }
 
-    /// Some texts of the v3 API differ from those of the v2 API, which `ServerError` contains.
+    /// Returns the text of an error in the v3 API. `ServerError.text` has the texts of the v2 API,
+    /// and some of them differ.
     private static func text(of error: ServerError) -> String {
         switch error {
         case .memberIDExists: "etcdserver: member ID already exist"
-        // Removed ids are never reused, but the API reports them like unknown ones.
+        // The IDs of removed members are never reused, but the API reports them as unknown.
         case .memberIDRemoved, .memberNotFound: "etcdserver: member not found"
         case .peerURLExists: "etcdserver: Peer URLs already exists"
         case .memberNotLearner: "etcdserver: can only promote a learner member"
@@ -40,7 +44,7 @@ extension GRPCStatus {
         switch error {
         // etcd declares another code, but sends this one.
         case .notEnoughStartedMembers: .unknown
-        // etcd sends Unknown, after which clients do not try again.
+        // etcd sends Unknown, after which clients do not retry.
         case .tooManyRequests: .unavailable
         case .unknownMethod, .timeoutLeaderTransfer, .notPrimaryLessor, .noSpace,
             .storageFailed, .other:

@@ -17,9 +17,9 @@ package protocol MemberStatusSource: Sendable {
     var knowsLeader: Bool { get }
     var isLearner: Bool { get }
     var electionMilliseconds: UInt64 { get }
-    /// The release of etcd whose behaviour the member has.
+    /// The release of etcd that the member emulates.
     var serverVersion: SemanticVersion { get }
-    /// `nil` while calls need no permissions.
+    /// The check of permissions; `nil` while authentication is disabled.
     var permissionGate: PermissionGate? { get }
 }
 
@@ -38,7 +38,8 @@ protocol InterruptibleCall: AnyObject {
     func interrupt(_ status: GRPCStatus)
 }
 
-/// The streaming calls of one event loop that end when the leader is lost. Confined to it.
+/// Ends the streaming calls of one event loop that require a leader, when the member has lost its
+/// leader. Use on that loop only.
 final class LeaderLossMonitor: ReplyReceiver {
     /// Consecutive checks without a leader after which the calls end; one check per election
     /// timeout.

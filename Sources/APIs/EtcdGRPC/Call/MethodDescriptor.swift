@@ -17,14 +17,15 @@ package struct MethodDescriptor: Sendable {
         case bidirectional
     }
 
-    /// Starts a call.
+    /// The function that starts a call of this method.
     enum Entry: Sendable {
-        /// Throws if the request cannot be decoded or the call is rejected.
+        /// For a method with a single request. Throws if the request cannot be decoded or the call
+        /// is rejected.
         case single(@Sendable (RequestPayload, IncomingCall) throws(GRPCStatus) -> Void)
         case stream(@Sendable (IncomingCall) throws(GRPCStatus) -> any RequestStream)
     }
 
-    /// Such as `etcdserverpb.KV`.
+    /// The full name of the gRPC service, such as `etcdserverpb.KV`.
     package let service: String
     package let name: String
     /// gRPC's path, such as `/etcdserverpb.KV/Put`.
@@ -52,6 +53,8 @@ package struct MethodDescriptor: Sendable {
         self.entry = entry
     }
 
+    /// Returns a method with one request and one response.
+    ///
     /// - Parameter body: calls `respond` or `fail`, now or later on the call's event loop.
     package static func unary<Request: ProtobufMessage, Response: ProtobufMessage>(
         _ service: String, _ name: String, gateway: String?...,
@@ -60,6 +63,8 @@ package struct MethodDescriptor: Sendable {
         single(service, name, .unary, gateway, body)
     }
 
+    /// Returns a method with one request and any number of responses.
+    ///
     /// - Parameter body: calls `send` any number of times, then `finish` or `fail`.
     package static func serverStreaming<Request: ProtobufMessage, Response: ProtobufMessage>(
         _ service: String, _ name: String, gateway: String?...,
@@ -68,8 +73,10 @@ package struct MethodDescriptor: Sendable {
         single(service, name, .serverStreaming, gateway, body)
     }
 
-    /// - Parameter open: creates the handler of one call's requests. It sends responses through the
-    ///   call and ends it with `finish` or `fail`, usually after `requestsEnded`.
+    /// Returns a method with any number of requests and responses.
+    ///
+    /// - Parameter open: creates the handler of one call's requests. The handler sends responses
+    ///   through the call, and ends it with `finish` or `fail`, usually after `requestsEnded`.
     package static func stream<Request: ProtobufMessage, Response: ProtobufMessage>(
         _ service: String, _ name: String, gateway: String?...,
         open: @escaping @Sendable (ServerCall<Response>) -> any RequestStreamHandler<Request>
@@ -131,15 +138,17 @@ struct IncomingCall {
     let metadata: CallMetadata
     let dispatcher: ReplyDispatcher
     let endpoint: RegisteredMethod
-    /// `nil` unless the call is traced. Ended by the `ServerCall`, if there is one.
+    /// The trace of the call; `nil` unless it is traced. The `ServerCall` ends it, or `reject`
+    /// does.
     let trace: CallTrace?
-    /// `nil` without an audit log.
+    /// The audit records of the call; `nil` without an audit log.
     let audit: PendingAudit?
 
     var counters: CallCounters { endpoint.counters }
     var interceptor: CallInterceptor { endpoint.interceptor }
 
-    /// `nil` unless the call ends when the leader is lost.
+    /// The monitor that ends this call when the leader is lost. It is `nil` unless this is a
+    /// streaming call whose client requires a leader.
     var leaderLossMonitor: LeaderLossMonitor? {
         metadata.requiresLeader && endpoint.method.isStreaming
             ? endpoint.interceptor.leaderLossMonitor(of: dispatcher) : nil

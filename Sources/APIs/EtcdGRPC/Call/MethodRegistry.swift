@@ -10,10 +10,10 @@ package final class MethodRegistry: Sendable {
     package let endpoints: [RegisteredMethod]
     let services: Set<String>
     let traffic = ClientTraffic()
-    /// `nil` unless distributed tracing is enabled.
+    /// Collects the spans of calls; `nil` unless distributed tracing is enabled.
     let tracer: Tracer?
     let supervision: AuditInterceptor?
-    /// The release of etcd whose behaviour the member has.
+    /// The release of etcd that the member emulates.
     let serverVersion: SemanticVersion
 
     /// - Parameters:
@@ -59,9 +59,9 @@ package final class RegisteredMethod: Sendable {
     package let method: MethodDescriptor
     package let counters: CallCounters
     let interceptor: CallInterceptor
-    /// `nil` for methods that etcd does not measure.
+    /// The histograms of request durations; `nil` for methods that etcd does not measure.
     let requests: RequestDurations?
-    /// The transactions that change nothing.
+    /// The histograms for read-only transactions; `nil` for other methods than Txn.
     let reads: RequestDurations?
     private let tracer: Tracer?
 

@@ -8,18 +8,20 @@ import EtcdRequests
 import EtcdStateMachine
 import RuntimeCore
 
-/// Records the requests of one call. A call that ends without any has a record as well. Confined to
-/// the call's event loop.
+/// Writes an audit record for each request of one call. A call that ends without a request gets a
+/// record, too. Use on the call's event loop only.
 final class PendingAudit: ReplyReceiver, EndlessResponse {
-    /// Errors of credentials, permissions and limits. Their codes are not specific: a failed login
-    /// has InvalidArgument, and all errors of locks and elections have Unknown.
+    /// The texts of the errors that count as a denial: those of credentials, permissions and
+    /// limits. Status codes cannot identify them: a failed authentication has InvalidArgument, and
+    /// all errors of locks and elections have Unknown.
     private static let denials = Set(
         AuthLog.denials.map(\.text) + [ServerError.tooManyRequests.text])
 
     private let pending: PendingRecord
     private let deniedOperations: (TxnRequest) -> [RequestOp]
     private var hasRequest = false
-    /// Retained until it is known which branch was executed.
+    /// The current request if it is a transaction. Retained until it is known which branch was
+    /// executed.
     private var txn: TxnRequest?
     /// The reply that the record waits for after the call has ended.
     private var awaited: (reply: PendingReply, dispatcher: ReplyDispatcher)?
@@ -32,7 +34,7 @@ final class PendingAudit: ReplyReceiver, EndlessResponse {
         self.deniedOperations = deniedOperations
     }
 
-    /// Begins the record of a request that cannot be described yet.
+    /// Begins the record of the next request of a stream, before that request is decoded.
     func expectRequest() {
         if hasRequest { note(.ok) }
         pending.reopen()
@@ -76,7 +78,8 @@ final class PendingAudit: ReplyReceiver, EndlessResponse {
         note(status.code.name, isDenied: isDenied)
     }
 
-    /// Records a call that waits for other clients, which may take indefinitely.
+    /// Writes the record now, with the result `Waiting`, because the call waits for other clients
+    /// and that may take indefinitely.
     func noteWaiting() { note("Waiting", isDenied: false) }
 
     private func note(_ decision: String, isDenied: Bool) {
@@ -88,8 +91,9 @@ final class PendingAudit: ReplyReceiver, EndlessResponse {
 
     // MARK: abandoned calls
 
-    /// Takes over a reply that the client no longer waits for, because its request is executed
-    /// nevertheless. Returns false if the reply has no timeout, and so may never arrive.
+    /// Waits for a reply in place of a client that has left, because its request is executed
+    /// nevertheless and the record needs the result. Returns false if the reply has no timeout, and
+    /// so may never arrive.
     func takeOver(_ reply: PendingReply, from dispatcher: ReplyDispatcher) -> Bool {
         guard pending.isOpen, unconfirmed == nil, dispatcher.redirect(reply.token, to: self) else {
             return false

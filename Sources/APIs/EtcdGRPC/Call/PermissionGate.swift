@@ -1,8 +1,9 @@
-//  Checks the permission of a call before its service does any work for it, so that a rejected
-//  request hashes no password, raises no alarm and does not enter the log.
+//  Checks the permission of a call before its service does any work for it. So a rejected request
+//  hashes no password, raises no alarm and does not enter the Raft log.
 //
-//  This member may lag behind a login, a grant or a revocation that another one has acknowledged.
-//  A rejection is therefore final only after a ReadIndex barrier.
+//  This member may not yet have applied an authentication, a grant or a revocation that another
+//  member has acknowledged. A rejection is therefore final only after a ReadIndex barrier, which
+//  lets this member catch up.
 
 import EtcdAuth
 import EtcdNet
@@ -19,10 +20,11 @@ package struct PermissionGate: Sendable {
         /// Whether the method works without a quorum. If the barrier fails, the decision is then
         /// made with the users that this member has.
         var isLocal = false
-        /// Whether even a permitted call waits for the barrier, because apply would not notice that
-        /// the caller's login has been revoked.
+        /// Whether even a permitted call waits for the barrier. That is needed where the apply role
+        /// would not notice that the caller's credentials have been revoked.
         var isLastCheck = false
-        /// The method belongs to a recipe, whose errors have the code Unknown.
+        /// Whether the method belongs to the Lock or Election service, whose errors have the code
+        /// Unknown.
         var isRecipe = false
 
         var needsBarrier: Bool { error != nil || isLastCheck }
@@ -45,9 +47,11 @@ package struct PermissionGate: Sendable {
         }
     }
 
-    /// A method that is not listed needs an administrator.
+    /// Decides whether the caller may send `request`. A method that is not listed here needs an
+    /// administrator.
     func decide(_ request: some ProtobufMessage, _ context: CallContext) -> Decision {
-        /// As in etcd, the error of an invalid request takes precedence.
+        /// Checks the permission for a request's keys. As in etcd, the error of an invalid request
+        /// takes precedence over a denial.
         func keys(
             _ kind: InternalRaftRequest.Kind, invalid: @autoclosure () -> ServerError?,
             isLocal: @autoclosure () -> Bool = false

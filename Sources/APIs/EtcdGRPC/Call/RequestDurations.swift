@@ -11,7 +11,7 @@ final class RequestDurations: Sendable {
 
     init(type: String) { self.type = type }
 
-    /// `nil` for methods that etcd does not measure.
+    /// Creates the histograms of a method, or returns `nil` if etcd does not measure it.
     init?(of method: MethodDescriptor) {
         let isMeasured: Set = [
             "Range", "Put", "DeleteRange", "Txn", "LeaseGrant", "LeaseRevoke", "Alarm",
@@ -30,7 +30,7 @@ final class RequestDurations: Sendable {
         histogram.observe(nanoseconds: UInt64(max(0, time.nanoseconds)))
     }
 
-    /// Only those that contain any requests.
+    /// The histograms that have counted at least one request, with their labels.
     var histograms: [(labels: String, histogram: Histogram)] {
         [("false", failed), ("true", succeeded)].filter { $0.1.count > 0 }.map {
             ("type=\"\(type)\",success=\"\($0.0)\"", $0.1)

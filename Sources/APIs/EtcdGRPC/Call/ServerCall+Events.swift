@@ -4,8 +4,8 @@ package import EtcdProto
 import Protobuf
 import RuntimeCore
 
-/// The header of a response with its tag and length. All watchers of one change receive the same.
-/// Use on one event loop only.
+/// The encoded header of a watch response, with its protobuf tag and length. It is cached, because
+/// all watchers of one change receive the same header. Use on one event loop only.
 package final class EncodedHeader {
     private var header: ResponseHeader?
     fileprivate private(set) var bytes: [UInt8] = []

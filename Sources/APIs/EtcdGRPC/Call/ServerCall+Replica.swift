@@ -11,7 +11,7 @@ import NIOCore
 struct PendingReply {
     let token: UInt64
     let handler: RequestHandler
-    /// Set once the replica has accepted the request.
+    /// The ID of the request, once the replica has accepted it.
     var id: RequestID?
     /// Receives all replies but errors.
     let body: (Reply) -> Void
@@ -30,7 +30,7 @@ extension ServerCall {
     /// request timeout fail the call. If the client disconnects, the request is unregistered.
     ///
     /// - Parameters:
-    ///   - start: receives the address for the reply; returns the request's id or an error.
+    ///   - start: receives the address for the reply; returns the request's ID or an error.
     ///   - body: responds to the call. Receives all replies but errors, such as `.v3(.success)`.
     ///   - isBoundUntilApplied: whether the timeout ends when the request is applied, although its
     ///     reply may come later.
@@ -63,8 +63,8 @@ extension ServerCall {
         }
     }
 
-    /// For requests without an id: `start` returns an error if the replica cannot serve them. A
-    /// reply after the timeout is dropped.
+    /// Like `wait`, for requests without an ID. `start` returns an error if the replica cannot
+    /// serve the request. A reply after the timeout is dropped.
     ///
     /// - Parameter timeoutMilliseconds: `nil` for no timeout.
     package func waitWithoutID(
@@ -159,7 +159,8 @@ extension ServerCall {
         fail(handler.proposer.errorAfterFullTimeout())
     }
 
-    /// Drops what the call waits for. A request that is in the log is executed nevertheless.
+    /// Stops waiting for a reply or a barrier. A request that is already in the Raft log is
+    /// executed nevertheless.
     func stopWaiting() {
         if let pending = pendingReply {
             dispatcher.cancel(pending.token)

@@ -28,13 +28,13 @@ package final class ServerCall<Response: ProtobufMessage>: CallTransportDelegate
     let transport: any CallTransport
     private let endpoint: RegisteredMethod
     private let leaderLossMonitor: LeaderLossMonitor?
-    /// `nil` without an audit log.
+    /// The audit records of the call; `nil` without an audit log.
     let audit: PendingAudit?
-    /// `nil` unless the call is traced.
+    /// The trace of the call; `nil` unless it is traced.
     let trace: CallTrace?
     private let start = NIODeadline.now()
-    /// The request of a unary call, for the log of slow and of denied calls. Stays encoded, since
-    /// these are few.
+    /// The request of a unary call, for the log messages about slow and denied calls. It stays
+    /// encoded, because few calls are logged.
     var request: (payload: RequestPayload, type: any ProtobufMessage.Type)?
     /// Set for a transaction without writes, which the metrics separate from others.
     var changesNothing = false
@@ -43,12 +43,13 @@ package final class ServerCall<Response: ProtobufMessage>: CallTransportDelegate
     /// What the call waits for; at most one of the two.
     var pendingReply: PendingReply?
     var pendingRead: ReadAfterBarrier?
-    /// Whether the call has ended with UNAVAILABLE, which tells its client to repeat it.
+    /// Whether the call has ended with UNAVAILABLE, which tells its client to retry it.
     private(set) var invitesRetry = false
     private var deadline: UInt64?
     private var isFinished = false
     private var isEndless = false
-    /// Held until the end of the call.
+    /// The call's place in the limit for streams of unauthenticated clients. Held until the call
+    /// ends.
     private var slot: AnonymousStreams.Slot?
 
     /// Counts the call as started, and starts the client's timeout.
@@ -115,7 +116,8 @@ package final class ServerCall<Response: ProtobufMessage>: CallTransportDelegate
         do throws(GRPCStatus) {
             try body()
             endpoint.counters.messageSent()
-            // The call is recorded now, because the client can delay its end indefinitely.
+            // The audit record is written now, because the client can delay the end of the call
+            // indefinitely.
             if let audit, endpoint.method.kind == .serverStreaming { audit.note(.ok) }
         } catch {
             if endpoint.method.isStreaming { endpoint.counters.messageUnsent() }
@@ -182,9 +184,10 @@ package final class ServerCall<Response: ProtobufMessage>: CallTransportDelegate
         callback?()
     }
 
-    /// Marks a call that has no end of its own. It fails when the member stops, so that it does not
-    /// delay the shutdown, and it does not hold back further requests of its client. It fails with
-    /// UNAVAILABLE if the requests of such calls of its connection take too much memory.
+    /// Marks a call that does not end by itself, such as a watch. Such a call fails when the member
+    /// stops, so that it does not delay the shutdown. Its request no longer holds back further
+    /// requests of its client. Instead it counts against the connection's memory limit for waiting
+    /// calls, and the call fails with UNAVAILABLE if that limit is exceeded.
     package func lastsUntilStop() {
         guard !isFinished, !isEndless else { return }
         isEndless = true
@@ -240,8 +243,8 @@ package final class ServerCall<Response: ProtobufMessage>: CallTransportDelegate
         if let onFailure = read.onFailure { onFailure(failure) } else { fail(failure) }
     }
 
-    /// Returns false if the call had already ended. Releases the callbacks, which breaks their
-    /// reference cycles.
+    /// Records the end of the call, and releases the callbacks, which breaks their reference
+    /// cycles. Returns false if the call had already ended.
     private func end(_ status: GRPCStatus) -> Bool {
         if let audit, let reply = pendingReply, !isFinished,
             status.code == .canceled || status.code == .deadlineExceeded,

@@ -23,7 +23,7 @@ final class GRPCCallTransport: CallTransport, GRPCServerStreamDelegate {
     private var requestStream: (any RequestStream)?
     /// The single request of other calls.
     private var request: Bytes?
-    /// Whether the method has received the call, and is responsible for its audit record.
+    /// Whether the call has been passed to its method, which then writes its audit record.
     private var isServed = false
 
     init(
@@ -53,7 +53,8 @@ final class GRPCCallTransport: CallTransport, GRPCServerStreamDelegate {
         traffic.messageReceived(bytes: message.count)
         var message = message
         if flags != 0 {
-            // Flow control cannot stop these: one window may inflate to a thousand times its size.
+            // Flow control cannot limit compressed messages: the bytes of one window may inflate to
+            // a thousand times their size.
             if metadata.connection.memory.isExceeded(.requests) {
                 return interrupt(GRPCStatus(.unavailable, "etcdserver: too many requests"))
             }

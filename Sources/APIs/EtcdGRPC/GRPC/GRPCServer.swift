@@ -55,7 +55,7 @@ package final class GRPCServer: GRPCServerHandler {
         }
     }
 
-    /// Records a call that is rejected for its header fields.
+    /// Writes the audit record of a call that is rejected because of its header fields.
     private func record(_ status: GRPCStatus, _ stream: GRPCServerStream, _ fields: RequestFields) {
         guard let supervision = table.supervision, let connection = stream.connection else {
             return
@@ -140,7 +140,8 @@ struct CallRejection: Error {
     }
 }
 
-/// Endpoints by path. Few paths have the same length, so comparing is faster than hashing.
+/// The methods by their gRPC paths, grouped by the length of the path. Few paths have the same
+/// length, so comparing them is faster than hashing.
 struct CallPaths: Sendable {
     private struct Entry: Sendable {
         let path: [UInt8]

@@ -29,10 +29,10 @@ private struct RangeParts: MessageParts {
     private var head: [UInt8]
     private var records: KeyValueList.Reader
     private var tail: [UInt8] = []
-    /// The last part first.
+    /// The remaining parts after `detach` has copied them, in reverse order.
     private var copies: [[UInt8]] = []
 
-    /// - Parameter head: precedes the response.
+    /// - Parameter head: bytes to send before the encoded response.
     init(_ response: RangeResponse, head: [UInt8]) {
         // The fields before and after the list, in the order of their numbers.
         self.head = head

@@ -10,7 +10,7 @@ import RuntimeCore
 final class GatewayCallLimit: Sendable {
     private struct State {
         var running = 0
-        /// By number. A call whose client disconnects is removed.
+        /// The waiting calls by their sequence number. A call whose client disconnects is removed.
         var waiting: [UInt64: (loop: any EventLoop, start: NIOLoopBound<() -> Void>)] = [:]
         var firstNumber: UInt64 = 0
         var nextNumber: UInt64 = 0
@@ -39,7 +39,9 @@ final class GatewayCallLimit: Sendable {
         if number == nil { start() }
     }
 
-    /// - Parameter number: `nil` for a call that never waited.
+    /// Handles the end of a call, and starts the next waiting call if that frees a place.
+    ///
+    /// - Parameter number: the call's sequence number; `nil` for a call that never waited.
     private func leave(_ number: UInt64?) {
         let next = state.withLock {
             state -> (loop: any EventLoop, start: NIOLoopBound<() -> Void>)? in

@@ -10,7 +10,7 @@ import RuntimeCore
 
 /// The transport of one gateway call. Lives until the call has ended; confined to its event loop.
 final class GatewayCallTransport: CallTransport {
-    /// `nil` once the call has ended.
+    /// Writes the HTTP response; `nil` once the call has ended.
     private var responder: (any HTTPResponder)?
     private let isStreaming: Bool
     let responses: GatewayResponse
@@ -21,7 +21,8 @@ final class GatewayCallTransport: CallTransport {
     private var response: ByteBuffer?
     /// A response is being encoded in the background.
     private var isEncoding = false
-    /// False if etcd's gateway would fail the call by itself, without opening a stream.
+    /// False if etcd's gateway would reject the call itself, before it opens a gRPC stream. Such an
+    /// error has the format of a unary call's error.
     var reachesService = true
     var client: (any CallTransportDelegate)?
     /// The requests of the call, if they arrive as a stream. Retained until the call has ended.
@@ -41,7 +42,7 @@ final class GatewayCallTransport: CallTransport {
         responder.onWritable = { self.client?.transportBecameWritable() }
     }
 
-    /// The record of the HTTP request, which stands for the call until that has started.
+    /// The audit record of the HTTP request. It represents the call until the call has started.
     var audit: PendingRecord? { (responder as? any AuditedResponder)?.audit }
 
     /// The client disconnected.
@@ -58,9 +59,9 @@ final class GatewayCallTransport: CallTransport {
 
     func send<Message: ProtobufMessage>(_ message: Message) throws(GRPCStatus) {
         guard let responder else { return }
-        // Check the protobuf size before writing any JSON. JSON may be several times as long, but
-        // has the same limit: a `ByteBuffer` holds at most twice that, and a write through TLS
-        // exactly that.
+        // Checks the protobuf size before writing any JSON. JSON may be several times as long, but
+        // has the same size limit: a `ByteBuffer` holds at most twice that limit, and one write
+        // through TLS exactly that limit.
         let size = message.measure()
         try GRPCStatus.check(responseBytes: size)
         guard isStreaming else {

@@ -11,10 +11,11 @@ import RuntimeCore
 /// all event loops.
 package final class GatewayHandler: HTTPHandler {
     private static let prefixes = ["/v3/", "/v3beta/", "/v3alpha/"]
-    /// A message is longer in JSON than in protobuf: base64, escapes, field names.
+    /// How many times larger than the protobuf limit a JSON body may be. JSON is longer because of
+    /// base64, escapes and field names.
     private static let jsonFactor = 4
 
-    /// By path without the prefix.
+    /// The methods by their path without the prefix, such as `kv/put`.
     private let endpoints: [String: RegisteredMethod]
     private let dispatchers: ReplyDispatchers
     private let bodyBytesMax: Int
@@ -42,7 +43,7 @@ package final class GatewayHandler: HTTPHandler {
         path.hasPrefix("/v3") && (GatewayHandler.name(path) != nil || isBarePrefix(path))
     }
 
-    /// Go's `ServeMux` redirects this path to `/v3/`.
+    /// Returns whether `path` is `/v3`, which is redirected to `/v3/` as in Go's `ServeMux`.
     private func isBarePrefix(_ path: String) -> Bool { path == "/v3" }
 
     /// The path after the prefix; `nil` without one.
@@ -104,7 +105,8 @@ package final class GatewayHandler: HTTPHandler {
 
     // MARK: WebSocket
 
-    /// All paths below the gateway's prefixes accept handshakes, even unknown ones.
+    /// Returns whether `path` accepts a WebSocket handshake. All clean paths below the gateway's
+    /// prefixes do, even unknown ones.
     private func takesHandshakes(_ path: String) -> Bool {
         GatewayHandler.name(path) != nil && redirectTarget(path) == nil
     }

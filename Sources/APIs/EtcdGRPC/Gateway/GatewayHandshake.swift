@@ -28,8 +28,8 @@ enum GatewayHandshake {
         return inner
     }
 
-    /// A cookie takes precedence over a subprotocol. A subprotocol without a token gives an empty
-    /// value.
+    /// Returns the Authorization value for the token in a handshake. A cookie takes precedence over
+    /// a subprotocol. A subprotocol without a token gives an empty value.
     static func authorization(_ headers: HTTPHeaders) -> String? {
         if let token = cookie(headers) { return "\(scheme) \(token)" }
         guard let wanted = headers.first(name: "sec-websocket-protocol"), !wanted.isEmpty else {
@@ -41,7 +41,7 @@ enum GatewayHandshake {
         return "\(scheme) \(token)"
     }
 
-    /// The first valid cookie of that name, without quotes around its value (RFC 6265 4.2.1).
+    /// Returns the value of the first valid cookie named `token`, without quotes (RFC 6265 4.2.1).
     private static func cookie(_ headers: HTTPHeaders) -> String? {
         for field in headers["cookie"] {
             for pair in field.split(separator: ";") {

@@ -6,7 +6,8 @@ import NIOCore
 import Protobuf
 import RuntimeCore
 
-/// A request in JSON, to be decoded by the rules of one grpc-gateway generation.
+/// A request in JSON. It is decoded by the rules of grpc-gateway v1 (the first generation, in etcd
+/// before 3.6) or by those of its successor.
 package struct GatewayJSON: Sendable {
     private let value: JSONValue
     /// The text of `value`; `nil` for the rules before etcd 3.6, whose errors name no positions.

@@ -6,8 +6,8 @@ import EtcdNet
 import struct NIOHTTP1.HTTPHeaders
 
 extension CallMetadata {
-    /// Never takes the user from the client's certificate, as in etcd, where the gateway is itself
-    /// a client of the server.
+    /// Reads the metadata from the headers of a gateway request. The client's certificate never
+    /// identifies the user. That is as in etcd, whose gateway is itself a client of the server.
     convenience init(gateway head: HTTPRequestHead) throws(GRPCStatus) {
         var authorization: String?
         var plainToken: String?
@@ -38,7 +38,7 @@ extension CallMetadata {
 
 /// The timeout of a gateway request: a number and a unit.
 enum GatewayTimeout {
-    /// Returns `nil` for no timeout.
+    /// Parses a `Grpc-Timeout` value, such as `5S`, to milliseconds. Returns `nil` for no timeout.
     static func milliseconds(_ text: String) throws(GRPCStatus) -> UInt64? {
         let perUnit: (multiplier: Int64, divisor: Int64)
         switch text.utf8.last {

@@ -9,7 +9,7 @@ import struct NIOHTTP1.HTTPHeaders
 
 /// The value of `X-HTTP-Method-Override`.
 struct GatewayOverride {
-    /// In upper case.
+    /// The requested HTTP method, in upper case.
     let method: String
 
     /// `nil` if the request has no override.
@@ -22,7 +22,8 @@ struct GatewayOverride {
     }
 
     /// Returns Go's error text if the body is a malformed form. The first generation of
-    /// grpc-gateway changes the method first, and Go parses a form for these methods only.
+    /// grpc-gateway (v1) changes the method before it parses the form, and Go parses a form only
+    /// for POST, PUT and PATCH.
     func formError(of body: ByteBuffer, isFirstGeneration: Bool) -> String? {
         if isFirstGeneration, !["POST", "PUT", "PATCH"].contains(method) { return nil }
         return FormFields(Bytes(Array(body.readableBytesView))).error?.description

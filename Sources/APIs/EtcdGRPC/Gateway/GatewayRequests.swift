@@ -16,7 +16,7 @@ final class GatewayRequests: HTTPBodySink {
     private let eventLoop: any EventLoop
     private let messageBytesMax: Int
     private let call: GatewayCallTransport
-    /// `nil` before the call starts and after it has ended.
+    /// Receives the messages; `nil` before the call starts and after it has ended.
     private var requestStream: (any RequestStream)?
     /// The call has not started; received data is buffered.
     private var isWaiting = true
@@ -29,11 +29,11 @@ final class GatewayRequests: HTTPBodySink {
     private var hasEnded = false
     private var messages = 0
 
-    /// Whether the service holds further requests.
+    /// Whether the service has paused the delivery of further requests.
     private var isHeld = false
     private var isDelivering = false
-    /// Completes the last `receive`, so that reading continues. Pending while requests are held or
-    /// the call has not started.
+    /// The promise of the last `receive`; reading continues when it is completed. It stays pending
+    /// while the delivery is paused or the call has not started.
     private var accepted: EventLoopPromise<Void>?
 
     init(call: GatewayCallTransport, eventLoop: any EventLoop, messageBytesMax: Int) {
@@ -150,7 +150,7 @@ final class GatewayRequests: HTTPBodySink {
         requestStream.interrupt(GRPCStatus(.unknown, text))
     }
 
-    /// `nil` when more bytes are needed, or none are left.
+    /// Returns the next complete message, or `nil` if more bytes are needed or none are left.
     private func nextValue() throws(JSONScanner.Failure) -> GatewayJSON? {
         guard let length = try nextLength() else { return nil }
         let bytes = pending.readBytes(length: length) ?? []

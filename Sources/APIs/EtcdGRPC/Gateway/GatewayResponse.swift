@@ -71,7 +71,9 @@ struct GatewayResponse: Sendable {
         return ByteBuffer(bytes: body)
     }
 
-    /// - Parameter isBelowPrefix: whether the path is below the gateway's prefixes.
+    /// Responds with 404.
+    ///
+    /// - Parameter isBelowPrefix: whether the path is below the gateway's prefixes, such as `/v3/`.
     func notFound(_ responder: any HTTPResponder, isBelowPrefix: Bool) {
         if isBelowPrefix, !isFirstGeneration {
             return fail(GRPCStatus(.notFound, "Not Found"), responder)
@@ -94,7 +96,7 @@ struct GatewayResponse: Sendable {
         Self.text(400, problem, responder)
     }
 
-    /// - Parameter status: 400 or 405.
+    /// Responds to an invalid WebSocket handshake with `status`, which is 400 or 405.
     static func rejectedHandshake(_ status: Int, _ responder: any HTTPResponder) {
         text(
             status, status == 405 ? "Method Not Allowed" : "Bad Request", responder,

@@ -13,10 +13,10 @@ import struct NIOHTTP1.HTTPHeaders
 /// etcd does. Confined to its event loop.
 final class GatewaySocket: HTTPResponder, HTTPBodySink, AuditedResponder {
     private let writer: any WebSocketWriter
-    /// `nil` while no call accepts requests.
+    /// Receives the client's messages; `nil` while no call accepts requests.
     var requests: GatewayRequests?
 
-    /// The record of the handshake.
+    /// The audit record of the handshake.
     let audit: PendingRecord?
 
     init(_ writer: any WebSocketWriter, audit: PendingRecord?) {
@@ -48,7 +48,8 @@ final class GatewaySocket: HTTPResponder, HTTPBodySink, AuditedResponder {
 
     func start(status: Int, headers: HTTPHeaders) {}
 
-    /// - Parameter part: whole lines; the last newline may be missing.
+    /// Sends each line of `part` as one message. `part` must consist of whole lines, but the last
+    /// newline may be missing.
     func write(_ part: ByteBuffer) {
         var rest = part
         while rest.readableBytes > 0 {
@@ -65,7 +66,8 @@ final class GatewaySocket: HTTPResponder, HTTPBodySink, AuditedResponder {
 
     // MARK: HTTPBodySink
 
-    /// Appends a newline, so that a message that is a number is complete.
+    /// Passes a message of the client on with a newline, which marks the end of a JSON value that
+    /// is a number.
     func receive(_ message: ByteBuffer) -> EventLoopFuture<Void> {
         guard let requests else { return eventLoop.makeSucceededVoidFuture() }
         var line = message
@@ -84,9 +86,8 @@ final class GatewaySocket: HTTPResponder, HTTPBodySink, AuditedResponder {
     }
 }
 
-/// Serves a call with a single request as soon as the request has arrived. etcd 3.5 waits for the
-/// end of the input, which is the end of the socket, so that such calls never get a response from
-/// it.
+/// Serves a call with a single request as soon as that request has arrived. etcd 3.5 waits until
+/// the socket is closed instead, so it never responds to such a call.
 final class GatewaySingleRequest: RequestStream {
     private let call: GatewayCallTransport
     private let endpoint: RegisteredMethod
@@ -112,7 +113,7 @@ final class GatewaySingleRequest: RequestStream {
 
     func requestsEnded() {}
 
-    /// Called only for invalid JSON.
+    /// Fails the call with InvalidArgument. It is called only for invalid JSON.
     func interrupt(_ status: GRPCStatus) {
         call.fail(GRPCStatus(.invalidArgument, status.message))
     }

@@ -105,8 +105,8 @@ package enum ElectionService {
         }
     }
 
-    /// Deletes the candidate's key if the call ends early. With `unlessFailed`, an error keeps the
-    /// key, and so the place in the queue, for the next attempt, as in etcd.
+    /// Deletes the candidate's key if the call ends early. With `unlessFailed`, the key stays after
+    /// an error, as in etcd, so that the client's retry keeps its place in the queue.
     private static func resignOnEarlyEnd(
         _ leader: LeaderKey, _ session: RecipeSession<CampaignResponse>, unlessFailed: Bool
     ) {
@@ -126,7 +126,7 @@ private final class ElectionObservation {
     private let session: RecipeSession<LeaderResponse>
     private let handler: RequestHandler
     private let prefix: Bytes
-    /// `nil` until the first read has shown that the client is permitted.
+    /// The client's permission to read the election; `nil` until the first read has succeeded.
     private var permit: StreamPermit?
 
     init(

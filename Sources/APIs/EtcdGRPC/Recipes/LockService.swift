@@ -24,7 +24,8 @@ package enum LockService {
         ]
     }
 
-    /// Takes a place in the queue, and reads the key of the owner.
+    /// Returns the transaction that creates the client's key in the lock's queue, and reads the key
+    /// of the lock's owner.
     static func acquisition(_ key: RecipeKey) -> TxnRequest {
         let owner = RequestOp(request: .range(RecipeKey.oldest(under: key.prefix)))
         return key.acquisition(value: .empty, also: [owner])
@@ -46,7 +47,8 @@ package enum LockService {
         }
     }
 
-    /// If the wait fails, deletes the key that holds the client's place in the queue.
+    /// Waits until the client holds the lock. If the wait fails, deletes the key that holds the
+    /// client's place in the queue.
     private static func wait(_ place: RecipePlace, _ session: RecipeSession<LockResponse>) {
         let key = place.key.key
         session.onEnd = { [unowned session] _ in

@@ -1,10 +1,11 @@
-//  Keys of the lock and election recipes: one per lease below a common name, in the order of their
-//  creation.
+//  The keys of locks and elections, which etcd calls recipes. Each lease has one key below the name
+//  of the lock or election, and the keys form a queue in the order of their creation.
 
 import EtcdProto
 import RuntimeCore
 
-/// The key of one lease in the queue of a name.
+/// The key of one lease in the queue of a lock or election: `NAME/LEASE`, with the lease ID in
+/// hexadecimal.
 struct RecipeKey {
     /// The TTL of leases that the server grants for requests without one.
     static let leaseSeconds: Int64 = 60
@@ -28,21 +29,22 @@ struct RecipeKey {
         Bytes(prefix.dropLast() + [UInt8(ascii: "/") + 1])
     }
 
-    /// Requests the oldest key, which belongs to the owner or leader.
+    /// Returns the request for the oldest key, which belongs to the lock's owner or the leader.
     static func oldest(under prefix: Bytes) -> RangeRequest {
         RangeRequest(
             key: prefix, rangeEnd: end(of: prefix), limit: 1, sortOrder: .ascend,
             sortTarget: .create)
     }
 
-    /// Requests the newest key that is older than `createRevision`.
+    /// Returns the request for the newest key that is older than `createRevision`.
     func predecessor(of createRevision: Int64) -> RangeRequest {
         RangeRequest(
             key: prefix, rangeEnd: RecipeKey.end(of: prefix), limit: 1, sortOrder: .descend,
             sortTarget: .create, maxCreateRevision: createRevision - 1)
     }
 
-    /// Creates the key, or reads it if it exists. `also` is executed in both cases.
+    /// Returns the transaction that creates the key, or reads it if it exists. The operations in
+    /// `also` are executed in both cases.
     func acquisition(value: Bytes, also: [RequestOp] = []) -> TxnRequest {
         TxnRequest(
             compare: [RecipeKey.isCreated(key, at: 0)],
@@ -80,7 +82,7 @@ struct RecipePlace {
     let earlierValue: Bytes?
     let header: ResponseHeader?
 
-    /// `nil` if `response` does not belong to an acquisition.
+    /// Reads the response to an acquisition. Returns `nil` if `response` does not have that form.
     init?(_ key: RecipeKey, _ response: TxnResponse) {
         self.key = key
         header = response.header

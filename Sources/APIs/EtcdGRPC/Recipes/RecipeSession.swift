@@ -15,11 +15,11 @@ enum RecipeEnd {
     case failed
 }
 
-/// Runs the steps of one recipe, at most one at a time. Confined to the call's event loop; lives as
-/// long as a step is in progress.
+/// Runs the steps of one call of the Lock or Election service, one at a time. Use on the call's
+/// event loop only. It lives as long as a step is in progress.
 ///
-/// A step that fails ends the call. etcd runs these recipes with its own client, whose errors have
-/// lost their codes: all of them have code Unknown and the usual texts.
+/// A step that fails ends the call with the usual text and the code Unknown. That is as in etcd,
+/// which runs these steps through its own client and so loses the codes.
 final class RecipeSession<Response: ProtobufMessage>: ReplyReceiver {
     let call: ServerCall<Response>
     private let handler: RequestHandler
@@ -31,8 +31,8 @@ final class RecipeSession<Response: ProtobufMessage>: ReplyReceiver {
     private var hasGrantedLease = false
     /// Called once if the call ends without success. It may clean up with `discard`.
     ///
-    /// It is not called if the client is told to retry and has named the lease. The retry finds the
-    /// same key, and a late deletion would give its lock to a second client.
+    /// It is not called if the client is told to retry and has supplied its own lease. The retry
+    /// finds the same key, and a late deletion of that key would give the lock to a second client.
     var onEnd: ((RecipeEnd) -> Void)?
     /// Whether errors other than overload end the call with status OK.
     var failsSilently = false
@@ -73,7 +73,7 @@ final class RecipeSession<Response: ProtobufMessage>: ReplyReceiver {
         }
     }
 
-    /// Passes `id` on, or the id of a new lease of 60 s if it is 0.
+    /// Passes the lease `id` to `then`. If `id` is 0, first grants a new lease of 60 seconds.
     func lease(_ id: Int64, then: @escaping (Int64) -> Void) {
         if id != 0 { return then(id) }
         hasGrantedLease = true
@@ -134,7 +134,7 @@ final class RecipeSession<Response: ProtobufMessage>: ReplyReceiver {
 
     func fail(_ error: ServerError) { end(GRPCStatus(inRecipe: error)) }
 
-    /// - Parameter message: also the reason why a watcher has ended.
+    /// Ends the call with the error text `message`, which may be the cancel reason of a watcher.
     func fail(_ message: String) {
         let isOverload = message == ServerError.tooManyRequests.text
         end(GRPCStatus(isOverload ? .unavailable : .unknown, message))
@@ -219,8 +219,8 @@ final class RecipeSession<Response: ProtobufMessage>: ReplyReceiver {
 }
 
 extension GRPCStatus {
-    /// As in etcd, the code is Unknown, except that clients must be able to retry after overload
-    /// or a timeout.
+    /// Creates the status for an error of a lock or election. As in etcd the code is Unknown,
+    /// except for overload and timeouts, after which clients must be able to retry.
     init(inRecipe error: ServerError) {
         let transient: [ServerError] = [
             .tooManyRequests, .timeout, .timeoutDueToLeaderFailure, .timeoutDueToConnectionLost,

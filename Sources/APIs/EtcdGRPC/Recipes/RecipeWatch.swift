@@ -1,4 +1,5 @@
-//  A watcher that the server runs for a recipe. It passes events to a closure instead of a client.
+//  A watcher that the server runs for a lock or an election. It passes events to a closure instead
+//  of a client.
 
 import EtcdMVCC
 import EtcdProto
@@ -23,7 +24,7 @@ final class RecipeWatch: ReplyReceiver {
     private var token: UInt64 = 0
     private var handle: WatchStreamHandle?
     private var waiting: ArraySlice<RecipeEvent> = []
-    /// `nil` once it has ended.
+    /// Receives the events; `nil` once the watcher has ended.
     private var take: ((RecipeEvent) -> Void)?
     /// While true, no events are delivered.
     var isHeld = false {

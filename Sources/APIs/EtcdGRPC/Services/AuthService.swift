@@ -1,4 +1,5 @@
-//  The Auth service: users and roles. `PermissionGate` and apply check its requests.
+//  The Auth service: users and roles. `PermissionGate` checks the permission of each request, and
+//  the apply role checks it again.
 
 import EtcdAuth
 import EtcdHTTPServer
@@ -31,7 +32,7 @@ package enum AuthService {
             },
             .unary(service, "AuthStatus", gateway: "/v3/auth/status") {
                 (_: AuthStatusRequest, call: ServerCall<AuthStatusResponse>) in
-                // A read, unlike in etcd, because any client may request it.
+                // Unlike in etcd this is a read and no proposal, because any client may request it.
                 call.waitToRead(on: handler, handler.reads.startLinearizableRead()) {
                     call.respond(handler.auth.status())
                 }
@@ -39,7 +40,8 @@ package enum AuthService {
             .unary(service, "Authenticate", gateway: "/v3/auth/authenticate") {
                 (request: AuthenticateRequest, call: ServerCall<AuthenticateResponse>) in
                 let login = Login(request)
-                // Many logins may wait, so they retain only the name for the log.
+                // Many Authenticate calls may wait, so each retains only the user name for log
+                // messages.
                 var short: [UInt8] = []
                 AuthenticateRequest(name: request.name, password: "").encode(into: &short)
                 call.request?.payload = .protobuf(Bytes(short))
@@ -161,7 +163,7 @@ package enum AuthService {
     private static func authenticate(
         _ login: Login, _ call: ServerCall<AuthenticateResponse>, _ handler: RequestHandler
     ) {
-        // As in etcd, only the client limits the wait for the comparison.
+        // As in etcd, only the client's deadline limits the wait for the password check.
         call.waitWithoutID(on: handler, timeoutMilliseconds: nil) { address in
             handler.passwords.compare(
                 login, remoteAddress: call.metadata.connection.remoteAddress, address: address)
@@ -199,7 +201,7 @@ package enum AuthService {
             response: { if case .auth(let outcome) = $0 { message(outcome) } else { nil } })
     }
 
-    /// For requests with a password, which is hashed in the background first.
+    /// Like `send`, for a request with a password, which is hashed in the background first.
     private static func wait<Response: ProtobufMessage>(
         _ call: ServerCall<Response>, _ handler: RequestHandler,
         _ start: (PasswordRequester, ReplyAddress) -> Void,

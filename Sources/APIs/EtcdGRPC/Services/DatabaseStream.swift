@@ -13,8 +13,8 @@ import RuntimeCore
 final class DatabaseStream {
     /// Bytes per message, as in etcd.
     private static let blobBytes = 32 << 10
-    /// Bytes per background read: more than a message, to save thread switches, but not so many
-    /// that sending them delays other work on the event loop.
+    /// The size of one background read. It is larger than a message, to save thread switches, but
+    /// not so large that sending it delays other work on the event loop.
     private static let chunkBytes = 192 << 10
 
     private let call: ServerCall<SnapshotResponse>

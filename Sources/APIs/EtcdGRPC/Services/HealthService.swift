@@ -49,7 +49,7 @@ struct HealthCheckResponse: ProtobufMessage {
 
 /// The member's health for gRPC clients. Callable from any thread.
 package final class HealthService: Sendable {
-    /// An independent reason for NOT_SERVING.
+    /// The independent causes for which the member reports NOT_SERVING.
     enum Cause {
         case defragmentation, writes
     }

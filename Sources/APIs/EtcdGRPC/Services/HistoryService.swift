@@ -10,7 +10,8 @@ import NIOCore
 import RuntimeCore
 
 package enum HistoryService {
-    /// `PermissionGate` admits all users: every response tells them the newest revision anyway.
+    /// Returns the service's methods. `PermissionGate` admits every authenticated user to them,
+    /// because every other response tells a user the newest revision anyway.
     package static func methods(_ handler: RequestHandler, _ timeline: Timeline)
         -> [MethodDescriptor]
     {
@@ -48,7 +49,7 @@ package enum HistoryService {
         let latest = timeline.latest ?? RevisionTime()
         guard entries.contains(where: { $0.revision > latest.revision || $0.time > latest.time })
         else { return respond(entries, call, timeline) }
-        // What has just happened is part of the next observation.
+        // The timeline does not have the newest revisions yet; waits until it is updated.
         call.eventLoop.assumeIsolated().scheduleTask(
             in: .milliseconds(2 * Timeline.intervalMilliseconds)
         ) { if call.isOpen { respond(entries, call, timeline) } }

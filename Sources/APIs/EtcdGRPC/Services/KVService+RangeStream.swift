@@ -76,7 +76,7 @@ private final class RangeStream {
 }
 
 extension RangeRequest {
-    /// Whether no direction is requested, or the order of the keys.
+    /// Whether the request has no sort order, or asks for ascending keys.
     fileprivate var isInKeyOrder: Bool {
         sortOrder == .none || (sortTarget == .key && sortOrder == .ascend)
     }

@@ -13,8 +13,8 @@ import Synchronization
 
 /// The KV service. It is a class, because every pending call refers to it.
 package final class KVService: Sendable {
-    /// Number of keys that a request may read on the event loop: about half a millisecond. With
-    /// more keys it is executed in the background, so that it does not delay other calls.
+    /// The maximum number of keys that a request may read on the event loop, which takes about 0.5
+    /// ms. A request with more keys runs in the background, so that it does not delay other calls.
     static let keysServedInline = 1_000
 
     let handler: RequestHandler
@@ -56,8 +56,8 @@ package final class KVService: Sendable {
             response: { if case .deleteRange(let response) = $0 { response } else { nil } })
     }
 
-    /// With `physical`, the timeout ends when the compaction is applied: deleting the old revisions
-    /// may take far longer.
+    /// Compacts the history. With `physical`, the request timeout applies only until the compaction
+    /// is applied, because deleting the old revisions may take far longer.
     @Sendable private func compact(
         _ request: CompactionRequest, _ call: ServerCall<CompactionResponse>
     ) {

@@ -1,4 +1,4 @@
-//  The Lease service. Only the leader renews leases; other members forward renewals to it.
+//  The Lease service. Only the leader renews leases; other members forward keep-alives to it.
 
 import EtcdMVCC
 import EtcdNet
@@ -55,9 +55,10 @@ package struct LeaseService: Sendable {
             })
     }
 
-    /// Responds to a slow grant. Its TTL began when the leader applied it, which may have been long
-    /// before this member did. If the renewal fails, the response has the TTL that is left at
-    /// least, or the call times out.
+    /// Renews a lease whose grant was slow, and then responds to the grant. The TTL began when the
+    /// leader applied the grant, which may have been long before this member did. If the keep-alive
+    /// fails, the response has the TTL that is certainly left. If nothing is left, the call fails
+    /// with a timeout.
     private func renew(
         _ granted: LeaseGrantResponse, before call: ServerCall<LeaseGrantResponse>,
         began: NIODeadline
@@ -124,13 +125,13 @@ package struct LeaseService: Sendable {
     }
 }
 
-/// Renews leases for one client. The renewals run side by side, because each may wait for the
-/// leader; the responses keep the order of the requests, as in etcd.
+/// One LeaseKeepAlive call of a client. Its keep-alives run concurrently, because each may wait for
+/// the leader. The responses keep the order of the requests, as in etcd.
 private final class KeepAliveStream: RequestStreamHandler {
-    /// A request without a response.
+    /// A keep-alive request that has no response yet.
     private final class KeepAlive {
         let id: Int64
-        /// Read before the renewal, as in etcd.
+        /// The header of the response. As in etcd, it is read before the lease is renewed.
         let header: ResponseHeader
         var query: ProcedureDriver<LeaseQuery>?
         var span: Span?
@@ -143,10 +144,10 @@ private final class KeepAliveStream: RequestStreamHandler {
         }
     }
 
-    /// Beyond this number, further requests of the client wait.
+    /// The maximum number of keep-alives in progress. Further requests of the client wait.
     private static let keepAlivesMax = 128
-    /// A renewal that has waited longer for earlier ones is repeated, because the client counts the
-    /// TTL from the response.
+    /// The longest time that a finished keep-alive may wait for earlier ones. After that it is
+    /// executed again, because the client counts the TTL from the response.
     private static let holdMax = TimeAmount.milliseconds(50)
 
     private let call: ServerCall<LeaseKeepAliveResponse>
@@ -169,7 +170,7 @@ private final class KeepAliveStream: RequestStreamHandler {
     func receive(_ request: LeaseKeepAliveRequest) {
         let id = request.id
         guard handler.leases.keepAliveError(id, call.context) != nil else { return renew(id) }
-        // This member may lag behind the client's login or a grant.
+        // This member may not have applied the client's authentication or a grant yet.
         isChecking = true
         call.holdRequests()
         call.catchUp(on: handler, isLocal: true) { [self] in
@@ -188,7 +189,7 @@ private final class KeepAliveStream: RequestStreamHandler {
         let span = call.trace?.begin(TracedOperation(renewing: id))
         var query = LeaseQuery(.renew(id), from: .client(call.context), handler: handler)
         let step = query.run(.wake, now: call.eventLoop.instant)
-        // Most renewals end here, without an allocation.
+        // Most keep-alives end here, without an allocation.
         if renewals.isEmpty, case .finish(let outcome) = step {
             if let span { call.trace?.end(span) }
             respond(outcome, id, header)
@@ -227,7 +228,7 @@ private final class KeepAliveStream: RequestStreamHandler {
             renewals.removeFirst()
             respond(outcome, first.id, first.header)
         }
-        // An error has ended the call if it has left no renewals.
+        // If `renewals` is empty now, an error has ended the call.
         for next in outdated where !renewals.isEmpty {
             let query = LeaseQuery(.renew(next.id), from: .client(call.context), handler: handler)
             drive(query, of: next, from: nil)
@@ -244,7 +245,7 @@ private final class KeepAliveStream: RequestStreamHandler {
             closed()
             return call.fail(error)
         }
-        // The open record is that of the last request.
+        // The open audit record is that of the last request.
         if renewals.isEmpty, !isChecking { call.audit?.note(.ok) }
         call.send(response)
     }

@@ -132,7 +132,7 @@ package enum MaintenanceService {
         _ background: any BackgroundPool
     ) {
         guard isAllowed(call, handler) else { return }
-        // Without the request timeout: a slow disk is just when operators want a backup.
+        // No request timeout applies, because operators want a backup just when a disk is slow.
         call.waitWithoutID(on: handler, timeoutMilliseconds: nil) { address in
             handler.maintenance.openDatabase(address: address)
         } then: { reply in

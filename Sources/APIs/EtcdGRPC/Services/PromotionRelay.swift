@@ -6,8 +6,8 @@ import EtcdStateMachine
 package import NIOCore
 package import Raft
 
-/// The daemon implements it with the peer client. Futures complete on the given loop and fail with
-/// `ServerError`.
+/// Sends the promotion of a learner to the leader. A running member implements it with `PeerRelay`.
+/// Futures complete on the given event loop and fail with `ServerError`.
 package protocol PromotionRelay: Sendable {
     /// Promotes a learner to a voter. Returns all members.
     ///

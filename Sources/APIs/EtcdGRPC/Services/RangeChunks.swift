@@ -6,17 +6,19 @@ import EtcdRequests
 import EtcdStateMachine
 import RuntimeCore
 
-/// Reads a range in chunks, all of them at one revision. A value, so that a background thread can
-/// read the next chunk.
+/// Reads a range in chunks, all at one revision. It is a value type, so that a background thread
+/// can read the next chunk with a copy of it.
 struct RangeChunks: Sendable {
-    /// The keys of the first chunk. The following ones have twice or half as many keys as the
-    /// previous one, until their size is near the limit of a request.
+    /// The number of keys in the first chunk. For each further chunk that number is doubled or
+    /// halved, until the size of a chunk is near the size limit of a request.
     private static let firstKeys: Int64 = 10
-    /// The most that a chunk may be larger than a request. One with more bytes is read again with
-    /// half the keys, so that large values after many small ones do not fill the memory.
+    /// A chunk may be at most this many times as large as the size limit of a request. A larger
+    /// chunk is read again with half the keys, so that large values after many small ones do not
+    /// fill the memory.
     private static let sizeFactorMax = 4
 
-    /// Whether there is only one chunk: a count, or keys in another order than their own.
+    /// Whether the response is a single chunk, because the request asks only for a count or is not
+    /// sorted by key.
     private let isWhole: Bool
     /// The rest of the range. Its limit is the number of keys in the next chunk.
     private(set) var rest: RangeRequest
@@ -30,7 +32,7 @@ struct RangeChunks: Sendable {
 
     init(_ request: RangeRequest) {
         rest = request
-        // A property without a direction means ascending, as in Range.
+        // A sort target without a sort order means ascending, as in Range.
         isWhole = request.countOnly || request.sortTarget != .key
         if !isWhole { rest.limit = RangeChunks.firstKeys }
         keysLeft = request.limit > 0 ? request.limit : .max

@@ -5,9 +5,10 @@ package import EtcdRequests
 package import RuntimeCore
 
 package enum V3Services {
-    /// - Parameters:
-    ///   - relay: forwards requests to the leader.
-    ///   - background: reads database snapshots for clients.
+    /// Returns the methods of all services.
+    ///
+    /// - Parameter relay: forwards requests to the leader.
+    /// - Parameter background: reads database snapshots for clients.
     package static func methods(
         _ handler: RequestHandler, relay: any QueryRelay & PromotionRelay,
         background: any BackgroundPool, health: HealthService = HealthService()

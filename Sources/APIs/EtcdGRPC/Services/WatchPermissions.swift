@@ -7,9 +7,9 @@ import EtcdStateMachine
 import NIOCore
 import RuntimeCore
 
-/// The permit of one Watch call, and the keys that it must cover.
+/// Tracks the keys that one Watch call watches, and checks that its client may still read them.
 struct WatchPermissions {
-    /// `nil` until the first watcher is permitted.
+    /// The client's right to use this stream; `nil` until its first watcher is permitted.
     private var permit: StreamPermit?
     /// The requests to create a watcher that have no response yet, in order; `nil` for one whose
     /// keys need no check.

@@ -34,14 +34,14 @@ private final class ServerWatchStream: RequestStreamHandler, ReplyReceiver {
 
     private let call: ServerCall<WatchResponse>
     private let handler: RequestHandler
-    /// `nil` once the call has ended.
+    /// The stream's handle at the watch hub; `nil` once the call has ended.
     private var handle: WatchStreamHandle?
     private var token: UInt64?
     private var holdsRequests = false
     private let eventHeader = EncodedHeader()
     private var awaitsBarrier = false
     private var permissions = WatchPermissions()
-    /// `nil` unless the call is traced.
+    /// The spans of the watchers; `nil` unless the call is traced.
     private var spans: WatchSpans?
 
     init(call: ServerCall<WatchResponse>, handler: RequestHandler) {
@@ -70,7 +70,7 @@ private final class ServerWatchStream: RequestStreamHandler, ReplyReceiver {
         guard case .create(let create) = request,
             handler.access.watchPermissionError(create, call.context) != nil
         else { return serve(request, rejection: nil) }
-        // This member may lag behind the client's login or a grant.
+        // This member may not have applied the client's authentication or a grant yet.
         awaitsBarrier = true
         holdRequests()
         call.catchUp(on: handler, isLocal: true) { [self] in
@@ -97,7 +97,7 @@ private final class ServerWatchStream: RequestStreamHandler, ReplyReceiver {
         if handle.outbox.isOverfull { holdRequests() }
     }
 
-    /// The client may still receive events.
+    /// Does nothing, because a client that sends no more requests may still receive events.
     func requestsEnded() {}
 
     func closed() { release() }

@@ -7,7 +7,7 @@ import EtcdProto
 final class CallTrace {
     private let tracer: Tracer
     private var call: Span
-    /// The operation of a call with a single request.
+    /// The span of the operation, in a call with a single request.
     private var operation: Span?
     /// The request, until its operation begins.
     var request: (any ProtobufMessage)?
@@ -57,7 +57,7 @@ final class CallTrace {
 
     // MARK: End
 
-    /// Call once, with the status that the client receives.
+    /// Ends the spans of the call. Call it once, with the status that the client receives.
     func end(_ status: GRPCStatus) {
         if let operation { end(operation) }
         call.attributes.append(("rpc.response.status_code", .text(status.code.canonicalName)))

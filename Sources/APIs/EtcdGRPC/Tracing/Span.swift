@@ -4,7 +4,7 @@ import Protobuf
 import RuntimeCore
 
 struct Span {
-    /// The numbers of OTLP.
+    /// The kinds of spans, with their numbers in OTLP.
     enum Kind: UInt64 {
         case `internal` = 1
         case server = 2
@@ -15,8 +15,8 @@ struct Span {
         case number(Int64)
         case flag(Bool)
 
-        /// Keys of clients. Invalid UTF-8 is repaired, because a collector would reject all spans
-        /// of the request.
+        /// Returns a key of a client as a text value. Invalid UTF-8 is repaired, because a
+        /// collector would otherwise reject the whole batch of spans.
         static func key(_ bytes: Bytes) -> Value {
             .text(bytes.prefix(Limits.spanTextBytesMax).text)
         }
@@ -102,7 +102,7 @@ extension [UInt8] {
         Swift.withUnsafeBytes(of: value.littleEndian) { append(contentsOf: $0) }
     }
 
-    /// Appends an id as a field of type `bytes`.
+    /// Appends a trace ID or span ID as a field of type `bytes`.
     fileprivate mutating func appendField<Number: FixedWidthInteger>(
         _ number: Int, bigEndian value: Number
     ) {

@@ -1,11 +1,11 @@
-//  The position of a span in its trace, as clients send it (W3C Trace Context), and the choice of
-//  the traces that begin here.
+//  Identifies a span within its trace, in the form that clients send (W3C Trace Context). Also
+//  decides which of the traces that begin on this member are sampled.
 
 /// Identifies a span and its trace.
 struct TraceContext: Hashable {
     var traceID: UInt128
     var spanID: UInt64
-    /// The bits of W3C Trace Context.
+    /// The trace flags of W3C Trace Context.
     var flags: UInt8
 
     static let sampled: UInt8 = 1
@@ -29,7 +29,8 @@ extension TraceContext {
         self.init(traceID: trace, spanID: span, flags: flags & TraceContext.known)
     }
 
-    /// Parses all digits of a number, in lower case.
+    /// Parses a number in lower-case hexadecimal. It must have exactly the digits of its type, such
+    /// as 16 for `UInt64`.
     private static func number<Number: FixedWidthInteger>(_ digits: Substring) -> Number? {
         let isHexadecimal = digits.utf8.allSatisfy {
             (UInt8(ascii: "0")...UInt8(ascii: "9")).contains($0)
@@ -40,7 +41,7 @@ extension TraceContext {
     }
 }
 
-/// Samples a share of all traces by their ids, so that every service with the same share makes the
+/// Samples a share of all traces by their IDs, so that every service with the same share makes the
 /// same choice.
 struct TraceSampler {
     private let bound: UInt64
@@ -50,6 +51,6 @@ struct TraceSampler {
 
     var isOff: Bool { bound == 0 }
 
-    /// - Parameter id: the last 64 bits of the trace's id.
+    /// Returns whether a trace is sampled. `id` is the last 64 bits of the trace ID.
     func samples(_ id: UInt64) -> Bool { id >> 1 < bound }
 }

@@ -8,8 +8,9 @@ package import Logging
 package import NIOCore
 import RuntimeCore
 
-/// Sends every five seconds, and earlier when there are many spans. Calls never wait for it. If the
-/// collector cannot be reached, the spans are sent again later, as long as their queue has room.
+/// Sends spans to the collector every five seconds, and earlier when there are many. Calls never
+/// wait for it. If the collector is unreachable, the spans are sent again later, as long as their
+/// queue has room.
 package actor TraceExporter {
     private static let export = RemoteMethod(
         "opentelemetry.proto.collector.trace.v1.TraceService", "Export")

@@ -5,7 +5,8 @@ import EtcdHTTPServer
 import Protobuf
 package import RuntimeCore
 
-/// Shared by all event loops. One task takes the spans.
+/// Samples calls and queues their ended spans. Shared by all event loops. A single task takes the
+/// spans from the queue.
 package final class Tracer: Sendable {
     private let sampler: TraceSampler
     private let clock: any Clock
@@ -30,7 +31,8 @@ package final class Tracer: Sendable {
 
     // MARK: Calls
 
-    /// Returns `nil` for a call that is not sampled. If the client traces the call, it has decided.
+    /// Begins the trace of a call, or returns `nil` if the call is not sampled. If the client has
+    /// sent a trace context, its decision about sampling applies.
     func begin(_ method: MethodDescriptor, _ metadata: CallMetadata) -> CallTrace? {
         let parent = metadata.traceparent.flatMap { TraceContext(traceparent: $0) }
         let context: TraceContext
@@ -63,7 +65,7 @@ package final class Tracer: Sendable {
         return [("server.address", .text(String(host))), ("server.port", .number(Int64(port)))]
     }
 
-    /// Drops the span if too many wait.
+    /// Queues an ended span, or drops it if the queue is full.
     func add(_ span: [UInt8]) {
         let count = ended.withLock { spans in
             guard spans.count < Limits.spanQueueMax else { return 0 }
@@ -108,7 +110,7 @@ package struct TracedService: Sendable {
     private let attributes: Span.Attributes
     private let version: String
 
-    /// - Parameter instance: empty for none.
+    /// - Parameter instance: the ID of the service instance; empty for none.
     package init(name: String, instance: String, version: String) {
         var attributes: Span.Attributes = [("service.name", .text(name))]
         if !instance.isEmpty { attributes.insert(("service.instance.id", .text(instance)), at: 0) }

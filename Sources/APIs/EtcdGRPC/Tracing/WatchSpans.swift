@@ -3,11 +3,12 @@
 import EtcdMVCC
 import EtcdProto
 
-/// A span lasts from the creation of a watcher to its cancellation or the end of the call. Rejected
-/// watchers have none. Confined to the call's event loop.
+/// The spans of the watchers of one call. A span lasts from the creation of a watcher to its
+/// cancellation or the end of the call. Rejected watchers have none. Use on the call's event loop
+/// only.
 struct WatchSpans {
     private let trace: CallTrace
-    /// Requests that have no response yet, in their order.
+    /// The spans of the create requests that have no response yet, oldest first.
     private var pending: [Span] = []
     private var running: [Int64: Span] = [:]
 

@@ -1,4 +1,4 @@
-//  A client's call with a single request, on its way through a member.
+//  Forwards a client's call with a single request to a member.
 
 import EtcdClient
 import EtcdGRPC
@@ -17,8 +17,10 @@ final class ForwardedCall<Reply: ProtobufMessage>: GRPCClientCallDelegate {
     private let receive: (Bytes) throws(GRPCStatus) -> Void
     private var call: ClusterCall?
 
-    /// - Parameter receive: called for each response of a streaming call, and for the response of
-    ///   another one, which it must end.
+    /// Begins the call to the member.
+    ///
+    /// - Parameter receive: called for each response. For a unary call, it must end the client's
+    ///   call.
     @discardableResult
     init(
         _ method: RemoteMethod, _ request: any ProtobufMessage, for client: ServerCall<Reply>,
@@ -55,7 +57,8 @@ final class ForwardedCall<Reply: ProtobufMessage>: GRPCClientCallDelegate {
 }
 
 extension CallMetadata {
-    /// What a member needs for the client's call.
+    /// The options of the call to a member: the client's token, deadline and API version, and
+    /// whether it requires a leader.
     var forwarded: CallOptions {
         var options = Caller(self).options
         options.deadline = timeoutMilliseconds.map {

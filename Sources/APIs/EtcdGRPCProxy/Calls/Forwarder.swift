@@ -6,7 +6,7 @@ import EtcdNet
 import EtcdProto
 import RuntimeCore
 
-/// Shared by all event loops.
+/// Sends the requests of the proxy's clients to members. Shared by all event loops.
 struct Forwarder: Sendable {
     let connections: MemberConnections
 
@@ -44,7 +44,7 @@ struct Forwarder: Sendable {
         LockRequest.method, CampaignRequest.method, LeaderRequest.streamingMethod,
     ]
 
-    /// Methods after which the proxy's own identity may have lost a permission.
+    /// The methods that may take a permission away from the proxy's own identity.
     private static let restricting: [RemoteMethod] = [
         AuthEnableRequest.method, AuthUserDeleteRequest.method, AuthUserRevokeRoleRequest.method,
         AuthRoleDeleteRequest.method, AuthRoleGrantPermissionRequest.method,
@@ -65,9 +65,9 @@ struct Forwarder: Sendable {
         RevisionTimes.method, .healthCheck,
     ]
 
-    /// Returns the methods whose messages pass the proxy unchanged, with fields that it does not
-    /// know. Locks and elections have no namespace, as in etcd: clients of several proxies must
-    /// find the same ones.
+    /// Returns the methods whose messages pass through the proxy unchanged, including fields that
+    /// the proxy does not know. As in etcd, the namespace does not apply to locks and elections,
+    /// because clients of different proxies must find the same ones.
     ///
     /// - Parameter permissionsChanged: called before the client receives the response of a method
     ///   that may have taken a permission away.

@@ -8,10 +8,12 @@ import EtcdProto
 import NIOCore
 import RuntimeCore
 
-/// A member reports the loss of its leader only on open calls. This check also covers idle clients.
-/// An unreachable member does not count as a lost leader: it may just be restarting, and etcd's
-/// client never resumes a watch that has ended with "no leader". Confined to the event loop of its
-/// client.
+/// Asks the cluster every second whether it has a leader, and ends the streams of clients that
+/// require one if it has none. Use on the event loop of `client` only.
+///
+/// A member reports the loss of its leader only on open calls, so this check is needed for idle
+/// clients. An unreachable member does not count as a lost leader: it may just be restarting, and
+/// etcd's client never resumes a watch that has ended with "no leader".
 final class LeaderCheck: GRPCClientCallDelegate {
     private static let interval = TimeAmount.seconds(1)
     /// Streams end after this time without a leader. It is longer than an election, and than
@@ -19,7 +21,7 @@ final class LeaderCheck: GRPCClientCallDelegate {
     private static let leaderlessTimeMax = TimeAmount.seconds(5)
 
     private let client: Client
-    /// Checks run as long as this is not empty.
+    /// The streams that require a leader. Checks run as long as there are any.
     private var streams: [(isOpen: () -> Bool, interrupt: (GRPCStatus) -> Void)] = []
     /// Every check after this time has reported that there is no leader.
     private var leaderlessSince = NIODeadline.now()

@@ -5,15 +5,16 @@ import EtcdGRPC
 import EtcdTLS
 import NIOCore
 
-/// One client for each event loop, so that calls stay on the event loop of their own client.
-/// Callable from any thread.
+/// The proxy's clients of the cluster. There is one for each event loop, so that a forwarded call
+/// stays on the loop that received it. Callable from any thread.
 final class MemberConnections: Sendable {
     let settings: ClientSettings
     let clients: [Client]
-    /// For the watch of `/proxy/health`. A member limits the streams without credentials on each
-    /// connection, so this one must not share its connections with clients.
+    /// The client for the watch by which `/proxy/health` tests the cluster. It has its own
+    /// connections, because a member limits the streams without credentials on each connection.
     let watchProbe: Client
-    /// Identifies the loops of `clients`, so that a search changes no shared reference count.
+    /// The identifiers of the event loops of `clients`. Searching these, instead of `clients`,
+    /// changes no reference count that threads share.
     private let loopIDs: [ObjectIdentifier]
     private let leaderChecks: [NIOLoopBoundBox<LeaderCheck>]
 
@@ -46,15 +47,16 @@ final class MemberConnections: Sendable {
 
 /// What the streams of clients must have in common to share a call to a member.
 struct Caller: Sendable, Hashable {
-    /// Empty for none. A member checks each request of a call with it, and ends the call when it is
-    /// revoked.
+    /// The client's auth token; empty for none. A member checks each request of a call against it,
+    /// and ends the call when the token is revoked.
     let token: String
     let requiresLeader: Bool
     /// The only stream that may use the call; `nil` for any.
     private let owner: ObjectIdentifier?
 
-    /// - Parameter stream: a stream of watches. With a token it shares nothing: if another stream
-    ///   lost a permission, its watches could not be created again with that outdated token.
+    /// - Parameter stream: the client's watch stream, if any. A watch stream with a token shares
+    ///   its call with no other stream: if the other stream lost a permission, the token would be
+    ///   outdated, and this stream's watches could not be created again.
     init(_ metadata: CallMetadata, stream: AnyObject? = nil) {
         token = metadata.token ?? ""
         owner = token.isEmpty ? nil : stream.map { ObjectIdentifier($0) }

@@ -1,7 +1,8 @@
 //  Serves all Health/Watch calls of an event loop from one call to a member.
 //
-//  These calls need no credentials and never end. A member limits such calls for each connection,
-//  so one client could otherwise use up the share of all others, and of the proxy itself.
+//  These calls need no credentials and never end, and a member limits such calls for each
+//  connection. If each were forwarded, one client could use up that limit for all other clients,
+//  and for the proxy itself.
 
 import EtcdClient
 import EtcdGRPC
@@ -11,7 +12,8 @@ import EtcdProto
 import NIOCore
 import RuntimeCore
 
-/// Has a call to a member as long as it has clients. Confined to the event loop of its client.
+/// Passes the responses of one Health/Watch call to all watching clients. The call to the member is
+/// open as long as there are any. Use on the event loop of `client` only.
 final class SharedHealth: GRPCClientCallDelegate {
     private let client: Client
     private var call: ClusterCall?

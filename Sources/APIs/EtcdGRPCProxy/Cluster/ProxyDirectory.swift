@@ -13,9 +13,11 @@ import RuntimeCore
 /// Registers this proxy, and follows the registrations of all. Callable from any thread.
 package final class ProxyDirectory: Sendable {
     package struct Settings: Sendable, Hashable {
-        /// The address for clients. If empty, they receive the list of the members.
+        /// The address of this proxy for clients. If it is empty, MemberList returns the members of
+        /// the cluster instead of the proxies.
         package var address: String
-        /// Common to all proxies that clients can use. Empty for no registration.
+        /// The key prefix under which the proxies register. If it is empty, this proxy does not
+        /// register.
         package var prefix: String
         /// The time to live of the registration.
         package var seconds: Int64
@@ -54,7 +56,7 @@ package final class ProxyDirectory: Sendable {
         }
     }
 
-    /// The registered proxies; only this one without registrations.
+    /// The registered proxies, or only this proxy if there are no registrations.
     var members: [ClusterMember] {
         let known = registered.withLock { $0 }.sorted { $0.key < $1.key }.map(\.value)
         return known.isEmpty
@@ -71,7 +73,8 @@ package final class ProxyDirectory: Sendable {
 
     // MARK: Registration
 
-    /// Runs until the task is cancelled, which removes the registration.
+    /// Registers this proxy and follows the registrations, until the task is cancelled. The
+    /// registration is then deleted.
     func run() async {
         guard !settings.prefix.isEmpty else { return }
         await withTaskGroup { group in

@@ -8,7 +8,8 @@ import NIOCore
 import RuntimeCore
 import Synchronization
 
-/// Forwards requests with the keys of the namespace, and repeats responses to serializable ranges.
+/// Forwards KV requests, and adds the namespace to their keys. Caches the responses to serializable
+/// ranges.
 final class ForwardedKV: Sendable {
     private let forwarder: Forwarder
     private let namespace: KeyNamespace
@@ -19,7 +20,7 @@ final class ForwardedKV: Sendable {
     /// Whether responses to serializable reads must not have lower revisions than earlier responses
     /// (--experimental-serializable-ordering).
     private let isOrdered: Bool
-    /// The highest revision of a response.
+    /// The highest revision of any response so far.
     private let latest = Atomic<Int64>(0)
 
     init(
@@ -151,7 +152,7 @@ final class ForwardedKV: Sendable {
         }
     }
 
-    /// Discards all responses that the proxy would repeat, because permissions have changed.
+    /// Discards all cached responses, because permissions have changed.
     func discardResponses() {
         cache.removeAll()
         leasing?.discardResponses()
@@ -162,7 +163,7 @@ final class ForwardedKV: Sendable {
 }
 
 extension RequestOp.Request {
-    /// `nil` for a transaction.
+    /// The key of the request; `nil` for a transaction.
     fileprivate var key: Bytes? {
         switch self {
         case .range(let range): range.key

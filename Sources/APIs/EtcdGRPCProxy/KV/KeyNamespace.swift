@@ -17,7 +17,8 @@ package struct KeyNamespace: Sendable {
         prefix.isEmpty ? key : Bytes(prefix.array + key.array)
     }
 
-    /// Converts the end of a range. One zero byte stands for the last key of the namespace.
+    /// Converts the end of a range. A single zero byte, which means "all following keys", becomes
+    /// the end of the namespace.
     func end(_ end: Bytes) -> Bytes {
         if end.isEmpty || prefix.isEmpty { return end }
         return end == [0] ? RangeEnd.of(prefix: prefix) : key(end)

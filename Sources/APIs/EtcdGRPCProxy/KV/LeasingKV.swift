@@ -1,9 +1,10 @@
-//  Serves linearizable reads without a member, by etcd's leasing protocol
+//  Serves linearizable reads without asking a member, by etcd's leasing protocol
 //  (--experimental-leasing-prefix).
 //
-//  A proxy may repeat the value of a key while it owns the key's leasing key, which has the leasing
-//  prefix. Another proxy that writes the key first changes the leasing key's value to REVOKE, and
-//  waits until the owner has deleted it. All writers must therefore use the same leasing prefix.
+//  Each key has a leasing key: the same key with the leasing prefix. While a proxy owns the leasing
+//  key, it may serve the key's value from its cache. Another proxy that wants to write the key
+//  first sets the leasing key's value to REVOKE, and waits until the owner has deleted the leasing
+//  key. All writers must therefore use the same leasing prefix.
 
 import EtcdClient
 import EtcdGRPC
@@ -22,7 +23,7 @@ actor LeasingKV {
         let requested: ContinuousClock.Instant
     }
 
-    /// A read whose response may be repeated, unless the key is written meanwhile.
+    /// A read in progress, whose response will be cached unless the key is written meanwhile.
     private final class PendingRead {
         let key: Bytes
         var isOutdated = false
@@ -43,7 +44,7 @@ actor LeasingKV {
     private let namespace: KeyNamespace
     /// Converts keys to leasing keys.
     private let leasing: KeyNamespace
-    /// `nil` while the proxy can own no keys.
+    /// The session whose lease holds the leasing keys; `nil` while the proxy cannot own keys.
     private var session: Session?
     private var owned: [Bytes: Owned] = [:]
     private var reads: [ObjectIdentifier: PendingRead] = [:]
@@ -52,7 +53,8 @@ actor LeasingKV {
     private var lastWrite: UInt64 = 0
     private var revocations: [Bytes: ContinuousClock.Instant] = [:]
 
-    /// How long a response is repeated: the proxy does not notice all changes of permissions.
+    /// How long a response is served from the cache. The time is limited because the proxy does not
+    /// notice all changes of permissions.
     private let ageMax: Duration
     /// When permissions have last changed.
     private let discarded = Locked(ContinuousClock.now)
@@ -128,7 +130,7 @@ actor LeasingKV {
 
     // MARK: Reads
 
-    /// Keeps the responses to all earlier reads from being repeated.
+    /// Invalidates the cached responses of all earlier reads.
     nonisolated func discardResponses() { discarded.withLock { $0 = .now } }
 
     private var lease: Int64 { session?.lease ?? 0 }
@@ -137,7 +139,7 @@ actor LeasingKV {
     private func read(
         _ key: Bytes, _ options: CallOptions
     ) async throws(GRPCStatus) -> RangeResponse {
-        // A repeated response would bypass the check of the user's permissions.
+        // A cached response would bypass the check of the user's permissions.
         let mayRepeat = isLeased && (options.token ?? "").isEmpty
         let now = ContinuousClock.now
         if mayRepeat, let own = owned[key], let response = own.response,
@@ -160,7 +162,7 @@ actor LeasingKV {
             TxnRequest(
                 compare: [
                     Compare(target: .create, key: own, targetUnion: .createRevision(0)),
-                    // A key with a lease can end without a write.
+                    // A key with a lease can expire without a write, so it is not cached.
                     Compare(target: .lease, key: key, targetUnion: .lease(0)),
                 ],
                 success: [get, RequestOp(request: .put(PutRequest(key: own, lease: lease)))],
@@ -233,7 +235,7 @@ actor LeasingKV {
         }
     }
 
-    /// Requests the owner of a leasing key to delete it.
+    /// Asks the owner of a leasing key to delete it.
     private func revoke(_ record: KeyValue, _ options: CallOptions) async throws(GRPCStatus) {
         let put = PutRequest(key: record.key, value: Self.revoked, ignoreLease: true)
         _ = try await send(
@@ -257,7 +259,7 @@ actor LeasingKV {
         }
     }
 
-    /// Holds a lease and watches the leasing keys. Returns when one of both has ended.
+    /// Holds a lease and watches the leasing keys. Returns when the lease or the watch has ended.
     private func own() async throws(GRPCStatus) {
         let first = namespace.key(leasing.key(.empty))
         let request = WatchCreateRequest(key: first, rangeEnd: RangeEnd.of(prefix: first))
@@ -272,7 +274,7 @@ actor LeasingKV {
         _ stream: ClientStream<WatchResponse>, during session: Session
     ) async throws(GRPCStatus) {
         self.session = session
-        // Before the lease is revoked, which lets other proxies write the keys.
+        // Gives up the keys before the lease is revoked, which lets other proxies write them.
         defer {
             self.session = nil
             owned = [:]

@@ -1,11 +1,12 @@
-//  Responses to serializable ranges, which the proxy repeats without a member.
+//  The proxy's cache of responses to serializable ranges.
 
 import EtcdProto
 import NIOCore
 import RuntimeCore
 
-/// Writes through the proxy remove the responses that they affect. Other writes become visible
-/// after `ageMax`, which etcd does not guarantee. Callable from any thread.
+/// A cache of range responses. A write through the proxy invalidates the responses that it affects.
+/// Other writes become visible after `ageMax` at the latest, which etcd's proxy does not guarantee.
+/// Callable from any thread.
 final class RangeCache: Sendable {
     /// The maximum number of responses (etcd's value). A full cache is cleared.
     static let entriesMax = 2_048
@@ -20,13 +21,15 @@ final class RangeCache: Sendable {
         /// Responses for single keys, which most writes affect, by key.
         var single: [Bytes: [RangeRequest: Entry]] = [:]
         var ranges: [RangeRequest: Entry] = [:]
-        /// Upper bounds, because removed responses still count until the cache is cleared.
+        /// The number and the size of the responses. Both are upper bounds, because invalidated
+        /// responses still count until the cache is cleared.
         var count = 0
         var bytes = 0
         /// The revision of the latest write through the proxy. A member that lags behind may still
         /// return older responses.
         var written: Int64 = 0
-        /// When all responses were removed. Those to earlier requests may still arrive.
+        /// When the cache was last invalidated as a whole. Responses to requests from before that
+        /// time may still arrive, and are not cached.
         var cleared = NIODeadline.distantPast
     }
 
@@ -52,6 +55,8 @@ final class RangeCache: Sendable {
         }
     }
 
+    /// Caches a response, unless it is too large or outdated.
+    ///
     /// - Parameter now: when the request was sent.
     func add(_ response: RangeResponse, to request: RangeRequest, now: NIODeadline = .now()) {
         let bytes = response.kvs.encodedBytes
@@ -76,9 +81,9 @@ final class RangeCache: Sendable {
         }
     }
 
-    /// Removes all responses that the keys of a write are part of.
+    /// Invalidates all responses whose ranges include a key of a write.
     ///
-    /// - Parameter revision: that of the write, if it has succeeded.
+    /// - Parameter revision: the revision of the write, if it has succeeded.
     func remove(_ keys: some Sequence<KeySpan>, revision: Int64 = 0) {
         content.withLock { content in
             content.written = max(content.written, revision)
@@ -97,12 +102,12 @@ final class RangeCache: Sendable {
         }
     }
 
-    /// Removes everything, because the history or the permissions have changed.
+    /// Invalidates all responses, after a compaction or a change of permissions.
     func removeAll() { content.withLock { $0 = Content(written: $0.written, cleared: .now()) } }
 }
 
-/// The keys that a request names: one key without an end, otherwise a range, to the last key if the
-/// end is one zero byte.
+/// The keys that a request names. Without `end` it is the single key `key`. Otherwise it is a
+/// range, which includes all following keys if `end` is one zero byte.
 struct KeySpan: Sendable, Hashable {
     let key: Bytes
     let end: Bytes

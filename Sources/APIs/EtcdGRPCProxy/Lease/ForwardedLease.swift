@@ -8,12 +8,13 @@ import NIOCore
 import RuntimeCore
 
 struct ForwardedLease: Sendable {
-    /// The renewals of one event loop, with the number of client calls that use them.
+    /// The shared keep-alive calls of one event loop, each with the number of client calls that use
+    /// it.
     private typealias KeepAlives = [Caller: (shared: SharedKeepAlives, users: Int)]
 
     private let forwarder: Forwarder
     private let namespace: KeyNamespace
-    /// In the order of `MemberConnections.clients`.
+    /// The shared calls of each event loop, in the order of `MemberConnections.clients`.
     private let renewals: [NIOLoopBoundBox<KeepAlives>]
 
     init(_ forwarder: Forwarder, namespace: KeyNamespace) {
@@ -33,7 +34,7 @@ struct ForwardedLease: Sendable {
         ]
     }
 
-    /// Returns the keys of the namespace only.
+    /// Forwards a request for a lease's TTL. The response lists only the keys in the namespace.
     @Sendable private func timeToLive(
         _ request: LeaseTimeToLiveRequest, _ call: ServerCall<LeaseTimeToLiveResponse>
     ) {
@@ -44,9 +45,9 @@ struct ForwardedLease: Sendable {
         }
     }
 
-    // MARK: Renewals
+    // MARK: Keep-alives
 
-    /// Returns the renewals for a client's call. `leave` must follow.
+    /// Returns the shared keep-alive call that a client's call must use. `leave` must follow.
     fileprivate func join(_ call: ServerCall<LeaseKeepAliveResponse>) -> SharedKeepAlives {
         let caller = Caller(call.metadata)
         let connections = forwarder.connections
@@ -74,7 +75,8 @@ struct ForwardedLease: Sendable {
 
 /// Renews leases for one client. Confined to the event loop of its call.
 private final class ForwardedKeepAliveStream: RequestStreamHandler, KeepAliveWaiter {
-    /// Requests that wait for a response. Further ones wait in the connection.
+    /// The maximum number of requests that wait for a response. Further requests are not read from
+    /// the connection.
     private static let waitingMax = 128
 
     private let call: ServerCall<LeaseKeepAliveResponse>

@@ -1,4 +1,4 @@
-//  Renews the leases of many clients over one call.
+//  Forwards the lease keep-alives of many clients over one call.
 
 import DequeModule
 import EtcdClient
@@ -7,18 +7,20 @@ import EtcdNet
 import EtcdProto
 import RuntimeCore
 
-/// A client that waits for the renewal of a lease.
+/// A client that waits for the response to a keep-alive.
 protocol KeepAliveWaiter: AnyObject {
     func renewed(_ response: LeaseKeepAliveResponse)
     func keepAliveFailed(_ status: GRPCStatus)
 }
 
-/// The renewals of all clients of an event loop that have the same `Caller`. Confined to that loop.
+/// One keep-alive call to a member, for all clients of an event loop that have the same `Caller`.
+/// Use on that loop only.
 ///
-/// Requests for the same lease are not merged, because each client counts the time to live from
-/// when it has sent its request. Responses have the order of the requests, as on a member.
+/// Requests for the same lease are not merged, because each client counts the TTL from when it has
+/// sent its request. Responses have the order of the requests, as on a member.
 final class SharedKeepAlives: GRPCClientCallDelegate {
-    /// Further requests wait here, where they can be removed when their client disconnects.
+    /// The maximum number of requests that are sent and have no response. Further requests wait in
+    /// `unsent`, where they can be dropped when their client disconnects.
     private static let sentMax = 128
 
     private let channel: ClusterChannel

@@ -10,26 +10,28 @@ import RuntimeCore
 /// Receives the events of a shared watch, and selects those that the client has requested. Confined
 /// to the event loop of its stream.
 final class ClientWatch {
-    /// Assigned by the stream when the member has created the watch.
+    /// The watch ID. The stream assigns it when the member has created the watch.
     var id: Int64 = -1
     let request: WatchCreateRequest
     /// The filters of the request, without unknown and repeated ones.
     private let filters: [WatchCreateRequest.FilterType]
-    /// `nil` once the watch has ended.
+    /// The client's stream; `nil` once the watch has ended.
     private weak var stream: ClientWatchStream?
-    /// `nil` while no shared watch supplies events.
+    /// The link to the shared watch that supplies the events; `nil` while there is none.
     private var subscription: WatchSubscription?
-    /// The revision of the next event; 0 until the watch for the next change has been created.
+    /// The revision of the next event. For a watch without a start revision, it is 0 until the
+    /// member has created the watch.
     private(set) var next: Int64
     /// The revision from which the client would resume after the responses so far. At most `next`.
     /// No progress notification may lower it, or the client would receive events twice, or from
     /// before its start revision.
     private(set) var resumeRevision: Int64
-    /// Like `next`, without progress notifications: old releases of etcd send them too early.
+    /// Like `next`, but progress notifications do not advance it, because old releases of etcd send
+    /// them too early.
     private var firstUnseen: Int64
     /// Whether the client has been notified of the creation.
     private var isCreated = false
-    /// The client waits until all events have been delivered.
+    /// Whether the client has requested a progress notification, and still waits for it.
     private var awaitsProgress = false
 
     init(_ request: WatchCreateRequest, stream: ClientWatchStream) {
@@ -120,7 +122,7 @@ final class ClientWatch {
             subscription = nil
             subscribe()
         case .canceled(let response) where isCreated && !response.cancelReason.isEmpty:
-            // The watch cannot continue with this token. The client resumes it after a login.
+            // The watch cannot continue with this token. The client authenticates and resumes it.
             let isDenied = response.cancelReason.hasSuffix(GRPCStatus.permissionRevoked.message)
             stream.fail(isDenied ? .permissionRevoked : .loginRevoked)
         case .canceled(var response):
@@ -128,7 +130,8 @@ final class ClientWatch {
             response.created = !isCreated
             stream.ended(self, response)
         case .failed(.permissionRevoked) where source.keys.caller.token.isEmpty:
-            // It may concern only another client of the shared stream: the member decides again.
+            // The revocation may concern only another client of the shared stream. Subscribing
+            // again lets the member decide for this client.
             subscription = nil
             subscribe()
         case .failed(let status):

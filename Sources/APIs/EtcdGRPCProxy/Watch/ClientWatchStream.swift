@@ -41,7 +41,7 @@ struct ForwardedWatch: Sendable {
 final class ClientWatchStream: RequestStreamHandler {
     private struct Response {
         let message: WatchResponse
-        /// Instead of the events of `message`.
+        /// The encoded events, which are sent instead of those in `message`.
         let events: EncodedEvents?
         let mayFragment: Bool
 
@@ -51,13 +51,13 @@ final class ClientWatchStream: RequestStreamHandler {
     /// Unsent bytes at which the watches of a slow client pause. They continue where they stopped
     /// when the client has received everything.
     private static let pendingBytesMax = 8 << 20
-    /// As on a member with default settings.
+    /// The size above which a response is sent in fragments, as on a member with default settings.
     private static let fragmentBytes = GRPCServer.Settings(maxRequestBytes: 3 << 19).messageBytesMax
 
     let call: ServerCall<WatchResponse>
     let service: ForwardedWatch
     private var watches: [Int64: ClientWatch] = [:]
-    /// The watch that waits for the member. Further requests wait for it, because clients expect
+    /// The watch that the member is creating. Further requests wait for it, because clients expect
     /// the responses in the order of their requests.
     private var creating: ClientWatch?
     private var nextID: Int64 = 0
@@ -68,7 +68,7 @@ final class ClientWatchStream: RequestStreamHandler {
     private var isPaused = false
     /// Whether the client's request for progress is still without a response.
     private var isProgressRequested = false
-    /// The watches that still wait for the response of a member to it.
+    /// The IDs of the watches for which a member has not yet responded to that request.
     private var awaitingProgress: Set<Int64> = []
 
     init(call: ServerCall<WatchResponse>, service: ForwardedWatch) {
@@ -93,7 +93,7 @@ final class ClientWatchStream: RequestStreamHandler {
         }
     }
 
-    /// The client may still receive events.
+    /// Does nothing, because a client that sends no more requests may still receive events.
     func requestsEnded() {}
 
     func closed() {
@@ -113,8 +113,8 @@ final class ClientWatchStream: RequestStreamHandler {
         creating?.subscribe()
     }
 
-    /// Assigns the id as a member does: after all other checks, and never the same automatic one
-    /// twice.
+    /// Registers a watch that the member has created. Assigns its ID as a member does: after all
+    /// other checks, and without using an automatic ID twice.
     func created(_ watch: ClientWatch, _ header: ResponseHeader) {
         var id = watch.request.watchID
         if id == 0 {

@@ -9,10 +9,10 @@ struct SharedEvents: Sendable {
     /// The revision and the type of each event.
     private let events: [(revision: Int64, type: Event.EventType)]
     private let complete: EncodedEvents
-    /// Without previous values.
+    /// The same events as in `complete`, but without their previous values.
     private let plain: EncodedEvents
 
-    /// `events` must not be empty, and in the order of their revisions.
+    /// `events` must not be empty, and must be in the order of their revisions.
     init(_ events: [Event], header: ResponseHeader) {
         self.header = header
         self.events = events.map { ($0.kv?.modRevision ?? 0, $0.type) }

@@ -3,21 +3,26 @@
 import EtcdClient
 import NIOCore
 
-/// A member drops a request for progress while any watch of the call is behind, or starts in the
-/// future. So this stream repeats the request, and meanwhile takes no further watches, which could
-/// keep it behind. Confined to the event loop of its hub.
+/// A Watch call to a member that carries shared watches. Use on the event loop of `SharedWatches`
+/// only.
+///
+/// A member drops a progress request while any watch of the call is behind, or starts in the
+/// future. So this stream retries the request. Meanwhile it takes no further watches, because a new
+/// watch could be behind again.
 final class SharedStream {
     /// Which watches may share a stream.
     enum Kind: Hashable {
         case current
-        /// Watches that began with a long history, and would delay the progress of current ones.
+        /// Watches that started far back in the history, and would delay the progress notifications
+        /// of current watches.
         case history
         /// A single watch whose request or response may be so long that it ends the call.
         case exclusive(ObjectIdentifier)
     }
 
     private static let retryDelay = TimeAmount.milliseconds(100)
-    /// Members before 3.4 never respond.
+    /// The maximum number of attempts for one progress request. Members before 3.4 never respond to
+    /// it.
     private static let attemptsMax = 100
 
     let kind: Kind
@@ -25,7 +30,8 @@ final class SharedStream {
     private let loop: any EventLoop
     /// The clients that wait for the response to the present request, by their shared watch.
     private var requested: [ObjectIdentifier: [WatchSubscription]] = [:]
-    /// Those that wait for the next request: the present one may predate their own writes.
+    /// The clients that wait for the next progress request. The current request may have been sent
+    /// before their own writes.
     private var deferred: [ObjectIdentifier: WatchSubscriptions] = [:]
     private var attempts = 0
     private var timer: Scheduled<Void>?

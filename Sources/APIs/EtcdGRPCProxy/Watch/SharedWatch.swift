@@ -5,20 +5,22 @@ import EtcdNet
 import EtcdProto
 import RuntimeCore
 
-/// Confined to the event loop of its hub, which retains it until `end` is called.
+/// One watch on a member, whose events go to any number of client watches. Use on the event loop of
+/// its hub (`SharedWatches`) only. The hub retains it until `end` is called.
 final class SharedWatch: WatchReceiver {
     /// The number of revisions that a member sends in one step. A watch that starts no further back
     /// does not delay the other watches of its stream.
     private static let shortHistory: Int64 = 1_000
-    /// A watch with longer keys gets a stream of its own, because a member may reject its request
-    /// and end the stream. Every member accepts requests of twice this length.
+    /// The maximum length of the keys of a watch that shares a stream. A watch with longer keys
+    /// gets its own stream, because a member may reject its request and end the stream. Every
+    /// member accepts requests of twice this length.
     private static let sharedKeyBytesMax = 256 << 10
 
     let keys: WatchedKeys
     private let hub: SharedWatches
     var subscriptions = WatchSubscriptions()
-    /// The revision of the first event that has not been delivered. 0 until the member has created
-    /// a watch for the next change.
+    /// The revision of the first event that has not been delivered. For a watch without a start
+    /// revision, it is 0 until the member has created the watch.
     private(set) var next: Int64
     /// The revision of the latest response to a request for progress, after which the stream
     /// resumes the watch.
@@ -28,7 +30,8 @@ final class SharedWatch: WatchReceiver {
     /// The watch on the member, and the stream that carries it; `nil` after the end.
     private var upstream: (stream: SharedStream, watch: StreamedWatch)?
 
-    /// The member checks the permissions of each client, since each begins with its own watch.
+    /// Creates a watch on a member for one client. Every client begins with its own watch, so that
+    /// the member checks the permissions of each.
     init(_ first: WatchSubscription, hub: SharedWatches) {
         keys = first.keys
         next = first.revision
@@ -41,8 +44,9 @@ final class SharedWatch: WatchReceiver {
     /// Whether the watch has delivered all earlier events, so that others may join it without a
     /// delay.
     var isCurrent: Bool { next > createdAt }
-    /// Decides which of two watches of the same keys remains: one on a stream of current watches,
-    /// then the one with more subscriptions. A watch joins only one of at least its own rank.
+    /// Decides which of two watches of the same keys remains when they merge. A watch on a stream
+    /// of current watches ranks higher, and then the one with more subscriptions. A watch joins
+    /// only a watch of at least its own rank.
     var rank: (Int, Int) { (upstream?.stream.kind == .current ? 1 : 0, subscriptions.count) }
 
     func requestProgress(for subscription: WatchSubscription) {
@@ -111,8 +115,8 @@ final class SharedWatch: WatchReceiver {
         }
     }
 
-    /// A watch that starts in the future would block all requests for progress on its stream. So it
-    /// starts now instead, and its clients ignore the earlier events.
+    /// Restarts the watch at the member's revision if it would start in the future, because that
+    /// would block all progress requests on its stream. Its clients ignore the earlier events.
     func resumed(at revision: Int64) {
         guard let kind = upstream?.stream.kind, max(next, reported + 1) > revision + 1 else {
             return

@@ -4,9 +4,9 @@ import EtcdClient
 import RuntimeCore
 import Synchronization
 
-/// Every watch of a client begins with a watch of its own on a member, which then ends if another
-/// one of the same keys has not passed its position. Confined to one event loop, so that clients of
-/// all event loops share their watches.
+/// The hub of all shared watches. Every watch of a client begins with its own watch on a member.
+/// That watch ends as soon as the client can join another watch of the same keys without missing an
+/// event. The hub runs on one event loop, so that clients of all event loops can share watches.
 final class SharedWatches {
     let namespace: KeyNamespace
     private let client: Client
@@ -48,8 +48,9 @@ final class SharedWatches {
 
     // MARK: Shared watches
 
-    /// Moves the subscriptions of `watch` to another watch, if that one is current and will deliver
-    /// all events that they still need. They ignore those that they have already received.
+    /// Moves the subscriptions of `watch` to another watch of the same keys, if that watch is
+    /// current and will deliver all events that they still need. Subscribers ignore the events that
+    /// they have already received.
     func join(_ watch: SharedWatch) {
         let target = watches[watch.keys]?.first { other in
             other !== watch && other.isCurrent && other.next <= watch.next

@@ -7,7 +7,7 @@ import RuntimeCore
 
 /// The keys of a shared watch, and what its clients must have in common.
 struct WatchedKeys: Sendable, Hashable {
-    /// As in the cluster, with the prefix of the namespace.
+    /// The first key, with the prefix of the namespace.
     let key: Bytes
     let end: Bytes
     /// The events that the member leaves out.
@@ -15,15 +15,15 @@ struct WatchedKeys: Sendable, Hashable {
     let caller: Caller
 }
 
-/// Identified by reference. A watch that subscribes again has another one, so that it can ignore
-/// deliveries of the previous one.
+/// The subscription of one client watch to a shared watch. A watch that subscribes again gets a new
+/// object, so that it can recognize and ignore deliveries for the previous one.
 final class WatchSubscription: Sendable {
     let keys: WatchedKeys
     /// The revision of the first event; 0 for the next change.
     let revision: Int64
     let watch: NIOLoopBound<ClientWatch>
 
-    /// Call it on `loop`.
+    /// Creates a subscription. Call it on `loop`, the event loop of `watch`.
     init(
         _ watch: ClientWatch, keys: WatchedKeys, from revision: Int64,
         loop: any EventLoop
@@ -48,7 +48,7 @@ enum SharedWatchUpdate: Sendable {
 
 /// The subscriptions of one shared watch.
 struct WatchSubscriptions {
-    /// By event loop, so that a delivery wakes each loop once.
+    /// The subscriptions grouped by event loop, so that a delivery wakes each loop only once.
     private var groups:
         [ObjectIdentifier: (
             loop: any EventLoop, members: [ObjectIdentifier: WatchSubscription]

@@ -13,24 +13,25 @@ import RuntimeCore
 
 /// Requests the status of other members. Callable from any thread.
 package protocol PeerStatusSource: Sendable {
-    /// Fails if the member does not respond in time. For an etcd, the response contains its version
-    /// alone.
+    /// Requests the status of a member. Fails if the member does not respond in time. If the member
+    /// runs etcd, the response contains only its version.
     func status(of member: Member, on loop: any EventLoop) -> EventLoopFuture<StatusResponse>
 
-    /// Returns why a member serves no clients; `nil` if it does, or does not tell. Never fails.
+    /// Returns why a member waits at startup instead of serving clients. The result is `nil` if the
+    /// member serves clients or does not report a reason. Never fails.
     func wait(of member: Member, on loop: any EventLoop) -> EventLoopFuture<MemberWait?>
 }
 
-/// What a member knows of another one, or of itself.
+/// The state of one member, as this member sees it.
 package struct MemberCondition: Sendable {
     package let member: Member
-    /// `nil` if it did not respond, or waits.
+    /// The member's status; `nil` if it did not respond, or waits at startup.
     package let status: StatusResponse?
     package let wait: MemberWait?
 }
 
 extension PeerStatusSource {
-    /// Never fails.
+    /// Collects the state of every member, including this one. Never fails.
     package func conditions(
         ofAllKnownTo handler: RequestHandler, on loop: any EventLoop
     ) -> EventLoopFuture<[MemberCondition]> {
@@ -48,7 +49,8 @@ extension PeerStatusSource {
     }
 }
 
-/// Serves `MemberWait.relayPath`. Asks the peers at most once a second, for all clients together.
+/// Serves `MemberWait.relayPath`, which lists the peers that wait at startup. Asks the peers at
+/// most once a second, for all clients together.
 struct WaitingPeers: Sendable {
     let peers: any PeerStatusSource
     let handler: RequestHandler
@@ -77,12 +79,12 @@ struct WaitingPeers: Sendable {
 
 /// Applies the rules of `diagnose` to what this member knows. Callable from any thread.
 package protocol FindingsSource: Sendable {
-    /// Takes some seconds. Fails if the member stops.
+    /// Returns the findings as JSON, which takes some seconds. Fails if the member stops.
     func json(on loop: any EventLoop) -> EventLoopFuture<[UInt8]>
 }
 
-/// Collects the status of all members at most once a second, and the findings at most once in five,
-/// for all pages together.
+/// Collects the status of all members at most once a second, and the findings of `diagnose` at most
+/// once in five seconds. All open console pages share the results.
 final class ClusterStatus: Sendable {
     private let settings: ConsoleSettings
     private let handler: RequestHandler
@@ -96,7 +98,7 @@ final class ClusterStatus: Sendable {
         self.servesV2 = servesV2
     }
 
-    /// Never fails.
+    /// Returns the status of all members as JSON. Never fails.
     func json(on loop: any EventLoop) -> EventLoopFuture<[UInt8]> {
         latestStatus.json(at: handler.clock.monotonic(), on: loop) {
             settings.peers.conditions(ofAllKnownTo: handler, on: loop).map { self.write($0) }
@@ -142,7 +144,7 @@ final class ClusterStatus: Sendable {
 
     private var alarms: [String] {
         var active = handler.v3.alarms.list(.none).map { (MemberID($0.memberID), $0.alarm.name) }
-        // A full disk has the same effect, but raises no alarm.
+        // A full disk has the same effect as the alarm NOSPACE, but raises no alarm.
         let own = (handler.members.localID, AlarmType.nospace.name)
         if handler.status.isStorageFull, !active.contains(where: { $0 == own }) {
             active.append(own)

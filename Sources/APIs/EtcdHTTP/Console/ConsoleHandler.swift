@@ -10,7 +10,8 @@ import struct NIOHTTP1.HTTPHeaders
 
 /// What the console needs to know of its member.
 package struct ConsoleSettings: Sendable {
-    /// Whether the page offers to change keys. What a user may change depends on permissions alone.
+    /// Whether the page shows the controls that change keys. This is no access control: only
+    /// permissions decide what a user may change.
     package var allowsChanges: Bool
     package var peers: any PeerStatusSource
     package var findings: any FindingsSource
@@ -22,10 +23,11 @@ package struct ConsoleSettings: Sendable {
     }
 }
 
-/// Serves the paths below `/console/`. The files of the page are the same for all clients; the
-/// status and the findings are for authenticated users if there are any users.
+/// Serves the paths below `/console/`. Every client may load the files of the page. The status and
+/// the findings need credentials if authentication is enabled.
 struct ConsoleHandler: Sendable {
-    /// The page loads nothing from other servers, and no other page can embed it.
+    /// The security headers. With them the page loads nothing from other servers, and no other page
+    /// can embed it.
     private static let protection = [
         (
             "Content-Security-Policy",
@@ -40,7 +42,8 @@ struct ConsoleHandler: Sendable {
     let cluster: ClusterStatus
     let access: V2Access
 
-    /// - Parameter name: the part of the path after `/console/`.
+    /// Serves a file of the page, the status or the findings. `name` is the part of the path after
+    /// `/console/`.
     func serve(_ exchange: Exchange, name: String) {
         guard exchange.allows(["GET", "HEAD"]) else { return }
         if name == "status" { return serveAfterLogin(exchange, cluster.json) }

@@ -16,7 +16,8 @@ enum HealthCheck: String, CaseIterable, Sendable {
     case serializableRead = "serializable_read"
     case linearizableRead = "linearizable_read"
     case nonLearner = "non_learner"
-    /// Not in etcd, and therefore listed only if it fails.
+    /// Whether the member can apply writes. etcd does not have this check, so it is listed only if
+    /// it fails.
     case applyWrites = "apply_writes"
 
     static let liveness: [HealthCheck] = [.serializableRead]
@@ -83,6 +84,8 @@ struct HealthHandler: Sendable {
 
     // MARK: /livez, /readyz
 
+    /// Runs `checks` and responds with their results.
+    ///
     /// - Parameter page: `livez` or `readyz`, for the metrics.
     func serve(_ exchange: Exchange, page: String, checks: [HealthCheck]) {
         guard exchange.allows(["GET"]) else { return }
@@ -123,7 +126,8 @@ struct HealthHandler: Sendable {
     private func fault(of check: HealthCheck, readFailure: ServerError?) -> String? {
         switch check {
         case .dataCorruption: handler.v3.alarms.isCorrupt ? "alarm activated: CORRUPT" : nil
-        // A supervisor must not kill a member that withdraws for its repair.
+        // Succeeds on a corrupted member, so that a supervisor does not kill it while it stops for
+        // its repair.
         case .serializableRead: handler.status.corruption == nil ? localReadFault?.text : nil
         case .linearizableRead: readFailure?.text
         case .nonLearner:
@@ -132,12 +136,12 @@ struct HealthHandler: Sendable {
         }
     }
 
-    /// A local read succeeds on every running member.
+    /// The error that a local read would get: none, unless the member is stopping.
     private var localReadFault: ServerError? { handler.status.isStopping ? .stopped : nil }
 
-    /// Waits for a ReadIndex round, as a linearizable read does, and then for the apply role. A
-    /// read may succeed while that role hangs, but watches and the expiry of leases do not. Passes
-    /// `nil` for success.
+    /// Waits for a ReadIndex round, as a linearizable read does, and then for the apply role to
+    /// respond. The second step is needed because reads may succeed while the apply role hangs, but
+    /// watches and the expiry of leases do not. Passes `nil` to `finish` for success.
     private func passBarrier(_ exchange: Exchange, _ finish: @escaping (ServerError?) -> Void) {
         awaitBarrier(exchange, handler.reads.linearizableBarrier) { failure in
             if let failure { return finish(failure) }

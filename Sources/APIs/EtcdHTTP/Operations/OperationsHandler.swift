@@ -65,6 +65,6 @@ struct OperationsHandler: Sendable {
 
 /// Changes the log level of a running member. Callable from any thread.
 package protocol LogLevelControl: Sendable {
-    /// Returns false for an unknown level.
+    /// Sets the log level. Returns false for an unknown level.
     func setLevel(_ word: String) -> Bool
 }

@@ -41,7 +41,8 @@ package struct ProcessDetails: Sendable, Hashable {
         return fields.count == 2 ? (fields[0], fields[1]) : (0, 0)
     }
 
-    /// Uses the names of Go's `runtime.MemStats`, as far as they apply.
+    /// The memory usage as JSON, with the field names of Go's `runtime.MemStats` as far as they
+    /// apply.
     var memoryJSON: String {
         "{\"Alloc\":\(residentBytes),\"Sys\":\(virtualBytes),"
             + "\"HeapAlloc\":\(residentBytes),\"HeapSys\":\(virtualBytes)}"

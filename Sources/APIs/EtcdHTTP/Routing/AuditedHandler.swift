@@ -1,5 +1,6 @@
-//  Records the HTTP requests of a client listener, including those that are rejected before they
-//  reach their handler. Calls that the JSON gateway starts have records of their own.
+//  Writes audit records for the HTTP requests of a client listener, including those that are
+//  rejected before they reach their handler. Calls that the JSON gateway starts have records of
+//  their own.
 
 package import EtcdHTTPServer
 import EtcdNet
@@ -10,9 +11,9 @@ import RuntimeCore
 
 import struct NIOHTTP1.HTTPHeaders
 
-/// Passes all requests to another handler. Shared by all event loops.
+/// A handler that audits requests and passes them to another handler. Shared by all event loops.
 package struct AuditedHandler: HTTPHandler {
-    /// The first components of the paths for monitoring, which are not recorded.
+    /// The first path components of the monitoring endpoints, whose requests are not audited.
     private static let monitoring = Set(
         ["health", "livez", "readyz", "metrics", "version"].map { Bytes($0) })
     private static let keysPath = Bytes("/v2/keys")
@@ -64,7 +65,8 @@ package struct AuditedHandler: HTTPHandler {
         audit.note(status: status)
     }
 
-    /// Omits the query, which may contain values.
+    /// Begins the audit record of a request, or returns `nil` for a monitoring endpoint. The record
+    /// omits the query, which may contain values.
     private func record(of head: HTTPRequestHead) -> PendingRecord? {
         let path: Bytes
         if case .clean(let clean, _) = RequestPath.resolve(head.target, redirects: false) {
@@ -101,8 +103,9 @@ package struct AuditedHandler: HTTPHandler {
     }
 }
 
-/// Records a request whose body never arrives in full: it is too long, or its client disconnects.
-/// The listener calls no handler then, but releases the callbacks of the responder.
+/// Writes the audit record of a request whose body never arrives in full, because it is too long or
+/// its client disconnects. The listener calls no handler in that case, but it releases the
+/// responder's callbacks, and with them this object.
 private final class AwaitedBody {
     private let audit: PendingRecord
     private weak var responder: (any HTTPResponder)?

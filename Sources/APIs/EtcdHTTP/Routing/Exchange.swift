@@ -15,7 +15,7 @@ struct ClientResponder {
     /// Header fields of every response (CORS).
     let fields: [(String, String)]
 
-    /// `nil` without an audit log.
+    /// The audit record of the request; `nil` without an audit log.
     var audit: PendingRecord? { (responder as? ResponseInterceptor)?.audit }
 
     /// The header of a response: the common fields and `extra`.
@@ -28,9 +28,9 @@ struct ClientResponder {
 /// A request with its response writer. Confined to the event loop of its responder.
 struct Exchange {
     let head: HTTPRequestHead
-    /// Decoded and clean; starts with a slash.
+    /// The path of the request, percent-decoded and cleaned. It starts with a slash.
     let path: Bytes
-    /// Undecoded, without the `?`.
+    /// The query, still percent-encoded, and without the `?`.
     let query: Bytes
     let client: ClientResponder
     /// The size of the body, if it has been read.

@@ -118,7 +118,8 @@ extension HTTPRouter {
         return true
     }
 
-    /// Other clients get etcd's 404 for `/`, which health checks may expect.
+    /// Returns whether the request comes from a browser. Only browsers are redirected from `/` to
+    /// the console. Other clients get etcd's 404, which health checks may expect.
     private func isFromBrowser(_ exchange: Exchange) -> Bool {
         ["GET", "HEAD"].contains(exchange.method)
             && exchange.head.headers[canonicalForm: "accept"].contains { $0.hasPrefix("text/html") }

@@ -28,9 +28,9 @@ package struct HTTPServices: Sendable {
     package var logLevel: (any LogLevelControl)?
     /// The rate limits of the v2 API.
     package var limits: RequestLimits?
-    /// `nil` if the member has no console.
+    /// The settings of the web console; `nil` if the member has none.
     package var console: ConsoleSettings?
-    /// Asks which peers wait; `nil` if that is not served.
+    /// Asks the peers whether they wait at startup; `nil` if that endpoint is not served.
     package var peers: (any PeerStatusSource)?
 
     package init(
@@ -62,7 +62,8 @@ package final class HTTPRouter: HTTPHandler {
         package var crossOrigins: [String]
         /// Whether the v2 API is enabled.
         package var servesV2: Bool
-        /// Whether `--enable-v2` is given, so that the v2 API checks what etcd checks.
+        /// Whether `--enable-v2` is given. The v2 API then checks only the permissions that etcd
+        /// checks, instead of also requiring v3 users.
         package var isV2Open: Bool
 
         package init(
@@ -157,17 +158,19 @@ package final class HTTPRouter: HTTPHandler {
         )
     }
 
-    /// The gateway ignores the common name of a client certificate, although gRPC uses it as the
-    /// user name. A client that seems to expect the latter gets etcd's error. etcd also rejects the
-    /// clients that log in.
+    /// Returns whether a gateway request must be rejected, because its client seems to rely on the
+    /// common name of its certificate. gRPC uses that name as the user, but the gateway ignores it.
+    /// Such a client gets etcd's error. Unlike in etcd, a client that authenticates by password or
+    /// token is not rejected.
     private func hasIgnoredCommonName(_ head: HTTPRequestHead) -> Bool {
         gateway != nil && head.connection.commonName?.isEmpty == false
             && (head.target.hasPrefix("/v3/") || head.target.hasPrefix("/v3beta/"))
             && !usesLogin(head) && v3AuthIsEnabled()
     }
 
-    /// Whether the request is a login, comes from the console, or has a field in which the gateway
-    /// looks for a token. This grants nothing: the gateway checks the password or the token.
+    /// Returns whether the request is an Authenticate request, comes from the console, or has a
+    /// field in which the gateway looks for a token. This grants nothing: the gateway checks the
+    /// password or the token.
     private func usesLogin(_ head: HTTPRequestHead) -> Bool {
         let fields =
             head.requestsWebSocket
@@ -213,7 +216,8 @@ package final class HTTPRouter: HTTPHandler {
         return .ignore
     }
 
-    /// `nil` unless the request will reach a handler that can use a body. Those of the v2 API do.
+    /// Returns the request as an `Exchange` if it will reach a handler that reads a body, as those
+    /// of the v2 API do. Otherwise returns `nil`.
     private func exchangeWithBody(_ head: HTTPRequestHead, _ responder: any HTTPResponder)
         -> Exchange?
     {
@@ -226,11 +230,12 @@ package final class HTTPRouter: HTTPHandler {
             client: ClientResponder(responder: responder, fields: fields))
     }
 
-    /// Rejects a request whose head shows that it is not permitted. This member may lag behind a
-    /// grant, so the body waits for a barrier, and is read if the request is permitted then.
+    /// Returns the plan for a request whose head shows that it is not permitted. This member may
+    /// not have applied a grant yet. So the body waits for a ReadIndex barrier, and is read only if
+    /// the request is permitted then.
     ///
-    /// This is not left to `handle`: if auth were disabled in between, that would execute the
-    /// request with an empty body.
+    /// The rejection is not left to `handle`: if authentication were disabled in between, `handle`
+    /// would execute the request with an empty body.
     private func plan(forRejecting exchange: Exchange) -> HTTPBodyPlan {
         if members.access.lacksRootWithoutLeader(exchange) {
             reject(exchange)
@@ -297,13 +302,13 @@ package final class HTTPRouter: HTTPHandler {
     }
 }
 
-/// Collects a body whose length is unknown or too large, or that must wait. Passes it on once it
-/// exceeds the limit.
+/// Collects a body whose length is unknown or too large, or that must wait for a permission check.
+/// Passes the body on when it is complete, or as soon as it exceeds the size limit.
 private final class LongForm: HTTPBodySink {
-    /// Until it completes, only one chunk is read.
+    /// Reading pauses after the first chunk until this future completes.
     private let readsAfter: EventLoopFuture<Void>
     private var body = ByteBuffer()
-    /// `nil` once it has been called.
+    /// Receives the body; `nil` once it has been called or the body was discarded.
     private var handle: ((ByteBuffer) -> Void)?
     private(set) var isPassedOn = false
     /// The size of the head, which `handle` retains.

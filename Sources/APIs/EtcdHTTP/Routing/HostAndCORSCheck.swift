@@ -14,7 +14,7 @@ struct HostAndCORSCheck: Sendable {
         case misdirected(host: String)
     }
 
-    /// Empty: all.
+    /// The accepted host names. If it is empty, all are accepted.
     private let hosts: Set<String>
     private let origins: CORSPolicy
 

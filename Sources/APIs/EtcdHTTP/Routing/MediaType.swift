@@ -5,8 +5,8 @@ import RuntimeCore
 enum MediaType {
     static let form = "application/x-www-form-urlencoded"
 
-    /// The part before the first `;`. It is trimmed and converted to lower case only if there is a
-    /// `;`, as in etcd.
+    /// Returns the part of a content type before the first `;`. As in etcd, it is trimmed and
+    /// converted to lower case only if there is a `;`.
     static func essence(of contentType: String) -> String {
         guard let end = contentType.utf8.firstIndex(of: UInt8(ascii: ";")) else {
             return contentType

@@ -36,7 +36,7 @@ final class ReplyWait: ReplyReceiver {
         }
     }
 
-    /// For work without a request id, whose errors are replies as well.
+    /// Like `forReply`, for work that has no request ID and reports its errors as replies.
     static func forWork(
         _ exchange: Exchange, _ handler: RequestHandler, _ dispatchers: ReplyDispatchers,
         start: (ReplyAddress) -> Void, then: @escaping (Reply) -> Void

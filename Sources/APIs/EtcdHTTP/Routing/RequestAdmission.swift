@@ -9,11 +9,11 @@ import RuntimeCore
 /// Checks requests against the limits. Its methods return false after they have responded with an
 /// error. Shared by all event loops.
 struct RequestAdmission: Sendable {
-    /// `nil` without rate limits.
+    /// The rate limits; `nil` if there are none.
     let limits: RequestLimits?
     let handler: RequestHandler
 
-    /// The checks before any other work.
+    /// Checks the audit log's capacity and the caller's rate limit, before any other work.
     func admits(_ exchange: Exchange) -> Bool {
         if exchange.client.audit?.admit() == false {
             return reject(exchange, status: 503, AuditRecord.backlogText)

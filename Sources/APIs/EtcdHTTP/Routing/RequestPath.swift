@@ -5,7 +5,7 @@ import RuntimeCore
 
 struct RequestPath {
     enum Outcome: Equatable {
-        /// `query` is not decoded.
+        /// The path needs no redirect. `query` is still percent-encoded.
         case clean(path: Bytes, query: Bytes)
         /// The client is redirected to `location`; `link` is the same URL, escaped for the HTML
         /// body.
@@ -34,7 +34,8 @@ struct RequestPath {
             link: HTMLText.escaped(encoded + "?" + query.text))
     }
 
-    /// The fast path for nearly every request: nothing to decode or clean, one pass and one copy.
+    /// Resolves a target that needs no decoding or cleaning, and returns `nil` for any other.
+    /// Nearly every request takes this fast path, which needs one pass and one copy.
     private static func plain(_ target: String) -> Outcome? {
         let bytes = Array(target.utf8)
         guard bytes.first == UInt8(ascii: "/") else { return nil }

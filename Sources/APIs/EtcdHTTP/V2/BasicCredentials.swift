@@ -7,7 +7,7 @@ struct BasicCredentials: Equatable {
     let name: Bytes
     let password: Bytes
 
-    /// `nil` for another scheme or an invalid encoding.
+    /// Parses an Authorization header. Returns `nil` for another scheme or an invalid encoding.
     init?(_ header: String) {
         let scheme = "basic "
         guard header.utf8.count >= scheme.utf8.count,

@@ -5,8 +5,8 @@ import JSON
 import RuntimeCore
 
 extension Member {
-    /// `{"id":"…","name":"…","peerURLs":[…],"clientURLs":[…]}`. The id is a hexadecimal string, and
-    /// no field is omitted.
+    /// Appends the member as `{"id":"…","name":"…","peerURLs":[…],"clientURLs":[…]}`. The ID is a
+    /// hexadecimal string, and no field is omitted.
     func writeV2JSON(into output: inout [UInt8]) {
         output += Array("{\"id\":\"\(id)\",\"name\":".utf8)
         JSONValue.writeString(Bytes(name), into: &output)

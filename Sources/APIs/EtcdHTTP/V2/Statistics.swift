@@ -1,5 +1,5 @@
-//  Statistics of the peer transport for /v2/stats. The transport counts; the daemon passes the
-//  counters to this module.
+//  Statistics of the peer transport for /v2/stats. The transport counts, and the member passes the
+//  counters to this module through the protocols below.
 
 package import Raft
 package import RuntimeCore
@@ -39,7 +39,7 @@ package struct SelfStatistics: Sendable, Hashable {
     }
 }
 
-/// Callable from any event loop; must not block.
+/// Supplies the data of `/v2/stats/self`. Callable from any event loop; must not block.
 package protocol SelfStatisticsSource: Sendable {
     var selfStatistics: SelfStatistics { get }
 }
@@ -50,7 +50,7 @@ package struct FollowerReport: Sendable, Hashable {
     package var current: Double
     package var average: Double
     package var standardDeviation: Double
-    /// 2^63 before the first response, as in etcd.
+    /// The lowest latency. It is 2^63 before the first response, as in etcd.
     package var minimum: Double
     package var maximum: Double
     package var failures: UInt64
@@ -72,8 +72,8 @@ package struct FollowerReport: Sendable, Hashable {
     }
 }
 
-/// Callable from any event loop; must not block.
+/// Supplies the data of `/v2/stats/leader`. Callable from any event loop; must not block.
 package protocol LeaderStatisticsSource: Sendable {
-    /// In any order. Read on the leader only.
+    /// The statistics of all followers, in any order. Read on the leader only.
     var followerStatistics: [FollowerReport] { get }
 }

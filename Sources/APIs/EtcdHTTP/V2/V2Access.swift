@@ -1,13 +1,15 @@
 //  Authorization for the v2 API (Protocol/http-v2.md 7). A request has the roles of the user that
-//  it names, or the role `guest` without one.
+//  it names, or the role `guest` if it names none.
 //
-//  While only v3 users are enabled, they protect this API as well: the role root gives all access,
-//  and any user may read members and statistics. Permissions for v3 keys give none for v2 keys,
-//  which are other data even if they have the same names. A client certificate never stands for a
-//  v3 user here: etcd gives it no rights over HTTP, so reverse proxies present powerful ones.
+//  While only v3 authentication is enabled, it protects the v2 API as well: the role root gives all
+//  access, and any user may read members and statistics. Permissions for v3 keys give none for v2
+//  keys, which are other data even if they have the same names. A client certificate never
+//  identifies a v3 user here: etcd gives it no rights over HTTP, so reverse proxies often present
+//  the certificates of powerful users.
 //
-//  This member may lag behind a change of users that another one has acknowledged, and apply checks
-//  no v2 request. Writes and quorum reads are therefore checked after a ReadIndex barrier.
+//  This member may not yet have applied a change of users that another member has acknowledged, and
+//  the apply role checks no permission of a v2 request. Writes and quorum reads are therefore
+//  checked after a ReadIndex barrier, which lets this member catch up.
 
 import EtcdAuth
 import EtcdHTTPServer
@@ -24,13 +26,14 @@ import struct NIOHTTP1.HTTPHeaders
 
 /// Checks permissions. Shared by all event loops; results arrive on the event loop of the request.
 final class V2Access: Sendable {
-    /// How long a barrier that has found no user root also serves later writes of keys. From that
-    /// state, enabling auth takes several writes and a password hash, which is longer.
+    /// How long later writes of keys need no barrier, after a barrier has shown that there is no
+    /// user root. That is safe, because enabling authentication from that state takes longer: it
+    /// needs several writes and a password hash.
     private static let openMilliseconds: UInt64 = 10
-    /// The memory for requests that wait for a barrier while users are enabled. No password has
-    /// been compared yet, so any client can cause this cost.
+    /// The memory limit for requests that wait for a barrier while authentication is enabled. No
+    /// password has been checked yet, so any client can cause this cost.
     private static let waitingBytesMax = 64 << 20
-    /// What such a request costs besides its head and body.
+    /// The memory that a waiting request takes besides its head and body.
     private static let overheadBytes = 2 << 10
 
     private let handler: RequestHandler
@@ -39,8 +42,8 @@ final class V2Access: Sendable {
     private let openUntil = Atomic<UInt64>(0)
     private let waitingBytes = Atomic<Int>(0)
 
-    /// Whether `--enable-v2` is given. As in etcd, keys, members and statistics can then be read,
-    /// and keys written, without a v3 user, and a certificate stands for a v2 user.
+    /// Whether `--enable-v2` is given. As in etcd, no v3 user is then needed to read keys, members
+    /// and statistics, or to write keys. A client certificate then identifies a v2 user.
     private let isExplicit: Bool
 
     init(handler: RequestHandler, dispatchers: ReplyDispatchers, isExplicit: Bool) {
@@ -59,8 +62,8 @@ final class V2Access: Sendable {
 
     private var respectsV3Users: Bool { !isExplicit && handler.v3.auth.isEnabled }
 
-    /// Whether a write needs a v3 user with the role root, and its head shows that it has none. A
-    /// password is not compared.
+    /// Returns whether a write needs a v3 user with the role root, and its headers name no such
+    /// user. The password is not checked.
     func lacksV3Root(_ head: HTTPRequestHead) -> Bool {
         guard requiresV3User else { return false }
         let claimed = BasicCredentials(head.headers.first(name: "authorization") ?? "")
@@ -93,8 +96,9 @@ final class V2Access: Sendable {
         }
     }
 
-    /// Passes `nil` to `then` if the caller is authenticated, or if there are no users; otherwise
-    /// the API that it must log in to. A certificate stands for no v3 user, as in the gateway.
+    /// Passes `nil` to `then` if the caller is authenticated, or if authentication is disabled.
+    /// Otherwise passes the API whose credentials are needed, `v2` or `v3`. As in the gateway, a
+    /// certificate does not identify a v3 user.
     func checkLogin(_ exchange: Exchange, then: @escaping (String?) -> Void) {
         if handler.v3.auth.isEnabled {
             let context = CallContext(token: exchange.head.headers.first(name: "authorization"))
@@ -142,7 +146,8 @@ final class V2Access: Sendable {
 
     // MARK: rejections
 
-    /// Responds to an unauthorized request for a path other than that of a key. Logs a change.
+    /// Responds with 401 to an unauthorized request for a path other than a key. Logs the rejection
+    /// unless the request is a GET.
     func reject(_ exchange: Exchange) {
         // Monitors read statistics all the time.
         if exchange.method != "GET" {
@@ -163,7 +168,8 @@ final class V2Access: Sendable {
 
     // MARK: barriers
 
-    /// Whether a request without credentials fails `check`, and no barrier can change that soon.
+    /// Returns whether a request can be rejected without a barrier: it has no credentials, it fails
+    /// `check`, and the member has no leader, so a barrier would not succeed soon.
     ///
     /// - Parameter check: `checkKey` or `checkRoot`, which decide at once without a password.
     func deniesWithoutLeader(_ exchange: Exchange, _ check: (@escaping (Bool) -> Void) -> Void)
@@ -182,8 +188,9 @@ final class V2Access: Sendable {
         deniesWithoutLeader(exchange) { checkRoot(exchange, then: $0) }
     }
 
-    /// Calls `then` when this member has applied all that was acknowledged before now, or with the
-    /// reason why it cannot: at the latest after the request timeout, or when the client has left.
+    /// Calls `then` with `nil` when this member has applied all changes that were acknowledged
+    /// before now. Otherwise calls it with an error, at the latest after the request timeout or
+    /// when the client has disconnected.
     func awaitBarrier(_ exchange: Exchange, then: @escaping (ServerError?) -> Void) {
         let hasUsers = isEnabled || handler.v3.auth.isEnabled
         let bytes = hasUsers ? exchange.head.byteCount + exchange.bodyBytes + Self.overheadBytes : 0
@@ -227,7 +234,7 @@ final class V2Access: Sendable {
         }
     }
 
-    /// Whether one request could end the open access to keys.
+    /// Whether a user root exists, so that a single request could enable authentication.
     private var hasRoot: Bool {
         V2AuthRecords.user(Bytes("root"), in: handler.v2State) != nil
             || !isExplicit && handler.v3.auth.userNames.contains("root")
@@ -257,8 +264,8 @@ final class V2Access: Sendable {
         let header = exchange.head.headers.first(name: "authorization") ?? ""
         if header.isEmpty {
             let name = Bytes(certifiedName(exchange.head))
-            // Without --enable-v2, etcd has no v2 API, and so gives the certificate no rights. Nor
-            // is its user a guest, who may have more.
+            // Without --enable-v2, etcd has no v2 API, and so gives the certificate no rights. Its
+            // user does not count as a guest either, because guests may have more rights.
             if !isExplicit, V2AuthRecords.user(name, in: v2State) != nil {
                 return then(.unauthenticated)
             }
@@ -272,8 +279,8 @@ final class V2Access: Sendable {
         }
     }
 
-    /// Passes on the v3 credentials of a request: a token, or the name of a user whose password it
-    /// contains. Clients of the v2 API know no tokens.
+    /// Passes the v3 credentials of a request to `then`: its token, or the name of the user whose
+    /// correct password it contains. Passwords are accepted because v2 clients have no tokens.
     private func identifyForV3(_ exchange: Exchange, then: @escaping (CallContext) -> Void) {
         let handler = handler
         func found(_ context: CallContext) {
@@ -294,6 +301,8 @@ final class V2Access: Sendable {
         }
     }
 
+    /// Checks a password, and passes the result to `then`.
+    ///
     /// - Parameter hash: returns the stored hash, or `nil` if there is no such user. Called again
     ///   after the comparison, during which the password may have changed.
     private func verify(
@@ -316,7 +325,7 @@ final class V2Access: Sendable {
             handler.passwords.compare(password, with: stored, for: requester, address: address)
         } then: { reply in
             if case .failed(let error) = reply {
-                // The password may be correct, so the client must try again.
+                // The password may be correct, so the client must retry.
                 return exchange.respond(
                     status: 503, contentType: ContentType.json, body: messageJSON(error.text),
                     extra: [("Retry-After", "1")])
@@ -332,10 +341,11 @@ private final class BarrierWaiter: ReadIndexWaiter, ReplyReceiver {
     private let handler: RequestHandler
     private let dispatcher: ReplyDispatcher
     private let deadline: Instant
-    /// Retains the request; `nil` after the end.
+    /// Called at the end of the wait, and `nil` afterwards. It retains the request.
     private var body: ((ServerError?) -> Void)?
     private var batch: ReadIndexBatch?
-    /// For the deadline once the leader has changed. Until then the timeout of `batch` applies.
+    /// The timer for `deadline`, which is set after a change of the leader. Until then the timeout
+    /// of `batch` applies.
     private var timer: UInt64?
 
     init(
@@ -367,7 +377,7 @@ private final class BarrierWaiter: ReadIndexWaiter, ReplyReceiver {
 
     func timedOut(token: UInt64) { end(handler.proposer.errorAfterFullTimeout()) }
 
-    /// Only the first call has an effect.
+    /// Ends the wait. Only the first call has an effect.
     func end(_ failure: ServerError?) {
         batch.take()?.leave()
         if let timer = timer.take() { dispatcher.cancel(timer) }
@@ -376,7 +386,8 @@ private final class BarrierWaiter: ReadIndexWaiter, ReplyReceiver {
 }
 
 extension V2User {
-    /// The roles in their order. A record can repeat one so often that it would be costly to read.
+    /// The user's roles in their order, without duplicates. A record may list one role so often
+    /// that reading each copy would be costly.
     var distinctRoles: [Bytes] {
         var seen: Set<Bytes> = []
         return (roles ?? []).filter { seen.insert($0).inserted }

@@ -11,7 +11,8 @@ import EtcdStateMachine
 import EtcdV2Store
 import RuntimeCore
 
-/// Results arrive on the event loop of the request.
+/// Creates, changes and deletes v2 users and roles. Results arrive on the event loop of the
+/// request.
 struct V2AuthChanges: Sendable {
     typealias Done = (Result<Void, V2AuthError>) -> Void
 
@@ -318,7 +319,7 @@ struct V2AuthChanges: Sendable {
 
     /// Creates the directories and the `enabled` record in etcd's order, unless they exist.
     private func prepare(_ exchange: Exchange, _ done: @escaping Done) {
-        // The `enabled` record is created last and never removed.
+        // The `enabled` record is created last and never deleted.
         if handler.v2State.peek(V2AuthRecords.enabled) != nil { return done(.success(())) }
         let directories = [V2AuthRecords.directory, V2AuthRecords.users, V2AuthRecords.roles]
         var requests = directories.map {

@@ -12,15 +12,17 @@ import RuntimeCore
 
 struct V2AuthHandler: Sendable {
     static let methods = ["GET", "PUT", "DELETE"]
-    /// Parsed JSON takes many times the size of its text. This is room for thousands of patterns.
+    /// The maximum size of a request body. It is limited because parsed JSON takes many times the
+    /// memory of its text, and is still enough for thousands of key patterns.
     private static let bodyBytesMax = 1 << 20
-    /// The list of users repeats every role for each user that has it.
+    /// The maximum size of the list of users, which can grow large because it includes each role
+    /// once for every user that has it.
     private static let listBytesMax = 16 << 20
 
     let handler: RequestHandler
     let access: V2Access
     let changes: V2AuthChanges
-    /// Lower-case hexadecimal.
+    /// The cluster ID in lower-case hexadecimal.
     let clusterID: String
 
     init(
@@ -32,7 +34,7 @@ struct V2AuthHandler: Sendable {
         changes = V2AuthChanges(handler: handler, dispatchers: dispatchers)
     }
 
-    /// Returns false for unknown paths.
+    /// Serves a request below `/v2/auth`. Returns false for unknown paths.
     ///
     /// - Parameter path: the part after `/v2/auth`.
     func serve(_ exchange: Exchange, path: Bytes, body: Bytes) -> Bool {
@@ -233,7 +235,8 @@ struct V2AuthHandler: Sendable {
         exchange.method == "GET" ? check(nil) : access.catchUp(exchange, then: check)
     }
 
-    /// etcd parses the query, although it uses no parameter, and fails if it is malformed.
+    /// Returns false after responding with an error if the query is malformed. No parameter is
+    /// used, but etcd fails on such a query, too.
     private func hasReadableQuery(_ exchange: Exchange) -> Bool {
         if exchange.query.isEmpty || FormFields(exchange.query).error == nil { return true }
         respond(exchange, 500, "Internal Server Error")

@@ -14,7 +14,7 @@ enum V2AuthRecords {
     static func path(ofUser name: Bytes) -> Bytes { Bytes(users.array + [0x2F] + name.array) }
     static func path(ofRole name: Bytes) -> Bytes { Bytes(roles.array + [0x2F] + name.array) }
 
-    /// `nil` if there is no valid record.
+    /// Returns the user of this name, or `nil` if there is no valid record.
     static func user(_ name: Bytes, in v2State: V2State) -> V2User? {
         guard isName(name), let record = v2State.peek(path(ofUser: name)) else { return nil }
         return try? V2User(record: record)
@@ -26,7 +26,8 @@ enum V2AuthRecords {
         return try? V2Role(record: record)
     }
 
-    /// Names come from headers and records, so they must not lead to other paths of the tree.
+    /// Returns whether `name` is a single path component. Names come from headers and records, and
+    /// must not lead to other paths of the tree.
     private static func isName(_ name: Bytes) -> Bool {
         !name.isEmpty && !name.array.contains(0x2F) && name != Bytes(".") && name != Bytes("..")
     }

@@ -30,9 +30,10 @@ final class V2KeysHandler: Sendable {
         self.admission = admission
     }
 
-    /// - Parameters:
-    ///   - key: the path after `/v2/keys`.
-    ///   - form: the body if it is a form, otherwise empty.
+    /// Serves one request for `/v2/keys`.
+    ///
+    /// - Parameter key: the path after `/v2/keys`.
+    /// - Parameter form: the body if it is a form, otherwise empty.
     func serve(_ exchange: Exchange, key: Bytes, form: Bytes) {
         guard exchange.allows(V2KeysHandler.methods) else { return }
         let request: V2KeysRequest

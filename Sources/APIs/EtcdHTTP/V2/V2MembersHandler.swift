@@ -15,15 +15,18 @@ import struct NIOHTTP1.HTTPHeaders
 
 struct V2MembersHandler: Sendable {
     static let methods = ["GET", "POST", "DELETE", "PUT"]
-    /// The URLs of a member are part of every member list and snapshot.
+    /// The maximum size of a request body. It is small, because the URLs of a member become part of
+    /// every member list and snapshot.
     private static let bodyBytesMax = 64 << 10
 
     let handler: RequestHandler
     let dispatchers: ReplyDispatchers
     let access: V2Access
-    /// Lower-case hexadecimal.
+    /// The cluster ID in lower-case hexadecimal.
     let clusterID: String
 
+    /// Serves one request for `/v2/members`.
+    ///
     /// - Parameter name: the part after `/v2/members/`; empty for the collection.
     func serve(_ exchange: Exchange, name: String, body: Bytes) {
         guard exchange.allows(V2MembersHandler.methods) else { return }

@@ -54,7 +54,7 @@ struct V2Parameters {
 
     // MARK: typed access, with etcd's errors
 
-    /// False if absent. An empty value is an error.
+    /// Returns a boolean parameter, or false if it is absent. An empty value is an error.
     func flag(_ parameter: V2Parameter) throws(V2ParameterFault) -> Bool {
         guard let text = self[parameter] else { return false }
         guard let value = V2Parameters.boolean(text) else { throw .invalidField(parameter) }
@@ -65,7 +65,7 @@ struct V2Parameters {
         self[parameter] == nil ? nil : try flag(parameter)
     }
 
-    /// 0 if absent.
+    /// Returns a numeric parameter, or 0 if it is absent.
     func number(_ parameter: V2Parameter) throws(V2ParameterFault) -> UInt64 {
         guard let text = self[parameter] else { return 0 }
         guard let value = V2Parameters.unsigned(text) else { throw .notANumber(parameter) }
@@ -81,7 +81,7 @@ struct V2Parameters {
         }
     }
 
-    /// Accepts decimal digits only. Returns `nil` also beyond 64 bits.
+    /// Parses a number of decimal digits only. Returns `nil` for other text, and beyond 64 bits.
     static func unsigned(_ text: Bytes) -> UInt64? {
         if text.isEmpty { return nil }
         var value: UInt64 = 0

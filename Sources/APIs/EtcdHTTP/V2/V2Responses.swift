@@ -12,7 +12,7 @@ import struct NIOHTTP1.HTTPHeaders
 
 /// Writes the v2 responses of one member.
 struct V2Responses: Sendable {
-    /// Lower-case hexadecimal.
+    /// The cluster ID in lower-case hexadecimal.
     let clusterID: String
     let status: ReplicaStatus
 
@@ -62,7 +62,8 @@ struct V2Responses: Sendable {
             status: error.httpStatus, headers: headers, body: ByteBuffer(bytes: body))
     }
 
-    /// All errors of the replica are reported as the v2 API's only Raft error.
+    /// Responds with an error of the replica. The v2 API has one error code for all of them, that
+    /// of an internal Raft error.
     func respond(_ client: ClientResponder, failure: ServerError) {
         respond(client, error: V2Error(.raftInternal, cause: failure.text))
     }

@@ -8,7 +8,8 @@ import EtcdV2Store
 import NIOCore
 import RuntimeCore
 
-/// Created per watch request; lives until the response ends or the client disconnects.
+/// Sends the events of one v2 watch request. Lives until the response ends or the client
+/// disconnects.
 final class V2WatchWaiter: ReplyReceiver, EndlessResponse {
     private let v2State: V2State
     private let dispatcher: ReplyDispatcher
@@ -16,14 +17,14 @@ final class V2WatchWaiter: ReplyReceiver, EndlessResponse {
     private let isStream: Bool
     private var token: UInt64?
     private var watch: V2WatchID?
-    /// Unsent events, in order. At most `Limits.v2StreamBacklogMax` more than the history contained
-    /// at the start.
+    /// The unsent events, oldest first. The watch ends when there are more than `backlogMax`:
+    /// `Limits.v2StreamBacklogMax`, plus the past events with which the watch began.
     private var backlog: [V2Event] = []
     private var backlogMax = Limits.v2StreamBacklogMax
     /// The rest of the event that is being sent.
     private var parts: V2EventParts?
     private var isEnding = false
-    /// `nil` once the watch has ended.
+    /// Checks the client's permission again before events are sent; `nil` once the watch has ended.
     private var checkAccess: AccessCheck?
     /// Whether the backlog waits for the result of `checkAccess`.
     private var isChecking = false
@@ -90,7 +91,7 @@ final class V2WatchWaiter: ReplyReceiver, EndlessResponse {
 
     func timedOut(token: UInt64) {}
 
-    /// Leaves the response unfinished, as etcd does.
+    /// Closes the connection without finishing the response, as etcd does.
     func memberStops() {
         if token == nil { return }
         release()
@@ -99,8 +100,9 @@ final class V2WatchWaiter: ReplyReceiver, EndlessResponse {
 
     func memberStalls() { memberStops() }
 
-    /// The client's password or roles may have changed since the watch began. A client whose watch
-    /// ends repeats its request, and receives the error then.
+    /// Sends the backlog if the client may still read the key, and otherwise ends the watch. The
+    /// client's password or roles may have changed since the watch began. A client whose watch ends
+    /// retries its request, and receives the error then.
     private func flushIfPermitted() {
         if isChecking { return }
         isChecking = true
