@@ -14,10 +14,11 @@ package enum MembershipError: Error, Sendable, Hashable {
     case tooManyLearners
 }
 
+/// The membership of a cluster: its members, the IDs of removed members, and the cluster version.
 package struct Cluster: Sendable, Hashable {
-    /// Invariant: sorted by id, ids unique, none of them in `removed`.
+    /// The members, sorted by ID. The IDs are unique, and none of them is in `removed`.
     package private(set) var members: [Member]
-    /// The ids of removed members, which cannot be added again. Sorted.
+    /// The IDs of removed members, sorted. They cannot be added again.
     package private(set) var removed: [MemberID]
     /// The cluster version, such as `3.5.0`; `nil` until it is decided.
     package var version: String?

@@ -1,9 +1,9 @@
-//  Converts the `initial-cluster` setting to members with ids. For a new cluster the ids are
-//  computed; for a running one, members are matched by their addresses.
+//  Converts `--initial-cluster` to members with IDs. For the bootstrap of a new cluster, the IDs
+//  are computed; for a running cluster, members are matched by their addresses.
 
 import Raft
 
-/// The configured members do not match the running cluster. The messages are etcd's.
+/// The error for configured members that do not match the running cluster. The messages are etcd's.
 package struct FormationError: Error, Sendable, Hashable, CustomStringConvertible {
     package let description: String
 }

@@ -12,7 +12,8 @@ package struct ClusterVersionProposal: Sendable, Hashable {
     package init(_ version: SemanticVersion) { self.version = version }
 }
 
-/// The downgrade in progress cannot be carried out, and prevents every other change.
+/// The error for a downgrade whose target cannot be reached. While that downgrade is enabled, the
+/// cluster version cannot change.
 package struct InvalidDowngradeTarget: Error, Sendable, Hashable, CustomStringConvertible {
     package let target: SemanticVersion
     package let cluster: SemanticVersion
@@ -60,14 +61,15 @@ extension SemanticVersion {
     package static let etcd33 = SemanticVersion(major: 3, minor: 3)
     package static let etcd34 = SemanticVersion(major: 3, minor: 4)
 
-    /// This cluster version, or `nil` if it is 3.0. That version names no release: a new cluster of
-    /// any release has it until all of its members have responded.
+    /// This cluster version without its patch number, or `nil` if it is 3.0. Version 3.0 is a
+    /// placeholder: a new cluster of any release has it until all of its members have reported
+    /// their versions.
     package var settled: SemanticVersion? {
         line > SemanticVersion(major: 3, minor: 0) ? line : nil
     }
 
-    /// Whether all members run this release; `nil` stands for one that did not respond. Then a
-    /// downgrade to it is complete.
+    /// Returns whether all members run this release, which completes a downgrade to it. In
+    /// `servers`, `nil` stands for a member that did not respond.
     package func isRun(by servers: [SemanticVersion?]) -> Bool {
         servers.allSatisfy { $0?.line == line }
     }

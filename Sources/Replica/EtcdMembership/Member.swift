@@ -7,7 +7,7 @@ package struct Member: Sendable, Hashable {
     package var id: MemberID
     package var peerURLs: [String]
     package var isLearner: Bool
-    /// Empty until the member has published its attributes.
+    /// The member's name; empty until the member has published its attributes.
     package var name: String
     package var clientURLs: [String]
 
@@ -22,7 +22,7 @@ package struct Member: Sendable, Hashable {
         self.clientURLs = clientURLs
     }
 
-    /// A member is started once it has published a name.
+    /// Whether the member has started, which it shows by publishing its name.
     package var isStarted: Bool { !name.isEmpty }
 
     /// The name and id, for messages.

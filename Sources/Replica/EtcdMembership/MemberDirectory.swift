@@ -4,14 +4,15 @@ package import Raft
 package import RuntimeCore
 import Synchronization
 
-/// A `Cluster` with a lock, and the constant ids of the member and cluster.
+/// The current membership (a `Cluster`) behind a lock, with the constant IDs of this member and its
+/// cluster. Any thread may read it.
 package final class MemberDirectory: Sendable {
     package let localID: MemberID
     package let clusterID: UInt64
     private let cluster: Locked<Cluster>
     // Cached from `cluster`, because every request reads them.
     private let localLearns: Atomic<Bool>
-    /// Major and minor version; 0 until it is decided.
+    /// The major and minor cluster version, packed into one number; 0 until it is decided.
     private let version: Atomic<UInt64>
     private let highestVersion: Atomic<UInt64>
 
@@ -24,11 +25,11 @@ package final class MemberDirectory: Sendable {
         self.cluster = Locked(cluster)
     }
 
-    /// Sorted by id.
+    /// All members, sorted by ID.
     package var list: [Member] { cluster.withLock { $0.members } }
     package func member(_ id: MemberID) -> Member? { cluster.withLock { $0.member(id) } }
     package var local: Member? { member(localID) }
-    /// False if the local member is not part of the cluster.
+    /// Whether this member is a learner. False if it is not part of the cluster.
     package var isLocalLearner: Bool { localLearns.load(ordering: .acquiring) }
     package func isRemoved(_ id: MemberID) -> Bool { cluster.withLock { $0.isRemoved(id) } }
     /// The cluster version, such as `3.5.0`; `nil` until it is decided.
@@ -37,7 +38,7 @@ package final class MemberDirectory: Sendable {
     package var clusterRelease: SemanticVersion? {
         Self.release(version.load(ordering: .acquiring))
     }
-    /// The highest cluster version since this member's start.
+    /// The highest cluster version since this member's startup.
     package var highestRelease: SemanticVersion? {
         Self.release(highestVersion.load(ordering: .acquiring))
     }

@@ -4,13 +4,15 @@ import JSON
 package import Raft
 package import RuntimeCore
 
-/// A member's JSON is invalid.
+/// The error for a member's JSON that is invalid.
 package struct MemberFormatError: Error, Sendable, CustomStringConvertible {
     package let description: String
 }
 
 extension Member {
-    /// `{"id":…,"peerURLs":[…],"isLearner":true?,"name":…?,"clientURLs":[…]?}`; the id is a number.
+    /// Returns the member as JSON, with the ID as a number:
+    /// `{"id":…,"peerURLs":[…],"isLearner":true,"name":…,"clientURLs":[…]}`. The last three fields
+    /// are omitted if false or empty.
     package func json() -> [UInt8] {
         var bytes = Array("{\"id\":\(id.rawValue),\"peerURLs\":".utf8)
         JSONValue.writeStrings(peerURLs, into: &bytes)
@@ -84,8 +86,9 @@ extension Member {
 package struct ConfChangeContext: Sendable, Hashable {
     package var member: Member
     package var isPromotion: Bool
-    /// The `--max-learners` of the member that has proposed a learner; `nil` if that was etcd. With
-    /// it, the entry has the same effect on each member, and again after the setting has changed.
+    /// The `--max-learners` of the member that has proposed a learner; `nil` if that was etcd.
+    /// Storing it in the entry gives the entry the same effect on each member, also in a replay
+    /// after the setting has changed.
     package var maxLearners: Int?
 
     package init(json: Bytes) throws(MemberFormatError) {

@@ -2,11 +2,11 @@
 
 package import Raft
 
-/// For the transport: changes of the members to connect to.
+/// A change of the set of peers that the transport must connect to.
 package enum PeerChange: Sendable {
     case add(Member)
     case update(Member)
     case remove(MemberID)
-    /// After a received snapshot: exactly these, apart from the local member.
+    /// Connect to exactly these members, apart from the local one. Sent after a received snapshot.
     case replaceAll([Member])
 }

@@ -1,8 +1,8 @@
-//  What shows whether a member runs: its reports, and the connections to it.
+//  The evidence that a member is running: the traffic that it reports, and the connections to it.
 
 package import Raft
 
-/// A member's id, and the bytes that it has received from each peer since its start.
+/// A member's ID, and the bytes that it has received from each peer since its startup.
 package struct PeerTraffic: Sendable, Hashable {
     package let member: MemberID
     package let receivedBytes: [MemberID: Double]

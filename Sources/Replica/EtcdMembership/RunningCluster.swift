@@ -2,6 +2,7 @@
 
 package import Raft
 
+/// The members and the ID of a running cluster, as one of its members has reported them.
 package struct RunningCluster: Sendable {
     package let members: [Member]
     package let clusterID: UInt64
@@ -11,8 +12,9 @@ package struct RunningCluster: Sendable {
         self.clusterID = clusterID
     }
 
-    /// Whether a process has run with this id, and may have voted. Initial members have their names
-    /// from the beginning, but client URLs only after they have published them.
+    /// Returns whether a process has ever run with this member ID, and so may have voted. The check
+    /// uses the client URLs: initial members have names from the beginning, but client URLs only
+    /// after they have published them.
     package func hasRun(_ id: MemberID) -> Bool {
         members.contains { $0.id == id && !$0.clientURLs.isEmpty }
     }

@@ -8,11 +8,11 @@ package import RuntimeCore
 package enum PeerV2Keys: Sendable, Hashable {
     /// The peer has not reported its version yet.
     case unknown
-    /// An etcd before 3.6. It stores v2 keys, but ignores `V2KeysEntry`.
+    /// The peer runs etcd before 3.6. It stores v2 keys, but ignores entries of type `V2KeysEntry`.
     case bareRequests
-    /// An etcd from 3.6 on, which stores no v2 keys.
+    /// The peer runs etcd 3.6 or later, which stores no v2 keys.
     case unsupported
-    /// An etcd-swift, with its `V2State.lastChange` and `V2State.isCurrent`.
+    /// The peer runs etcd-swift, and has reported its `V2State.lastChange` and `V2State.isCurrent`.
     case stored(lastChange: LogIndex, isCurrent: Bool)
 }
 
@@ -20,13 +20,14 @@ package enum PeerV2Keys: Sendable, Hashable {
 package protocol PeerConnectivity: Sendable {
     /// Since when the peer has been reachable without interruption; `nil` while it is not.
     func activeSince(_ id: MemberID) -> Instant?
-    /// Which of the two members has open connections to the other; `nil` if that is not known.
+    /// Returns in which directions this member and the peer have open connections; `nil` if that is
+    /// not known.
     func link(to id: MemberID) -> PeerLink?
     /// What the peer has last reported about its v2 keys, even if it is disconnected.
     func v2Keys(of id: MemberID) -> PeerV2Keys
     /// The release that the peer has last reported, if any.
     func release(of id: MemberID) -> SemanticVersion?
-    /// The history that the peer has last reported; `nil` if it has reported none, as with etcd.
+    /// The lineage that the peer has last reported; `nil` if it has reported none, as with etcd.
     func lineage(of id: MemberID) -> LineageID?
 }
 

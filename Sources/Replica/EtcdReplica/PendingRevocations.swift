@@ -4,10 +4,13 @@ import EtcdProto
 import Raft
 import RuntimeCore
 
-/// Tells a leader whose disk lags which leases its followers may have revoked already, so that only
-/// the renewals of those have to wait for it. The consensus role writes, and any thread may read.
+/// The lease revocations that the leader has appended, but not applied yet.
+///
+/// If the leader's disk lags, followers may already have applied such a revocation. A keep-alive
+/// for one of these leases must wait until the leader has caught up; other keep-alives need not.
+/// The consensus role writes, and any thread may read.
 final class PendingRevocations: Sendable {
-    /// By lease, the indexes of its first and its last revocation.
+    /// For each lease ID, the Raft log indexes of its first and its last pending revocation.
     private let indexes = Locked<[Int64: (first: LogIndex, last: LogIndex)]>([:])
 
     /// Whether the entries after `applied` and up to `committed` may revoke the lease.

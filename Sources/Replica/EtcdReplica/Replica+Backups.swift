@@ -9,7 +9,8 @@ package import Raft
 import RuntimeCore
 
 extension Replica {
-    /// Returns the member's position and the number of voters; `nil` if it has no slot.
+    /// Returns this member's position in the order in which voters try to make a scheduled backup,
+    /// and the number of voters; `nil` if this member has no turn.
     package func backupSlot(isReachable: (MemberID) -> Bool) -> (position: Int, voters: Int)? {
         let voters = members.list.filter { !$0.isLearner }.map(\.id)
         return BackupSchedule.position(
@@ -17,10 +18,11 @@ extension Replica {
         ).map { ($0, voters.count) }
     }
 
-    /// The members that the alarm CORRUPT names; 0 stands for all of them.
+    /// The IDs of the members for which the CORRUPT alarm is active; 0 stands for all members.
     package var backupSuspects: [UInt64] { v3.alarms.list(.corrupt).map(\.memberID) }
 
-    /// After a ReadIndex barrier, it contains all writes acknowledged before.
+    /// The cluster, member, applied index and revision that a backup made now would have. After a
+    /// linearizable read barrier, this state includes all writes acknowledged before the barrier.
     package var backupLineage: BackupLineage {
         BackupLineage(
             cluster: members.clusterID, member: members.localID.rawValue,

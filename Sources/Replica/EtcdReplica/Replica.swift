@@ -33,11 +33,12 @@ package struct ReplicaConfiguration: Sendable {
     package var serverVersion: SemanticVersion
     /// Whether the member serves the v2 API.
     package var servesV2 = true
-    /// Whether a snapshot is refused until the log of a leader has matched that of this member.
+    /// Whether this member refuses snapshots until a leader's Raft log has matched its own.
     package var refusesSnapshots = false
     /// A member with a higher value is preferred as leader.
     package var leaderPriority: Int8 = 0
-    /// Whether the leader changes also where etcd's would stay.
+    /// Whether leadership also moves in cases in which etcd would keep its leader, such as a slow
+    /// disk.
     package var changesLeaderProactively = true
 
     package init(
@@ -79,8 +80,8 @@ package struct ReplicaConfiguration: Sendable {
 
 /// The objects that the roles and event loops of one member share.
 package final class Replica: Sendable {
-    /// The initial state of the consensus role. Passed on only once, because there may be many
-    /// entries.
+    /// The initial state of the consensus role. The replica does not keep a copy, because there may
+    /// be many entries.
     package struct ConsensusStart: Sendable {
         package let hardState: HardState
         package let snapshot: SnapshotMetadata
@@ -106,11 +107,13 @@ package final class Replica: Sendable {
     package let logger: Logger
     private let snapshot: SnapshotMetadata
 
-    /// - Parameters:
-    ///   - v3: the readable part of the state that is passed to `makeApplyRole`.
-    ///   - v2State: restored from the newest snapshot (`Bootstrap.restoreState`).
-    ///   - cluster: the membership in that snapshot; for a joining member, the members known so
-    ///     far.
+    /// Creates the shared objects of a replica from its restored state.
+    ///
+    /// - Parameter v3: the readable part of the state that is passed to `makeApplyRole`.
+    /// - Parameter v2State: the v2 store, restored from the newest snapshot
+    ///   (`Bootstrap.restoreState`).
+    /// - Parameter cluster: the membership in that snapshot; for a joining member, the members
+    ///   known so far.
     package init(
         configuration: ReplicaConfiguration, localID: MemberID, clusterID: UInt64,
         snapshot: SnapshotMetadata, v2State: V2State, v3: V3ReadState, cluster: Cluster,
@@ -126,6 +129,8 @@ package final class Replica: Sendable {
         members = MemberDirectory(localID: localID, clusterID: clusterID, cluster: cluster)
     }
 
+    /// Creates the consensus role.
+    ///
     /// - Parameter applyNanoseconds: returns the processor time that the apply role has used.
     package func makeConsensusRole(
         _ start: ConsensusStart, random: RandomSource, peers: (any PeerConnectivity)? = nil,
@@ -162,7 +167,9 @@ package final class Replica: Sendable {
             metrics: metrics, logger: logger, now: now.monotonic)
     }
 
-    /// - Parameter onWritten: see `WALRole`.
+    /// Creates the WAL role.
+    ///
+    /// - Parameter onWritten: receives the index up to which replies may be sent to clients.
     package func makeLogRole(
         wal: WAL, snapshotter: Snapshotter, onWritten: @escaping (LogIndex) -> Void = { _ in }
     ) -> WALRole {

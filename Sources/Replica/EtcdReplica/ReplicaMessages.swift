@@ -1,6 +1,7 @@
-//  The messages that the three roles of a replica exchange with each other and with the outside.
-//  All are values; the daemon or the simulator routes outputs to inputs. Large cases that are rare
-//  are indirect, because every copy of a message takes as long as that of the largest.
+//  The messages that the three roles of a replica (consensus, WAL and apply) exchange with each
+//  other and with the outside. All are values; the server or the simulator routes outputs to
+//  inputs. Large, rare cases are `indirect`, because copying an enum costs as much as copying its
+//  largest case.
 
 package import EtcdBackend
 package import EtcdMVCC
@@ -10,12 +11,13 @@ package import EtcdStateMachine
 package import Raft
 package import RuntimeCore
 
-/// A request to append an entry to the log.
+/// A request to append an entry to the Raft log.
 package struct Proposal: Sendable {
     package enum Payload: Sendable {
         case normal(Bytes)
         indirect case confChange(ConfChange)
-        /// Sent by another member, which considers this one the leader.
+        /// A proposal that another member has forwarded, because it considers this member the
+        /// leader.
         indirect case forwarded(Message)
     }
 
@@ -23,15 +25,17 @@ package struct Proposal: Sendable {
     package enum Forwarding: Sendable, Hashable {
         /// A client request. A follower may forward it to the leader.
         case allowed
-        /// Based on information that this member has as the leader of a term, and that a newer
-        /// leader may contradict. Never forwarded: fails as `.notLeader` in any other term.
+        /// A proposal that is valid only while this member leads the given term, because a newer
+        /// leader may know better. It is never forwarded, and fails as `.notLeader` in any other
+        /// term.
         case leaderOnly(Term)
     }
 
     /// Identifies the reply address in the registry; 0 if no reply is expected.
     package let id: UInt64
     package let payload: Payload
-    /// The timeout of the client: a proposal that is still held back then is dropped.
+    /// When the client's request times out. A proposal that is still queued at that time is
+    /// dropped.
     package let expires: Instant
     package let forwarding: Forwarding
 
@@ -43,7 +47,7 @@ package struct Proposal: Sendable {
         self.forwarding = forwarding
     }
 
-    /// The bytes of its entries; 0 for a membership change.
+    /// The size of the proposed entries in bytes; 0 for a membership change.
     var size: Int {
         switch payload {
         case .normal(let data): data.count
@@ -58,39 +62,43 @@ package struct Proposal: Sendable {
     }
 }
 
+/// A message to the consensus role.
 package enum ConsensusInput: Sendable {
     case propose(Proposal)
     case readBarrier(id: UInt64, expires: Instant)
-    /// From peers; the transport has checked the ids of sender and receiver.
+    /// Raft messages from peers. The transport has checked the IDs of sender and receiver.
     case messages([Message])
-    /// From the log role: the `Ready` with this number is durable, and so are all before it.
+    /// From the WAL role: the `Ready` with this number is durable, and so are all before it.
     case persisted(UInt64)
-    /// From the log role: its disk is full, or has room again.
+    /// From the WAL role: its disk is full (true), or has space again (false).
     case storageFull(Bool)
-    /// From the log role: the snapshot is on disk, and the log may be compacted up to it.
+    /// From the WAL role: the snapshot is on disk, and the Raft log may be compacted up to it.
     indirect case snapshotSaved(SnapshotMetadata)
-    /// From the apply role.
+    /// From the apply role: all entries up to this index are applied.
     case applied(LogIndex)
-    /// From the apply role: send no entry up to this one any more, but a snapshot instead.
+    /// From the apply role: stop sending the entries up to this index; a follower that needs them
+    /// gets a snapshot instead.
     case closeLog(LogIndex)
-    /// From the apply role: the change committed at `index`, or one without effect.
+    /// From the apply role: the membership change at `index` is applied. If the apply role has
+    /// rejected it, the value is a change without effect.
     indirect case confChangeApplied(ConfChangeV2, index: LogIndex)
     /// From the apply role, in response to `.snapshotWanted`.
     case snapshotReady(Snapshot, peer: MemberID)
     case peerUnreachable(MemberID)
     /// The connections to the peer have closed, and it has refused a new one.
     case peerRefused(MemberID)
-    /// A transfer has ended; or, from the apply role, it cannot begin, because the disk has no room
-    /// for the snapshot.
+    /// The transfer of a snapshot to the peer has ended. The apply role also sends this, as a
+    /// failure, if it cannot make the snapshot, for example on a full disk.
     case snapshotSent(MemberID, succeeded: Bool)
     case transferLeadership(to: MemberID)
-    /// The member is about to stop: another one should lead.
+    /// This member is about to stop. If it leads, it should transfer its leadership.
     case stopping
-    /// Promote this learner to a voter if it has nearly all of the leader's log; fail with the
-    /// given error if there is one.
+    /// Promote this learner to a voter if it has nearly all of the leader's Raft log. If the
+    /// learner is ready but `otherwise` is set, fail with that error instead.
     indirect case promote(MemberID, Proposal, otherwise: ServerError?)
 }
 
+/// A message from the consensus role to the WAL role, the apply role or the peers.
 package enum ConsensusOutput: Sendable {
     case append(WALRequest)
     case send([Message])
@@ -113,6 +121,7 @@ package struct WALRequest: Sendable {
     package var mustSync: Bool
 }
 
+/// A message to the WAL role.
 package enum WALInput: Sendable {
     case append(WALRequest)
     /// From the apply role: a snapshot of the local state.
@@ -123,28 +132,31 @@ package enum WALInput: Sendable {
     case close
 }
 
+/// A message from the WAL role.
 package enum WALOutput: Sendable {
     /// Every request up to this number is durable.
     case persisted(UInt64)
     indirect case snapshotSaved(SnapshotMetadata)
     /// The disk is full, and nothing is acknowledged until it has room again; `nil` when it has.
     case storageFull(String?)
-    /// The disk failed; the member must stop.
+    /// The disk has failed, and the member must stop.
     case failed(String)
 }
 
+/// A message to the apply role.
 package enum ApplyInput: Sendable {
     case entries([Entry])
     case restore(Snapshot)
     indirect case confState(ConfState)
     case snapshotWanted(MemberID)
-    /// Reply `.barrier` once `index` is applied.
+    /// Reply `.barrier` to these linearizable reads once `index` is applied.
     case readConfirmed(index: LogIndex, ids: [UInt64])
-    /// From consensus: these requests have failed, unless they are answered already. They have no
-    /// effect, but that is not certain after `.timeoutDueToLeaderFailure`.
+    /// From the consensus role: fail these requests, unless they are answered already. The requests
+    /// have had no effect, except that after `.timeoutDueToLeaderFailure` they may still take
+    /// effect.
     case failed([UInt64], ServerError)
     case watch(WatchCommand)
-    /// Reply `.database` with the current state.
+    /// Reply `.database` with a read-only view of the current database, for example for a backup.
     case openDatabase(ReplyAddress)
     /// Defragment the database; reply `.v3(.defragment)`.
     case defragment(ReplyAddress)
@@ -156,20 +168,21 @@ package enum ApplyInput: Sendable {
     indirect case pagesFound(PageMoves)
     /// A step of saving the key index is finished.
     indirect case indexSaved(IndexSave.Outcome)
-    /// A step of the scrub is finished, and has taken that long.
+    /// A step of the scrub (the background check for corruption) is finished, after `nanoseconds`.
     indirect case scrubbed(ScrubPass, nanoseconds: UInt64)
-    /// The syncs of a database commit are finished.
+    /// The fsyncs of a database commit are finished.
     case databaseSynced(CommitSync)
-    /// Replace the v2 keys of all members by those of this one, which must lead.
+    /// Replace the v2 keys of all members by those of this member, which must be the leader.
     case proposeV2KeysContent
     indirect case v2KeysCompressed(V2KeysContent.Saved)
-    /// Reply to all waiting clients; the member stops.
+    /// The member is stopping: close the database, and fail all waiting requests.
     case stop
 }
 
+/// A message from the apply role.
 package enum ApplyOutput: Sendable {
-    /// Deliver these replies once the log contains the commit index `after`, which is 0 unless they
-    /// are results of entries (Ordering.md, *commit index before replies*).
+    /// Deliver these replies once the WAL contains the commit index `after`. That index is 0 for
+    /// replies that are not results of entries (Ordering.md, *commit index before replies*).
     case reply(any ReplyPort, [AddressedReply], after: LogIndex)
     case consensus(ConsensusInput)
     indirect case log(WALInput)
@@ -177,13 +190,14 @@ package enum ApplyOutput: Sendable {
     case event(ReplicaEvent)
     /// Run this on a background thread, and post the result to the apply role.
     case background(@Sendable () -> ApplyInput)
-    /// Run this on a thread without long-running work, and post `.databaseSynced`.
+    /// Run these fsyncs on a thread without long-running work, and then post `.databaseSynced`.
     case syncDatabase(CommitSync)
 }
 
-/// Commands of a client's watch stream for the hub.
+/// A command from a client's watch stream to the watch hub, which runs in the apply role.
 package enum WatchCommand: Sendable {
-    /// New deliveries in the outbox are announced at the address as `.watchReady`.
+    /// Open a stream. The hub sends `.watchReady` to the address when the outbox has new
+    /// deliveries.
     case open(WatchOutbox, ReplyAddress)
     case create(stream: UInt64, WatchCreateRequest)
     /// Reject a watcher. The client receives the reason after the responses to its earlier
@@ -191,12 +205,12 @@ package enum WatchCommand: Sendable {
     case reject(stream: UInt64, reason: String)
     case cancel(stream: UInt64, watch: Int64)
     case requestProgress(stream: UInt64)
-    /// The client has received everything, and the hub had found the outbox full.
+    /// The stream's outbox was full, and the client has now received all of it.
     case drained(stream: UInt64)
     case close(stream: UInt64)
 
-    /// The stream of a client's request, and about how much memory it takes until it is executed.
-    /// `nil` for commands of the server.
+    /// For a client's request: its stream, and roughly how many bytes of memory the command holds
+    /// until it is executed. `nil` for commands that the server issues itself.
     package var request: (stream: UInt64, bytes: Int)? {
         let own = 2 * MemoryLayout<WatchCommand>.stride
         switch self {
@@ -210,7 +224,7 @@ package enum WatchCommand: Sendable {
     }
 }
 
-/// For the daemon or the simulator that runs the replica.
+/// An event that the replica reports to the program that runs it: the server or the simulator.
 package enum ReplicaEvent: Sendable, Hashable {
     /// This member's attributes have been applied, so that clients can find it.
     case published
@@ -218,11 +232,13 @@ package enum ReplicaEvent: Sendable, Hashable {
     case termStarted(Term)
     /// This member was removed from the cluster and must stop.
     case removed
-    /// The state is corrupt, or the member cannot continue; the text says why and where.
+    /// The member cannot continue, for example because its state is corrupted. The text says why.
     case failed(String)
 }
 
 extension ReplyBatches {
+    /// Moves all collected replies into `outputs`.
+    ///
     /// - Parameter index: the last entry whose result is among the replies.
     mutating func flush(into outputs: inout [ApplyOutput], after index: LogIndex = 0) {
         flush { outputs.append(.reply($0, $1, after: index)) }

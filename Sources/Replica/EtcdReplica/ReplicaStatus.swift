@@ -8,12 +8,13 @@ import Synchronization
 /// A leader that has transferred its leadership to this member.
 package struct Predecessor: Sendable, Hashable {
     package let member: MemberID
-    /// The term that it has led. This member has campaigned for the next one.
+    /// The term that the previous leader has led. This member has campaigned for the next term.
     package let term: Term
 }
 
-/// Written by the roles, unless a property says otherwise. Each value is current on its own, but
-/// they are not a consistent set.
+/// The current status of a replica, which any thread may read. The roles write it, unless a
+/// property says otherwise. Each value is current on its own, but two values may be from different
+/// moments.
 package final class ReplicaStatus: Sendable {
     private let leaderValue = Atomic<UInt64>(0)
     private let termValue = Atomic<UInt64>(0)
@@ -50,7 +51,7 @@ package final class ReplicaStatus: Sendable {
 
     package init() {}
 
-    /// `.none` if no leader is known.
+    /// The ID of the current leader; `.none` if no leader is known.
     package var leader: MemberID { MemberID(leaderValue.load(ordering: .acquiring)) }
     package var term: Term { Term(termValue.load(ordering: .acquiring)) }
     package var committed: LogIndex { LogIndex(committedValue.load(ordering: .acquiring)) }
@@ -58,35 +59,35 @@ package final class ReplicaStatus: Sendable {
     package var leaderChanges: UInt64 { leaderChangesValue.load(ordering: .relaxed) }
     package var isStopping: Bool { stoppingValue.load(ordering: .acquiring) }
 
-    /// The disk of the log or that of the database is full: writes are rejected until it has room
-    /// again.
+    /// Whether the disk of the WAL or of the database is full. Writes are rejected until it has
+    /// space again.
     package var isStorageFull: Bool {
         storageFullValue.load(ordering: .acquiring) || isDatabaseFull
     }
-    /// The disk of the database is full; pending writes accumulate in memory.
+    /// Whether the disk of the database is full. Pending writes then accumulate in memory.
     var isDatabaseFull: Bool { databaseFullValue.load(ordering: .acquiring) }
-    /// This member leads and is the only member. No other member can have accepted a write that it
-    /// does not know, so its applied state is linearizable without a ReadIndex round. Becomes false
-    /// before a vote or a membership change that would end this can have an effect.
+    /// Whether this member is the leader and the only member. No other member can then have
+    /// accepted a write, so reads are linearizable without a ReadIndex round. The value becomes
+    /// false before a vote or a membership change that would end this state can have an effect.
     package var leadsUndisputed: Bool { undisputedValue.load(ordering: .acquiring) }
-    /// Whether this member considers itself the leader, has recently heard from a quorum, and has
-    /// ticked so recently that it was not suspended (`LeaderTickMonitor`).
+    /// Returns whether this member considers itself the leader, has recently heard from a quorum,
+    /// and has not been suspended since (`LeaderTickMonitor`).
     ///
-    /// That suffices for leases, but not for reads. If this is false although `raftState` is
-    /// `.leader`, a barrier shows whether this member still leads.
+    /// This is enough to serve lease requests, but not linearizable reads. If the result is false
+    /// although `raftState` is `.leader`, a ReadIndex round shows whether this member still leads.
     package func leads(at now: Instant) -> Bool {
         raftState == .leader && now.nanoseconds < leadsUntilValue.load(ordering: .acquiring)
     }
-    /// The last time at which all three roles were known to make progress. It is the last tick of
-    /// the consensus role, or the earlier time since which the log role or the apply role has kept
-    /// work waiting; `nil` before the first tick.
+    /// The last time at which all three roles were known to make progress; `nil` before the first
+    /// tick. It is the last tick of the consensus role, or the earlier time since which the WAL
+    /// role or the apply role has kept work waiting.
     package var lastProgressAt: Instant? {
         let value = lastProgressValue.load(ordering: .relaxed)
         return value == 0 ? nil : Instant(nanoseconds: value)
     }
 
-    /// For how long the log role or the apply role had kept work waiting at the last tick, without
-    /// a pause of the whole process.
+    /// For how long the WAL role or the apply role had kept work waiting at the last tick. A pause
+    /// of the whole process does not count.
     package var waitedMilliseconds: UInt64 { waitedValue.load(ordering: .relaxed) }
     /// Whether a snapshot of the leader was waiting or being restored at the last tick.
     package var restoresSnapshot: Bool { restoresValue.load(ordering: .relaxed) }
@@ -106,10 +107,10 @@ package final class ReplicaStatus: Sendable {
         return health
     }
 
-    /// This member has applied nothing for the time limit of a request, while another one leads and
-    /// does better. Its clients should move.
+    /// Whether this member has applied nothing for a whole request timeout, although the leader is
+    /// another member and is healthy. Clients should then move to another member.
     package var hasApplyStalled: Bool { applyStalledValue.load(ordering: .relaxed) }
-    /// How long writes of the log take while they stay slow or one hangs; otherwise 0.
+    /// The latency of WAL writes while they are persistently slow or one hangs; otherwise 0.
     package var slowDiskMilliseconds: UInt64 { slowDiskValue.load(ordering: .relaxed) }
     /// When this member last lost its leader; `nil` if it never did.
     package var leaderLostAt: Instant? {
@@ -119,8 +120,8 @@ package final class ReplicaStatus: Sendable {
     /// The last term in which this member has campaigned before the election timeout; 0 if none.
     var earlyElection: Term { Term(earlyElectionValue.load(ordering: .acquiring)) }
 
-    /// The leader that this member has yet to ask for the times of leases. The consensus role sets
-    /// it.
+    /// The previous leader, if it has transferred leadership to this member and has not yet been
+    /// asked for the remaining TTLs of its leases. The consensus role sets it.
     package var predecessor: Predecessor? {
         get { predecessorValue.withLock { $0 } }
         set { predecessorValue.withLock { $0 = newValue } }
@@ -145,40 +146,41 @@ package final class ReplicaStatus: Sendable {
         conflictingTermValue.store(term.rawValue, ordering: .relaxed)
     }
 
-    /// Returns, once, a damaged segment that the log no longer needs and that should be moved
-    /// aside.
+    /// Removes and returns a corrupted WAL segment that is no longer needed, and that the caller
+    /// should move aside; `nil` if there is none.
     package func takeHealedLog() -> WALHealing.Finding? { healedLogValue.withLock { $0.take() } }
 
     func publish(healedLog: WALHealing.Finding) { healedLogValue.withLock { $0 = healedLog } }
 
-    /// The commands of watch streams that the apply role has received and not executed.
+    /// The number of watch commands that the apply role has received but not executed.
     package var watchBacklog: Int { watchBacklogValue.load(ordering: .relaxed) }
 
-    /// The part of the log that the scrub may read; `nil` before the log role exists.
+    /// The part of the WAL that the scrub may read; `nil` before the WAL role exists.
     var durableLog: DurableWAL? { durableLogValue.withLock { $0 } }
 
     func publish(durableLog: DurableWAL) { durableLogValue.withLock { $0 = durableLog } }
 
-    /// Whether this member neither votes nor campaigns, because it may have forgotten what it has
-    /// promised. The consensus role sets it with `hasLostEntries`; the admission sets and clears
-    /// it.
+    /// Whether this member neither votes nor campaigns, because it may have lost a vote or entries
+    /// that it had acknowledged. The consensus role sets it together with `hasLostEntries`; the
+    /// startup checks (`EtcdAdmission`) set and clear it.
     package var abstains: Bool {
         get { abstainsValue.load(ordering: .acquiring) }
         set { abstainsValue.store(newValue, ordering: .releasing) }
     }
 
-    /// False until a member that has lost entries has caught up: its log may end at a time when it
-    /// was the only voter. The admission sets it.
+    /// Whether this member may elect itself as the only voter. False until a member that has lost
+    /// entries has caught up, because its Raft log may end at a time when it was the only voter.
+    /// The startup checks (`EtcdAdmission`) set it.
     package var mayLeadAlone: Bool {
         get { leadsAloneValue.load(ordering: .acquiring) }
         set { leadsAloneValue.store(newValue, ordering: .releasing) }
     }
 
-    /// Whether the present leader counts on entries that this member no longer has.
+    /// Whether this member has lost entries that it had acknowledged to the current leader.
     package var hasLostEntries: Bool { lostEntriesValue.load(ordering: .acquiring) }
 
-    /// A term that peers know this member to have had. The admission sets it before the roles
-    /// start.
+    /// A term that this member has had before, according to its peers. The startup checks
+    /// (`EtcdAdmission`) set it before the roles start.
     package var recalledTerm: Term {
         get { Term(recalledTermValue.load(ordering: .acquiring)) }
         set { recalledTermValue.store(newValue.rawValue, ordering: .releasing) }
@@ -191,11 +193,11 @@ package final class ReplicaStatus: Sendable {
         set { differingValue.withLock { $0 = newValue } }
     }
 
-    /// The damage that this member has found in its own files; `nil` if there is none.
+    /// The corruption that this member has found in its data directory; `nil` if there is none.
     package var corruption: StorageCorruption? { damageValue.withLock { $0 } }
 
-    /// Records damage, from any thread. Keeps the first finding, unless a later one is the first
-    /// that concerns the log.
+    /// Records corruption, from any thread. Keeps the first report, except that corruption of the
+    /// WAL replaces corruption of the database.
     package func report(_ corruption: StorageCorruption) {
         damageValue.withLock { known in
             if known == nil || (known?.part == .database && corruption.part == .log) {
@@ -204,12 +206,14 @@ package final class ReplicaStatus: Sendable {
         }
     }
 
-    /// The most that a peer has shown to be durable since this member started.
+    /// Returns the highest term and index that a peer has confirmed as durable since this member
+    /// started.
     package func acknowledgement(of id: MemberID) -> Acknowledgement? {
         acknowledgements.withLock { $0[id] }
     }
 
-    /// Ignores members that `trackAcknowledgements` has not named.
+    /// Records an acknowledgement of a peer if it is higher than the known one. Ignores members
+    /// that were not passed to `trackAcknowledgements`.
     func publish(_ new: Acknowledgement, of id: MemberID) {
         acknowledgements.withLock {
             if let old = $0[id], (old.term, old.index) < (new.term, new.index) { $0[id] = new }
@@ -232,7 +236,8 @@ package final class ReplicaStatus: Sendable {
         }
     }
 
-    /// Only the consensus role calls this; so do tests that replace it.
+    /// Publishes the leader and this member's Raft state. Only the consensus role calls this, and
+    /// tests that stand in for it.
     package func publish(leader: MemberID, raftState: RaftState) {
         let previous = leaderValue.exchange(leader.rawValue, ordering: .acquiringAndReleasing)
         if leader != .none, previous != leader.rawValue {
@@ -275,7 +280,7 @@ package final class ReplicaStatus: Sendable {
         waitedValue.store(waitedMilliseconds, ordering: .relaxed)
     }
 
-    /// For the faults that only the consensus role knows.
+    /// Publishes the faults that only the consensus role knows. `health(at:)` adds the others.
     func publish(health: MemberHealth) { healthValue.store(health.rawValue, ordering: .relaxed) }
 
     func publish(hasApplyStalled: Bool) {
@@ -298,7 +303,7 @@ package final class ReplicaStatus: Sendable {
         earlyElectionValue.store(term.rawValue, ordering: .releasing)
     }
 
-    /// For the disk of the log.
+    /// Publishes whether the disk of the WAL is full.
     func publish(storageFull: Bool) { storageFullValue.store(storageFull, ordering: .releasing) }
 
     func publish(databaseFull: Bool) { databaseFullValue.store(databaseFull, ordering: .releasing) }

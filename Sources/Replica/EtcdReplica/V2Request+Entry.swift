@@ -1,19 +1,21 @@
-//  The log entries of v2 requests, in forms that the releases of etcd can apply.
+//  Encodes v2 requests as Raft entries, in formats that each release of etcd can apply.
 
 import EtcdMembership
 package import EtcdProto
 package import RuntimeCore
 
-// Of an entry with two requests, etcd up to 3.6 applies the v2 request, later releases do not know
-// its field and apply the other one, and this program applies the last one.
+// An entry can contain two requests. etcd up to 3.6 then applies the v2 request. Later releases do
+// not know its field, and apply the other request. etcd-swift applies the last request.
 extension V2Request {
-    /// Returns the log entry for a change of the membership records, which every release applies.
+    /// Returns the Raft entry for a change of the membership records, in a format that every
+    /// release applies.
     ///
-    /// - Parameter kind: the same change in the form that etcd reads from 3.5 on.
+    /// - Parameter kind: the same change in the format that etcd reads from 3.5 on.
     package func entry(equalTo kind: InternalRaftRequest.Kind) -> Bytes { entry(.v2(self), kind) }
 
-    /// Returns the log entry for a change of the v2 keys in a cluster whose version is below 3.6.
-    /// Until that version names a release, the entry is an empty read for etcd from 3.7 on.
+    /// Returns the Raft entry for a change of the v2 keys in a cluster whose version is below 3.6.
+    /// While the cluster version is still undecided (none or 3.0), the entry also contains an empty
+    /// read, which etcd 3.7 and later apply instead.
     package func entry(in clusterVersion: SemanticVersion?) -> Bytes {
         if clusterVersion?.settled == nil { return entry(.range(RangeRequest()), .v2(self)) }
         var data: [UInt8] = []

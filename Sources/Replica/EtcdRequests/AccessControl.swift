@@ -20,22 +20,25 @@ package struct CallContext: Sendable {
     }
 }
 
-/// The caller of a stream, as it was when the stream began to read. The permit outlasts the expiry
-/// of the caller's token, but not its password or its permissions. (etcd checks them only when a
-/// watch begins.) Nothing else ends it, because many clients lose their watches with the stream.
+/// The identity of the client that has opened a stream, kept to check its permissions again later.
+///
+/// The permit stays valid when the client's token expires, but not when its password changes or its
+/// permissions are revoked. (etcd checks only when a watch begins.) Nothing else ends the permit,
+/// because many clients lose their watches when the stream ends.
 package struct StreamPermit: Sendable {
-    /// Empty if auth was disabled.
+    /// The user; empty if authentication was disabled when the stream began.
     fileprivate let caller: AuthInfo
     fileprivate let hasToken: Bool
     /// The auth revision of the last check.
     fileprivate var checkedRevision: UInt64 = 0
 
-    /// Whether the permit depends on the keys. Otherwise it ends when auth is enabled.
+    /// Whether the permit belongs to a user. A permit without a user ends when authentication is
+    /// enabled.
     package var hasUser: Bool { !caller.username.isEmpty }
 }
 
 /// Checks callers against the users and roles that this member has applied. These may lag behind
-/// the cluster, so apply checks every write again. Thread-safe.
+/// the cluster, so the apply role checks every write again. Thread-safe.
 package final class AccessControl: Sendable {
     private let replica: Replica
     private let auth: AuthStore
@@ -49,16 +52,17 @@ package final class AccessControl: Sendable {
 
     // MARK: Identity
 
-    /// Returns the identity of the caller for permission checks. It is empty while auth is
-    /// disabled, even if the client still sends an old token.
+    /// Returns the identity of the caller for permission checks. It is empty while authentication
+    /// is disabled, even if the client still sends an old token.
     func authInfo(_ context: CallContext) -> Result<AuthInfo, ServerError> {
         guard auth.isEnabled else { return .success(AuthInfo()) }
         if let token = context.token {
             guard let info = auth.info(ofToken: token, now: replica.clock.now()) else {
                 return .failure(.auth(.invalidToken))
             }
-            // As in etcd, a future revision is valid: an outside issuer does not know the current
-            // one. Such a token is revoked only if its user does not exist.
+            // As in etcd, a token with a future auth revision is valid, because an external issuer
+            // does not know the current revision. Such a token is revoked only if its user does not
+            // exist.
             return auth.isRevoked(info) ? .failure(.auth(.invalidToken)) : .success(info)
         }
         if let name = context.commonName {
@@ -67,18 +71,19 @@ package final class AccessControl: Sendable {
         return .success(AuthInfo())
     }
 
-    /// The caller's name for the audit log. Empty if the caller is not authenticated, or if auth is
-    /// disabled.
+    /// Returns the caller's name for the audit log. It is empty if the caller is not authenticated,
+    /// or if authentication is disabled.
     package func userName(_ context: CallContext) -> String {
         if case .success(let info) = authInfo(context) { info.username } else { "" }
     }
 
-    /// As `userName`, but `nil` if auth is disabled.
+    /// Like `userName`, but returns `nil` if authentication is disabled.
     package func auditedUser(_ context: CallContext) -> String? {
         auth.isEnabled ? userName(context) : nil
     }
 
-    /// Whether the caller's token is of a login that this member has yet to apply.
+    /// Returns whether the caller's token is newer than this member's applied state, so that it may
+    /// become valid when the member has caught up.
     package func mayBecomeValid(_ context: CallContext) -> Bool {
         guard let token = context.token else { return false }
         if case .simple = auth.tokens {
@@ -102,33 +107,35 @@ package final class AccessControl: Sendable {
         }
     }
 
-    /// Returns the error with which apply would reject this request of the caller, if the users and
-    /// roles were those that this member has now.
+    /// Returns the error with which the apply role would reject this request of the caller, given
+    /// the users and roles that this member has now; `nil` if it is permitted.
     package func permissionError(of kind: InternalRaftRequest.Kind, _ context: CallContext)
         -> ServerError?
     {
         rejection(context) { $0.rejection(of: kind, in: replica.configuration.serverVersion) }
     }
 
-    /// Returns an error if auth is enabled and the caller is not an administrator.
+    /// Returns an error if authentication is enabled and the caller is not an administrator.
     package func adminPermissionError(_ context: CallContext) -> ServerError? {
         rejection(context) { $0.auth.adminPermissionError($0.info) }
     }
 
-    /// Returns an error if auth is enabled and the caller is not authenticated.
+    /// Returns an error if authentication is enabled and the caller is not authenticated.
     package func authenticationError(_ context: CallContext) -> ServerError? {
         rejection(context) { $0.info.username.isEmpty ? .userEmpty : nil }
     }
 
-    /// Returns an error if the caller may not watch these keys. Unlike etcd, accepts a JWT from
-    /// before a change of other users or of roles: a client that resumes its watches has no other.
+    /// Returns an error if the caller may not watch these keys. Unlike etcd, it accepts a JWT that
+    /// was issued before a change of other users or of roles, because a client that resumes its
+    /// watches has no newer token.
     package func watchPermissionError(_ request: WatchCreateRequest, _ context: CallContext)
         -> ServerError?
     {
         rejection(context) { readRejection($0.info, request.key, request.rangeEnd) }
     }
 
-    /// Checks the present permissions of the caller, whatever the revision of its login.
+    /// Returns an error if the caller's current permissions do not allow reading the range. The
+    /// auth revision of the caller's token is ignored.
     private func readRejection(_ caller: AuthInfo, _ key: Bytes, _ end: Bytes) -> AuthError? {
         let user = AuthInfo(username: caller.username, revision: caller.revision == 0 ? 0 : .max)
         return auth.rejection(user, .read, key.isEmpty ? Bytes([0]) : key, end)
@@ -153,10 +160,12 @@ package final class AccessControl: Sendable {
             caller: (try? authInfo(context).get()) ?? AuthInfo(), hasToken: context.token != nil)
     }
 
-    /// Returns an error if the stream must end: its password is revoked, or its user may no
-    /// longer read all of its keys. Call it after taking events and before sending them.
+    /// Returns an error if the stream must end, because the user's password has been revoked, or
+    /// the user may no longer read all watched keys. Call it after taking events and before sending
+    /// them.
     ///
-    /// - Parameter keys: evaluated only if users or roles have changed since the last call.
+    /// - Parameter keys: the watched ranges; evaluated only if users or roles have changed since
+    ///   the last call.
     package func revocation(
         of permit: inout StreamPermit, keys: @autoclosure () -> [(key: Bytes, end: Bytes)]
     ) -> ServerError? {

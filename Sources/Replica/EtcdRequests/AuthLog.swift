@@ -6,9 +6,11 @@ import EtcdStateMachine
 import Logging
 package import RuntimeCore
 
-/// Logs what the member that serves a request alone knows; apply logs the changes of v3 users. No
-/// line has a password, a token or a value. Any client can cause them, so their fields are short,
-/// and their messages are constant, by which the log samples them. Thread-safe.
+/// Logs failed authentications, denied requests and changes of v2 users, which only the member that
+/// serves the request knows of. (The apply role logs changes of v3 users.) Thread-safe.
+///
+/// No message contains a password, a token or a value. Any client can cause these messages, so
+/// their fields are truncated, and their texts are constant so that the logger can sample them.
 package struct AuthLog: Sendable {
     private static let fieldBytesMax = 512
     /// The errors of credentials and permissions.
@@ -26,11 +28,10 @@ package struct AuthLog: Sendable {
 
     /// Logs the error of a v3 call if it concerns the caller's credentials or permissions.
     ///
-    /// - Parameters:
-    ///   - message: the text of the error that the client receives.
-    ///   - user: the name of the caller, or the name in its login.
-    ///   - write: the method and the keys of the request; `nil` for a read. As in etcd, a read
-    ///     without permission is not logged: health checks and proxies send them all the time.
+    /// - Parameter message: the text of the error that the client receives.
+    /// - Parameter user: the name of the caller, or the name in its Authenticate request.
+    /// - Parameter write: the method and the keys of the request; `nil` for a read. As in etcd, a
+    ///   denied read is not logged, because health checks and proxies send such reads all the time.
     package func callFailed(
         _ message: String, from remote: String, user: @autoclosure () -> String,
         write: @autoclosure () -> String?
@@ -74,7 +75,7 @@ package struct AuthLog: Sendable {
         log(.warning, "invalid access for user on key", ["user-name": user, "key": key], remote)
     }
 
-    /// Like `v2KeyDenied`, for all other paths.
+    /// Logs that a request of the v2 API was denied, for a path that is not a key.
     package func v2PathDenied(_ path: Bytes, user: String, from remote: String) {
         let path = path.prefix(AuthLog.fieldBytesMax).text
         let fields = ["root-user": user, "resource-path": path]

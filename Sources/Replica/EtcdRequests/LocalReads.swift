@@ -13,14 +13,17 @@ package enum ReadStart: Sendable {
     case afterBarrier
 }
 
-/// Makes local reads linearizable, and has the threads for those that could block an event loop.
+/// Makes local reads linearizable, and holds the executors for reads that could block an event
+/// loop.
 package final class LocalReads: Sendable {
     private let replica: Replica
     private let proposer: Proposer
     private let apply: any Port<ApplyInput>
-    /// Reads that may take so long that other requests of the event loop should not wait for them.
+    /// Runs reads that may take so long that other requests of the event loop should not wait for
+    /// them.
     package let longReads: BoundedExecutor
-    /// Short reads, if the database is larger than the memory.
+    /// Runs short reads if the database is larger than the memory, so that they may wait for the
+    /// disk.
     package let coldReads: BoundedExecutor
 
     init(
@@ -34,12 +37,14 @@ package final class LocalReads: Sendable {
         coldReads = BoundedExecutor(on: pools.coldReads, limit: Limits.coldReadsMax)
     }
 
-    /// Returns when a read that must be linearizable may be served.
+    /// Returns whether a linearizable read may be served now, or only after a barrier.
     package func startLinearizableRead() -> Result<ReadStart, ServerError> {
         startRead(isLocal: false)
     }
 
-    /// - Parameter isLocal: whether the read is serializable, so that any state suffices.
+    /// Returns whether a read may be served now, or only after a barrier.
+    ///
+    /// - Parameter isLocal: whether the read is serializable, so that stale data is acceptable.
     func startRead(isLocal: Bool) -> Result<ReadStart, ServerError> {
         if isLocal { return replica.status.isStopping ? .failure(.stopped) : .success(.now) }
         if replica.status.leadsUndisputed, !replica.status.isStopping { return .success(.now) }
@@ -56,8 +61,8 @@ package final class LocalReads: Sendable {
         }
     }
 
-    /// Requests the reply `.barrier` for the time when this member has applied `index`. The apply
-    /// role sends it, also if that time has passed.
+    /// Requests the reply `.barrier` once this member has applied `index`. The apply role sends it,
+    /// even if the index is applied already.
     package func awaitApplied(_ index: LogIndex, address: ReplyAddress) -> Result<
         RequestID, ServerError
     > {

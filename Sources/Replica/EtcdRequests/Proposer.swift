@@ -8,8 +8,9 @@ package import EtcdStateMachine
 package import Raft
 package import RuntimeCore
 
-/// Identifies a request from registration to reply. Also stored in the log entry; contains the low
-/// bits of the id of the member that proposed it (Protocol/peer-and-disk.md 1).
+/// Identifies a request from its registration to its reply. The ID is also stored in the Raft
+/// entry, and contains the low bits of the ID of the member that proposed it
+/// (Protocol/peer-and-disk.md 1).
 package struct RequestID: Sendable, Hashable {
     package let rawValue: UInt64
 }
@@ -42,7 +43,8 @@ package final class Proposer: Sendable {
 
     // MARK: Proposing
 
-    /// Proposes a v3 request in the caller's name, whose permissions apply checks. Reply: `.v3`.
+    /// Proposes a v3 request in the caller's name. The apply role checks the caller's permissions.
+    /// The reply is `.v3`.
     func propose(
         _ kind: InternalRaftRequest.Kind, forwarding: Proposal.Forwarding = .allowed,
         _ context: CallContext, _ address: ReplyAddress?
@@ -63,8 +65,8 @@ package final class Proposer: Sendable {
         }
     }
 
-    /// Proposes a request of the member itself. There is no reply, so the caller must repeat it if
-    /// it has no effect.
+    /// Proposes a request of the member itself. There is no reply, so the caller must retry if the
+    /// request has no effect.
     func proposeInternal(_ kind: InternalRaftRequest.Kind) {
         let id = makeID()
         _ = propose(id, encode(kind, id), address: nil)
@@ -122,7 +124,7 @@ package final class Proposer: Sendable {
         return .success(id)
     }
 
-    /// Returns the data of the log entry for a v3 request.
+    /// Returns the data of the Raft entry for a v3 request.
     func encode(
         _ kind: InternalRaftRequest.Kind, _ id: RequestID, _ sender: AuthInfo = AuthInfo()
     ) -> Bytes {
@@ -139,8 +141,8 @@ package final class Proposer: Sendable {
         _ = consensus.post(.transferLeadership(to: target))
     }
 
-    /// Tells the others that this member is about to stop, and lets one of them lead. Returns false
-    /// if the consensus role has no room for the request.
+    /// Tells the other members that this member is about to stop, and transfers leadership if it
+    /// leads. Returns false if the mailbox of the consensus role is full.
     func announceStop() -> Bool { consensus.post(.stopping) }
 
     // MARK: Timeouts
@@ -165,8 +167,8 @@ package final class Proposer: Sendable {
     /// The error for a request that began at `start` and has timed out, with the same text as etcd.
     package func timeoutError(start: Instant) -> ServerError {
         if status.isStopping { return .stopped }
-        // A request that waits for the disk may still succeed, but the client should receive the
-        // reason.
+        // A request that waits for disk space may still succeed, but the client should learn why it
+        // is delayed.
         if status.isStorageFull { return .noSpace }
         if let lost = status.leaderLostAt {
             let window = 2 * settings.electionMilliseconds

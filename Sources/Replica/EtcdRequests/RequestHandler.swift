@@ -1,4 +1,4 @@
-//  The interface of the replica for front ends and simulated clients.
+//  The interface of the replica for the API handlers and for simulated clients.
 
 import EtcdMVCC
 package import EtcdMembership
@@ -8,10 +8,11 @@ package import EtcdStateMachine
 import Raft
 package import RuntimeCore
 
-/// The requests that a replica serves, by service, and the state that front ends read.
+/// The entry point for all requests that a replica serves, grouped by service. It also exposes the
+/// state that the API handlers read.
 ///
-/// Everything here is thread-safe, and no call waits for a role. A result that needs one arrives at
-/// the caller's reply port.
+/// Everything here is thread-safe, and no call waits for a role. A result that needs the work of a
+/// role arrives later at the caller's reply port.
 package final class RequestHandler: Sendable {
     package let kv: KVRequests
     package let watches: WatchRequests
@@ -68,7 +69,7 @@ package final class RequestHandler: Sendable {
 
     package func header(revision: Int64) -> ResponseHeader { replica.header(revision: revision) }
 
-    /// Why this member cannot apply writes although its cluster may; `nil` if it can.
+    /// Why this member cannot apply writes, even if the rest of its cluster can; `nil` if it can.
     package var writeFault: String? {
         let health = status.health(
             at: clock.monotonic(), stallMilliseconds: requestTimeoutMilliseconds)

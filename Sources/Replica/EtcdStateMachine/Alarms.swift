@@ -11,9 +11,9 @@ import RuntimeCore
 package final class Alarms: Sendable {
     static let bucket = Bucket(name: Bytes("alarm"), number: 3, isSequential: false)
 
-    /// Sorted by kind, then member.
+    /// The active alarms, sorted by kind and then by member.
     private let active = Locked<[AlarmMember]>([])
-    /// Alarms that clients or other members have raised since the start.
+    /// The alarms that clients or other members have raised since this member's startup.
     private let raisedByClients = Locked<[AlarmMember]>([])
 
     package init() {}
@@ -32,7 +32,8 @@ package final class Alarms: Sendable {
 
     package func contains(_ alarm: AlarmMember) -> Bool { active.withLock { $0.contains(alarm) } }
 
-    /// The request that raises the alarm for a full database; `nil` if `member` has raised it.
+    /// Returns the request that raises the NOSPACE alarm for `member`; `nil` if that alarm is
+    /// already active.
     package func noSpaceRequest(of member: MemberID) -> InternalRaftRequest.Kind? {
         let alarm = AlarmMember(memberID: member.rawValue, alarm: .nospace)
         if contains(alarm) { return nil }
@@ -40,9 +41,9 @@ package final class Alarms: Sendable {
             AlarmRequest(action: .activate, memberID: alarm.memberID, alarm: alarm.alarm))
     }
 
-    /// The requests that disarm the alarms for a full database which this member may end: the one
-    /// that it has raised itself, and those of members that have left the cluster or belonged to
-    /// the cluster of a restored snapshot. An alarm that a client has raised stays.
+    /// Returns the requests that disarm the NOSPACE alarms which this member may end automatically:
+    /// the alarm that it has raised itself, and those of members that have left the cluster or
+    /// belonged to the cluster of a restored snapshot. An alarm that a client has raised stays.
     package func spaceRequests(among members: MemberDirectory) -> [InternalRaftRequest.Kind] {
         list(.nospace).filter { alarm in
             let id = MemberID(alarm.memberID)
@@ -67,7 +68,7 @@ package final class Alarms: Sendable {
         if isNew { backend.put(Alarms.bucket, key: Alarms.key(alarm), value: .empty) }
     }
 
-    /// Returns false if the alarm was not active.
+    /// Disarms an alarm. Returns false if it was not active.
     func deactivate(_ alarm: AlarmMember, in backend: Backend) -> Bool {
         let wasActive = active.withLock { active in
             guard let position = active.firstIndex(of: alarm) else { return false }

@@ -14,10 +14,12 @@ package struct BackendQuota: Sendable, Hashable {
 
     /// The limit as clients see it: negative for none.
     package let setting: Int64
-    /// `nil` means no limit.
+    /// The limit in bytes; `nil` means no limit.
     package var bytes: Int64? { setting < 0 ? nil : setting }
 
-    /// - Parameter setting: `quota-backend-bytes`: 0 for the default, negative for no limit.
+    /// Creates a quota.
+    ///
+    /// - Parameter setting: `--quota-backend-bytes`: 0 for the default, negative for no limit.
     package init(setting: Int64) {
         self.setting = setting == 0 ? BackendQuota.defaultBytes : setting
     }
@@ -28,16 +30,18 @@ package struct BackendQuota: Sendable, Hashable {
         return Int64(inUse) + Int64(cost) < bytes
     }
 
-    /// Whether the alarm for a full database may end: a tenth of the quota is free, and enough for
-    /// two requests of the default limit. Otherwise the next request could raise it again.
+    /// Returns whether the NOSPACE alarm may be disarmed. That needs a free margin of a tenth of
+    /// the quota or two requests of the default size limit, whichever is larger, but at most half
+    /// of the quota. Without a margin, the next request could raise the alarm again.
     package func hasRoom(inUse: Int) -> Bool {
         guard let bytes else { return true }
         let margin = min(bytes / 2, max(bytes / 10, 2 * Int64(Limits.requestBytesMax)))
         return Int64(inUse) < bytes - margin
     }
 
-    /// Whether automatic compaction in mode `quota` must free space: half of the quota is in use. A
-    /// member of etcd in the same cluster, whose file does not shrink, is then still below it.
+    /// Returns whether automatic compaction in mode `quota` must free space, which is when half of
+    /// the quota is in use. A peer that runs etcd, whose file does not shrink, is then still below
+    /// the quota.
     package func needsCompaction(inUse: Int) -> Bool {
         guard let bytes else { return false }
         return Int64(inUse) > bytes / 2
@@ -48,7 +52,8 @@ package struct BackendQuota: Sendable, Hashable {
         recordOverheadBytes + request.key.count + request.value.count
     }
 
-    /// The larger of the two branches. Puts of nested transactions are not counted, as in etcd.
+    /// Returns the bytes that a transaction counts against the quota: the puts of its larger
+    /// branch. As in etcd, puts of nested transactions are not counted.
     package static func cost(_ request: TxnRequest) -> Int {
         func sum(_ operations: [RequestOp]) -> Int {
             operations.reduce(0) { sum, operation in

@@ -9,18 +9,19 @@ import EtcdV2Store
 package import Raft
 import RuntimeCore
 
-/// The state of a member right after one such entry.
+/// A summary of a member's state right after an entry at which all members compare their state.
 package struct ComparisonPoint: Sendable {
     package let index: LogIndex
     package let revision: Int64
-    /// See `HashKVResponse.parts`. They omit what healthy members of etcd may differ in: the hashes
-    /// of passwords, the remaining time of leases, and the indexes of v2 keys.
+    /// The checksums of the leases, the users and the v2 keys, by name (`HashKVResponse.parts`).
+    /// They omit what may differ among healthy members of etcd: the hashes of passwords, the
+    /// remaining TTLs of leases, and the indexes of v2 keys.
     package private(set) var parts: [String: UInt32] = [:]
-    /// The hash of the keys at `revision`, once it is computed, with the number of databases that
-    /// the member had received before.
+    /// The cached hash of the keys at `revision`, and how many snapshots the member had received
+    /// when it was computed. Another received snapshot invalidates it.
     fileprivate var keys: (hash: HashKVResponse, replacements: Int)?
 
-    /// Reads all leases, users and v2 keys, but no v3 keys.
+    /// Computes the summary. This reads all leases, users and v2 keys, but no v3 keys.
     init(at index: LogIndex, _ v3: V3State, _ v2State: V2State) {
         self.index = index
         revision = v3.store.reader.currentRevision
@@ -56,10 +57,10 @@ package struct ComparisonPoint: Sendable {
     }
 }
 
-/// The last points. They let a member read its keys once for a comparison, however many peers ask.
-/// Callable from any thread.
+/// The most recent comparison points. They cache the hash, so that a member reads its keys only
+/// once for a comparison, however many peers ask. Callable from any thread.
 package final class ComparisonPoints: Sendable {
-    /// Several members may begin a comparison at the same time.
+    /// The number of points that are kept. Several members may begin a comparison at the same time.
     private static let keptCount = 8
 
     private let points = Locked<[ComparisonPoint]>([])

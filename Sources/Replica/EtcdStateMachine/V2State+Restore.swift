@@ -1,5 +1,5 @@
-//  Replaces the v2 keys: by those of a snapshot, of the database, or of the leader. Which of them
-//  are current is described in V2Keys.md.
+//  Replaces the v2 keys with those of a snapshot, of the database, or of the leader. V2Keys.md
+//  describes which copy counts as current.
 
 package import EtcdBackend
 package import EtcdMembership
@@ -13,10 +13,11 @@ package struct RestoreError: Error, Sendable, CustomStringConvertible {
 }
 
 extension V2State {
-    /// Adopts the v2 keys of a snapshot and ends all watches. Returns the membership in it.
+    /// Replaces the v2 keys with those of a snapshot, ends all watches, and returns the membership
+    /// in the snapshot.
     ///
-    /// Snapshots of etcd from 3.6 on contain the membership only. The present keys then stay, but
-    /// are outdated. Follow with `restore(_:databaseIndex:membership:)`.
+    /// Snapshots of etcd 3.6 and later contain only the membership. The present keys then stay, but
+    /// are marked as not current. Call `restore(_:databaseIndex:membership:)` next.
     ///
     /// Use in the apply role, or before the roles start.
     ///
@@ -55,9 +56,10 @@ extension V2State {
         }
     }
 
-    /// Returns whether the present keys, which are those of the newest snapshot, and the entries
-    /// after it give the whole store. The record in this database is not needed then. After a
-    /// restore by etcd it is that of another log, and nothing may show that.
+    /// Returns whether the keys of the newest snapshot, which are in memory now, and the entries
+    /// after it give the whole v2 store. If so, the copy in the database is not needed. Ignoring it
+    /// is safer: after a restore by etcd, it belongs to another Raft log, and nothing may show
+    /// that.
     package func followsFromLog(beside backend: Backend) -> Bool {
         if V2KeysRecords.areOnlyCopy(in: backend) || DatabaseRecords.hasDowngrade(in: backend) {
             return false
@@ -69,13 +71,12 @@ extension V2State {
         }
     }
 
-    /// Chooses between the present keys, which are those of the newest snapshot, and those in the
-    /// database, which are usually newer.
+    /// Replaces the keys in memory, which are those of the newest snapshot, with those in the
+    /// database if these are newer, as they usually are.
     ///
-    /// - Parameters:
-    ///   - record: the content of the database.
-    ///   - databaseIndex: the applied index of the database.
-    ///   - membership: as of the snapshot.
+    /// - Parameter record: the copy in the database.
+    /// - Parameter databaseIndex: the applied index of the database.
+    /// - Parameter membership: the membership as of the snapshot.
     /// - Returns: the addresses of the watches that this has ended.
     @discardableResult
     package func restore(
@@ -92,8 +93,7 @@ extension V2State {
             noteDatabase(contains: saved.savedBytes)
             let present = content.status
             var status = record.status
-            // The saved keys may belong to another log, if etcd has created a new one for this
-            // database.
+            // The saved keys may belong to another Raft log, if etcd has restored this database.
             let isOfThisLog =
                 status.index <= databaseIndex
                 && (status.index != present.index || status.term == present.term)
@@ -116,16 +116,17 @@ extension V2State {
             }
             content.store.replace(by: saved)
             content.status = status
-            // The request may be an entry of another, longer log.
+            // The saved index may refer to another, longer Raft log.
             noteBareRequest(at: max(min(status.lastBareRequest, status.index), lastBareRequest))
             return endWatches(&content)
         }
     }
 
-    /// Marks the copy as not current if it is that of a snapshot with the membership only.
+    /// Marks the copy as not current if it comes from a snapshot that has only the membership.
     ///
-    /// Call after `restore` in a cluster whose version was lowered below 3.6. An etcd from 3.6 on
-    /// may have written the snapshot; members of 3.5 write the same if they have no keys.
+    /// Call it after `restore` in a cluster whose version was lowered below 3.6. There, etcd 3.6 or
+    /// later may have written the snapshot and dropped the keys. Such a snapshot cannot be told
+    /// from that of etcd 3.5 without keys.
     package func rejectMembershipOnly(at index: LogIndex) {
         content.write { content in
             guard content.status.isCurrent, content.status.lastChange == index,
@@ -160,16 +161,16 @@ extension V2State {
         }
     }
 
-    /// Completes the replay of the entries that the restored store already contains.
+    /// Ends the replay of the entries that the restored store already contains.
     ///
-    /// - Parameter term: the term of the last of them. Another one than that of the saved status
-    ///   shows that the store belongs to another log.
+    /// - Parameter term: the term of the last of these entries. If it differs from the term in the
+    ///   saved status, the store belongs to another Raft log, and is marked as not current.
     package func finishReplay(in term: Term, membership: Cluster) {
         content.write { content in
             if content.status.term == term { return }
             content.status.outdate()
-            // Indexes of another log cannot be compared. With the lowest one, any member that has
-            // changed its keys in this log counts as having a newer copy.
+            // Indexes of another Raft log cannot be compared. Use the lowest index, so that any
+            // member that has changed its keys in this Raft log counts as having a newer copy.
             content.status.lastChange = min(content.status.lastChange, 1)
             ClusterRecords.match(membership, in: content.store)
             publishValues(of: content)

@@ -22,7 +22,7 @@ package final class V2State: Sendable {
     // `requiresAuth`, and the apply role must not wait for readers to learn `expiration`.
     private let requiresAuth = Atomic<Bool>(false)
     private let expiration = Atomic<Int64>(.max)
-    /// Set by `change`, reset by `publishChanges`.
+    /// Whether the store has changed since the last call of `publishChanges`.
     private let isChanged = Atomic<Bool>(false)
     private let writable = Atomic<Bool>(true)
     private let bareRequest = Atomic<UInt64>(0)
@@ -39,56 +39,60 @@ package final class V2State: Sendable {
 
     /// What the store contains, and whether it accepts requests.
     package var status: V2KeysStatus { content.read { $0.status } }
-    /// Takes no lock.
+    /// Whether v2 writes are accepted. Takes no lock.
     package var isWritable: Bool { writable.load(ordering: .acquiring) }
     package var mode: V2KeysMode { isWritable ? .writable : .suspended }
     package var isCurrent: Bool { status.isCurrent }
     package var lastChange: LogIndex { status.lastChange }
 
-    /// The last entry with a bare request, which etcd from 3.6 on cannot read.
+    /// The index of the last entry with a bare v2 request (etcd's original format), which etcd 3.6
+    /// and later cannot read.
     package var lastBareRequest: LogIndex { LogIndex(bareRequest.load(ordering: .relaxed)) }
     func noteBareRequest(at index: LogIndex) {
         bareRequest.store(index.rawValue, ordering: .relaxed)
     }
 
-    /// The last `V2KeysEntry`, which etcd ignores.
+    /// The index of the last entry with a `V2KeysEntry`, which etcd ignores.
     package var lastKeysEntry: LogIndex { LogIndex(keysEntry.load(ordering: .relaxed)) }
     func noteKeysEntry(at index: LogIndex) { keysEntry.store(index.rawValue, ordering: .relaxed) }
 
-    /// Whether the store contains keys or users, or the log a `V2KeysEntry`.
+    /// Whether the store contains keys or users, or the Raft log contains a `V2KeysEntry`.
     package var isInUse: Bool {
         lastKeysEntry > 0 || content.read { ClusterRecords.hasKeys($0.store) }
     }
 
-    /// Whether a member is known that fails if its log contains a bare v2 request.
+    /// Whether bare v2 requests must not be proposed, because a member may run a release that
+    /// cannot read them.
     package var rejectsBareRequests: Bool { unreadable.load(ordering: .relaxed) }
     package func publish(rejectsBareRequests: Bool) {
         unreadable.store(rejectsBareRequests, ordering: .relaxed)
     }
 
-    /// Whether the cluster version has ever been lowered. Below 3.6, members of later releases can
-    /// then be present, which fail on bare requests.
+    /// Whether the cluster version has ever been lowered. If so, a cluster below 3.6 can have
+    /// members of later releases, which fail on bare v2 requests.
     package var isOfLoweredCluster: Bool { lowered.load(ordering: .relaxed) }
     package func noteDowngrade() { lowered.store(true, ordering: .relaxed) }
 
     /// The approximate size of the keys when they are saved.
     package var savedBytes: Int { size.load(ordering: .relaxed) }
-    /// The space of the database that saving the keys would free; negative if it would grow.
+    /// The bytes in the database that saving the keys now would free; negative if the copy would
+    /// grow.
     package var freedBytes: Int { sizeInDatabase.load(ordering: .relaxed) - savedBytes }
 
-    /// Call when the database has received the present store.
+    /// Records that the current store has been written to the database.
     func noteSaved() { noteDatabase(contains: content.read { $0.store.savedBytes }) }
     package func noteDatabase(contains bytes: Int) {
         sizeInDatabase.store(bytes, ordering: .relaxed)
     }
 
-    /// Whether a request for `path` would cost out of proportion to its size.
+    /// Returns whether a write to `path` would create so many parent directories that its cost is
+    /// out of proportion to its size.
     package func hasCostlyParents(_ path: Bytes) -> Bool {
         // A short path cannot be deep enough, so most requests take no lock here.
         path.count > 64 && content.read { $0.store.hasCostlyParents(path) }
     }
 
-    /// The node at `path` on this member, which may be behind the leader.
+    /// Reads the node at `path` from this member's store, which may be behind the leader.
     package func get(_ path: Bytes, recursive: Bool, sorted: Bool, now: WallTime)
         -> Result<V2Event, V2Error>
     {
@@ -112,10 +116,10 @@ package final class V2State: Sendable {
         }
     }
 
-    /// Whether auth is enabled for the v2 API. Takes no lock.
+    /// Whether authentication is enabled for the v2 API. Takes no lock.
     package var isAuthEnabled: Bool { requiresAuth.load(ordering: .relaxed) }
 
-    /// The value of a file, for internal use. Not included in the statistics.
+    /// Returns the value of a key, for internal use. The read is not counted in the statistics.
     package func peek(_ path: Bytes) -> Bytes? {
         content.read { $0.store.peek(path)?.value }
     }
@@ -179,7 +183,8 @@ package final class V2State: Sendable {
         return try content.write { content throws(Failure) in try body(content.store) }
     }
 
-    /// Like `change`, for the request of the entry at `index`.
+    /// Runs `body` under the lock for the v2 request at `index`, and records that index as the last
+    /// change. Apply role only.
     func change<Value: Sendable, Failure: Error>(
         at index: LogIndex, _ body: (V2Store) throws(Failure) -> Value
     ) throws(Failure) -> Value {

@@ -11,7 +11,8 @@ package import RuntimeCore
 
 /// The part of the v3 state that event loops and background threads may read.
 package final class V3ReadState: Sendable {
-    /// One object for the lifetime of the member; a received snapshot replaces its content.
+    /// Reads the keys. It is the same object for the lifetime of the member; a received snapshot
+    /// replaces its content.
     package let reader: StoreReader
     package let backend: BackendViews
     package let lessor: Lessor
@@ -23,7 +24,8 @@ package final class V3ReadState: Sendable {
     private let downgradeState = Locked(DowngradeState())
     private let schema = Locked<SemanticVersion?>(nil)
     fileprivate let lineageRecord = Locked(LineageRecord())
-    /// Closed watch streams whose `.close` found the queue of the apply role full.
+    /// Closed watch streams whose `.close` command was dropped, because the mailbox of the apply
+    /// role was full.
     private let lostCloses = Locked<[UInt64]>([])
 
     init(
@@ -43,9 +45,9 @@ package final class V3ReadState: Sendable {
     package var lineage: Lineage { lineageRecord.withLock { $0.lineage } }
     package var lineageID: LineageID { lineage.id }
 
-    /// Whether the database has come from a peer, and no comparison has confirmed it since.
+    /// Whether the database was received from a peer, and no comparison has confirmed it since.
     package var isCopy: Bool { lineageRecord.withLock { $0.isCopy } }
-    /// Durable with the next commit.
+    /// Clears `isCopy`. The change is durable with the next commit.
     package func confirmCopy() { lineageRecord.withLock { $0.isCopy = false } }
 
     /// The release whose schema the database has; `nil` until it is known.
@@ -64,7 +66,8 @@ package final class V3ReadState: Sendable {
     }
 }
 
-/// The v3 state. Created before the roles start, then owned by the apply role.
+/// The state of the v3 API on one member: keys, watches, leases, users and alarms, with their
+/// database. It is created before the roles start, and then owned by the apply role.
 package final class V3State {
     package struct Settings: Sendable {
         package var quotaBytes: Int64
@@ -86,7 +89,7 @@ package final class V3State {
         /// The pause between two saves of the key index, and the least number of changes for one.
         package var indexSaveMilliseconds: UInt64 = 10_000
         package var indexChangesMin = 100_000
-        /// The size of the part that is saved every tenth of a second.
+        /// How many bytes of the key index are saved in each step. There are ten steps per second.
         package var indexStepBytes = 4 << 20
         /// The pause between two passes of the scrub; 0 for no scrub.
         package var scrubMilliseconds: UInt64 = 0
@@ -135,11 +138,11 @@ package final class V3State {
     package private(set) var appliedIndex: LogIndex
     package private(set) var appliedTerm: Term
     package private(set) var confState: ConfState
-    /// True while the configuration after a membership change is not known, because a commit would
-    /// record a wrong one.
+    /// Whether commits must wait. True from a membership change until the new Raft configuration is
+    /// known, because a commit would record the old configuration.
     package var holdsCommits = false
     private let mark: AppliedMark
-    /// Other threads read it from `views`.
+    /// The lineage of this state. Other threads read it from `views`.
     package var lineage = Lineage() {
         didSet { views.lineageRecord.withLock { $0.lineage = lineage } }
     }
@@ -202,7 +205,8 @@ package final class V3State {
         lineage = record.lineage
         views.set(DatabaseRecords.downgrade(in: backend))
         views.set(schemaVersion: DatabaseRecords.schemaVersion(in: backend))
-        // Their readers would take a damaged page for missing records.
+        // Scan these buckets once, because their readers would mistake a corrupted page for missing
+        // records.
         for bucket in [
             DatabaseRecords.members, DatabaseRecords.removedMembers, V2KeysRecords.bucket,
         ] {
@@ -213,7 +217,8 @@ package final class V3State {
         mark.confState = confState
     }
 
-    /// A corrupt page reads like the end of its bucket, so that records would be missing.
+    /// Throws if a read has met a corrupted page. Such a page looks like the end of its bucket, so
+    /// records would otherwise be missing unnoticed.
     private func rejectCorruption() throws(BackendError) {
         if let corruption = backend.views.corruption { throw corruption }
     }
@@ -241,7 +246,7 @@ package final class V3State {
         mark.term = appliedTerm
     }
 
-    /// Continues the history with the next entry.
+    /// Updates the lineage for the next entry.
     func noteInLineage(_ entry: Entry) {
         if entry.index == 1, appliedIndex == 0 { lineage.id.origin = Lineage.emptyOrigin }
         if lineage.isChanged(by: entry) { lineage.note(entry) }
@@ -282,7 +287,8 @@ package final class V3State {
             backend.scan(bucket, from: .empty, to: nil) { _, _ in true }
         }
         try rejectCorruption()
-        // Before the keys, so that no client can read them with the previous permissions.
+        // Load the users before the keys, so that no client can read the new keys with the old
+        // permissions.
         try auth.recover(from: backend)
         try store.restore()
         hub.replaceHistory(store.reader)
@@ -298,7 +304,8 @@ package final class V3State {
 @available(*, unavailable)
 extension V3State: Sendable {}
 
-/// The values that the next commit records. A class, because the backend's hook refers to it.
+/// The applied index, term and Raft configuration that the next commit records. It is a class,
+/// because the backend's commit hook refers to it.
 private final class AppliedMark {
     var index: LogIndex = 0
     var term: Term = 0

@@ -1,4 +1,5 @@
-//  Snapshots of the state: for the disk, for followers and for backups; and received ones.
+//  The part of the apply role that makes snapshots (for the disk, for followers and for backups)
+//  and restores the snapshots that the leader sends.
 
 import EtcdBackend
 import EtcdMembership
@@ -9,9 +10,10 @@ import RuntimeCore
 import Synchronization
 
 extension ApplyRole {
-    /// Commits the database first, because it must contain everything up to the snapshot's index.
+    /// Returns a snapshot at the applied index. Commits the database first, because the database
+    /// must contain all entries up to the snapshot's index.
     private mutating func makeSnapshot(_ now: Instant) throws(BackendError) -> Snapshot {
-        // From 3.6 on, members expect only the membership here.
+        // From cluster version 3.6 on, members expect a snapshot to contain only the membership.
         let hasV2Keys = !members.clusterRelease.hasV2KeysEntries && v2State.isCurrent
         let store = hasV2Keys ? Bytes(v2State.save()) : nil
         v2Records.save(v2State, as: store, at: appliedIndex, appliedTerm, in: v3.backend)
@@ -22,8 +24,8 @@ extension ApplyRole {
             data: store ?? ClusterRecords.saved(members.snapshot))
     }
 
-    /// Whether the database should receive the v2 keys ahead of the schedule, to free the space of
-    /// deleted ones.
+    /// Whether so many v2 keys have been deleted that a snapshot should be saved early. The
+    /// snapshot rewrites the copy of the v2 keys in the database, which frees their space.
     private var isV2SizeOutdated: Bool {
         v2State.freedBytes > max(256 << 10, v2Records.savedBytes / 16)
             && appliedIndex > snapshots.last
@@ -60,13 +62,15 @@ extension ApplyRole {
     ) {
         // This member is stopping, so consensus needs no response.
         guard !hasFailed else { return }
-        // During the replay at a start, the follower would get a database that is ahead of its log.
+        // While the WAL is replayed at startup, the database is ahead of the applied index. A
+        // follower must not receive such a database.
         if isReplayingV2Keys || appliedIndex < min(v3.appliedIndex, status.committed) {
             return snapshotRequests.reject(peer, now: now)
         }
         do throws(BackendError) {
             var snapshot = try makeSnapshot(now)
-            // An etcd from 3.6 on stops at v2 keys, also while the cluster is lowered to 3.5.
+            // etcd 3.6 and later exit if a snapshot has v2 keys, even in a cluster downgraded to
+            // 3.5.
             if peers?.v2Keys(of: peer) == .unsupported {
                 snapshot = Snapshot(
                     metadata: snapshot.metadata, data: ClusterRecords.saved(members.snapshot))
@@ -84,8 +88,8 @@ extension ApplyRole {
     ) {
         guard !hasFailed else { return replies.add(address, .failed(.stopped)) }
         do throws(BackendError) {
-            // Right after a membership change, the previous commit has to suffice; it is only
-            // slightly older.
+            // Right after a membership change, the database cannot be committed. The caller then
+            // gets the previous commit, which is only slightly older.
             if !v3.holdsCommits {
                 saveV2Keys()
                 try commits.commit(now)
@@ -93,7 +97,7 @@ extension ApplyRole {
             replies.add(address, .database(v3.backend.committedSnapshot()))
         } catch {
             replies.add(address, .failed(.other("\(error)")))
-            // A full disk has been logged already; further requests must not repeat that.
+            // A full disk has been logged already, so do not log it again for each request.
             failUnlessFull(error, &outputs)
         }
     }
@@ -115,7 +119,7 @@ extension ApplyRole {
                 try v3.commit()
             }
         } catch {
-            // The log contains everything; the next start replays it.
+            // Nothing is lost: the WAL contains all entries, and the next startup replays them.
             logger.warning("last commit of the database failed", metadata: ["error": "\(error)"])
         }
         v3.backend.close()
@@ -169,7 +173,7 @@ extension ApplyRole {
             snapshotRequests.discardAll()
             snapshots.saved(
                 appliedIndex, containsV2Keys: !members.clusterRelease.hasV2KeysEntries)
-            // A file with the membership follows, so that a start need not derive it.
+            // Save a snapshot file that has the membership, so that startup need not derive it.
             if snapshot.data.isEmpty { snapshots.force() }
             outputs.append(.peers(.replaceAll(cluster.members)))
             if cluster.isRemoved(members.localID) { outputs.append(.event(.removed)) }
@@ -190,11 +194,13 @@ extension ApplyRole {
 
     // MARK: v2 keys
 
-    /// Whether the v2 store, or its copy in the database, already contains entries that this start
-    /// has not applied yet. The state as a whole then belongs to no entry.
+    /// Whether the v2 store, or its copy in the database, already contains entries that have not
+    /// been replayed since startup. If so, the parts of the state are at different indexes, and no
+    /// snapshot can be made.
     var isReplayingV2Keys: Bool { appliedIndex < v2ReplayEnd ?? ignoredV2Index }
 
-    /// Chooses the v2 keys of the newest snapshot or those of the database.
+    /// Restores the v2 keys from the newest snapshot or from the database, whichever is valid and
+    /// newer (V2Keys.md).
     mutating func restoreV2Keys() {
         v2Records.reset()
         ignoredV2Index = 0
@@ -208,7 +214,8 @@ extension ApplyRole {
                 let ended = try v2State.restore(
                     record, databaseIndex: v3.appliedIndex, membership: members.snapshot)
                 for watch in ended { replies.add(watch, .v2WatchEnded) }
-                // The next start would take the record for one of this log, once that is longer.
+                // The record's index belongs to the Raft log of another cluster. Overwrite it now:
+                // once our Raft log is longer, startup could no longer detect that.
                 if record.status.index > v3.appliedIndex { saveV2Keys() }
             }
         } catch {
@@ -216,9 +223,9 @@ extension ApplyRole {
         }
         if DatabaseRecords.hasDowngrade(in: v3.backend) {
             v2State.noteDowngrade()
-            // Until the other members have reported their releases.
+            // Reject v2 writes until the other members have reported their releases.
             v2State.publish(rejectsBareRequests: true)
-            // Without a snapshot, the log contains all v2 requests.
+            // Without a snapshot, the Raft log still contains all v2 requests.
             if appliedIndex > 0, !members.clusterRelease.hasV2KeysEntries {
                 v2State.rejectMembershipOnly(at: appliedIndex)
             }
@@ -228,7 +235,7 @@ extension ApplyRole {
         if !keys.isCurrent { logOutdatedV2Keys() }
     }
 
-    /// Call after the last entry that the restored v2 store contains.
+    /// Ends the replay. Call it after applying the last entry that the restored v2 store contains.
     mutating func finishV2Replay() {
         v2ReplayEnd = nil
         let wasCurrent = v2State.isCurrent
@@ -242,7 +249,8 @@ extension ApplyRole {
             metadata: ["last-change": "\(v2State.lastChange)"])
     }
 
-    /// Stores the v2 keys in a received database that lacks them.
+    /// Writes this member's v2 keys into the received database at the path `received`, if that
+    /// database lacks them.
     private func keepV2Keys(in received: String) throws(BackendError) {
         var keys = v2State.status
         if !isReplayingV2Keys {
@@ -253,7 +261,7 @@ extension ApplyRole {
             try V2KeysRecords.keep(
                 keys, { Bytes(v2State.save()) }, of: v3.backend, in: received)
         } catch {
-            // They stay in memory, and the next snapshot stores them.
+            // The keys stay in memory, and the next snapshot saves them.
             guard error.isNoSpace else { throw error }
             logger.warning("disk is full: v2 keys are not saved", metadata: ["error": "\(error)"])
         }

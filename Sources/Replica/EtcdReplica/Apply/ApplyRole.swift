@@ -10,10 +10,11 @@ package import Logging
 package import Raft
 package import RuntimeCore
 
-/// The apply role. Owns the write side of the key space and of the membership.
+/// The part of a replica that applies committed Raft entries and replies to clients. Only this role
+/// changes the keys and the membership. It runs on one thread.
 package struct ApplyRole: Role {
     package struct Settings: Sendable {
-        /// Entries applied between two snapshots of the state.
+        /// The number of entries that are applied between two snapshots.
         package var snapshotCount: UInt64
         package var maxLearners: Int
         /// The name and URLs that this member publishes.
@@ -41,13 +42,13 @@ package struct ApplyRole: Role {
             self.compaction = compaction
         }
 
-        /// The time limit of the member's own proposals.
+        /// The timeout of the proposals that the member makes by itself.
         var requestMilliseconds: UInt64 {
             Limits.requestTimeoutMilliseconds + 2 * electionMilliseconds
         }
     }
 
-    /// The state when the role starts.
+    /// The last applied entry and the Raft configuration at the time when the role starts.
     package struct Start: Sendable {
         package var index: LogIndex
         package var term: Term
@@ -60,9 +61,9 @@ package struct ApplyRole: Role {
         }
     }
 
-    /// The applied index and the changes of the v2 keys are published after each group of so many
-    /// entries, so that other threads see the progress of a long run. Replies do not leave earlier:
-    /// like all outputs, they are routed when the whole run has ended.
+    /// The role publishes the applied index and the changes of the v2 keys after each group of this
+    /// many entries, so that other threads see the progress of a long run. Replies are not sent
+    /// earlier: like all outputs, they are routed when the whole run has ended.
     private static let entriesPerGroup = 256
     private static let checkMilliseconds: UInt64 = 100
 
@@ -74,7 +75,7 @@ package struct ApplyRole: Role {
     let status: ReplicaStatus
     let metrics: ReplicaMetrics
     let logger: Logger
-    /// Decides on the form of the snapshots for followers; `nil` in a replica without peers.
+    /// Tells which snapshot format each follower can read; `nil` in a replica without peers.
     var peers: (any PeerConnectivity)?
 
     var applier: Applier
@@ -84,10 +85,11 @@ package struct ApplyRole: Role {
     var v2Records = V2KeysRecords()
     /// The last entry that the restored v2 store contains; `nil` after it has been applied.
     var v2ReplayEnd: LogIndex?
-    /// The last entry of v2 keys in the database that the start has not used.
+    /// The last entry contained in the database's copy of the v2 keys, if startup has ignored that
+    /// copy; otherwise 0.
     var ignoredV2Index = LogIndex(0)
     private var v2Content: V2KeysContent
-    /// Confirmed reads whose index has not been applied yet, sorted by index.
+    /// Linearizable reads that wait until their confirmed index is applied, sorted by index.
     private var waitingReads: [(index: LogIndex, ids: [UInt64])] = []
     var snapshotRequests = SnapshotRequests()
     var replies = ReplyBatches()
@@ -101,12 +103,12 @@ package struct ApplyRole: Role {
     private var shrinking: FileShrinking
     private var indexSaving: IndexSaving
     private var scrubbing: Scrubbing
-    /// Since when the database has had room although the alarm for a full one is active.
+    /// Since when the database has had enough free space while the NOSPACE alarm is still active.
     private var roomSince: Instant?
     let databases: SnapshotDatabases
     private var nextCheck: Instant
-    /// Set after a failure or a stop. The database is closed, or its buffer contains half of an
-    /// entry: nothing may be written or committed any more.
+    /// Set after a failure or a stop. Nothing may be written or committed any more, because the
+    /// database is closed or its buffer contains a partly applied entry.
     var hasFailed = false
 
     package init(
@@ -130,7 +132,7 @@ package struct ApplyRole: Role {
                 metrics: metrics.applies, clock: clock,
                 slowMilliseconds: settings.slowApplyMilliseconds,
                 logger: logger))
-        // No leader has the term 1.
+        // No leader ever has term 1, so only the restore of a backup makes such a snapshot.
         applier.startsAtRestore = start.term == 1
         appliedIndex = start.index
         appliedTerm = start.term
@@ -205,13 +207,14 @@ package struct ApplyRole: Role {
         if let failure = databaseCorruption { fail(failure, &outputs) }
     }
 
-    /// Set if a reader has met a corrupt page, and therefore received incomplete data. The next
-    /// commit would fail as well, but an idle member makes none, so `check` reads this.
+    /// A description of the corruption if a reader has met a corrupted page, and therefore received
+    /// incomplete data; otherwise `nil`. The next commit would fail as well, but an idle member
+    /// does not commit, so `check` polls this property.
     private var databaseCorruption: String? {
         v3.backend.views.corruption.map { "the database is damaged: \($0)" }
     }
 
-    /// Executes the due tasks for the v3 state besides applying entries.
+    /// Runs the maintenance of the v3 state that is due: compaction, watches and database commits.
     private mutating func maintain(_ now: Instant, _ outputs: inout [ApplyOutput]) {
         compaction.run(now, &outputs)
         watchStreams.run(now: now, &replies)
@@ -258,7 +261,7 @@ package struct ApplyRole: Role {
                 waitingReads.insert((index, ids), at: position)
             }
         case .failed(let ids, let error):
-            // The id 0 stands for the member's own proposals, for which no client waits.
+            // The ID 0 stands for the member's own proposals, for which no client waits.
             let proposals = ids.count { $0 == 0 || registry.containsProposal($0) }
             metrics.proposalsFailed.add(UInt64(proposals))
             v2Content.failed(ids)
@@ -340,14 +343,14 @@ package struct ApplyRole: Role {
                 periodicProposals.isAnnounced = true
                 outputs.append(.event(.published))
             case .clusterVersion(let isLower):
-                // This member's attributes may have waited for it.
+                // This member may be waiting for the cluster version to publish its attributes.
                 nextCheck = now.monotonic
                 if isLower, !isReplayingV2Keys {
                     logger.info("Cluster version downgrade detected, forcing snapshot")
                     snapshots.force()
                 }
-            // Otherwise a start could take an older snapshot without v2 keys for one that etcd has
-            // written after the downgrade (`V2State.rejectMembershipOnly`).
+            // Without a new snapshot, startup could mistake an older snapshot that has no v2 keys
+            // for one that etcd has written after the downgrade (`V2State.rejectMembershipOnly`).
             case .downgrade: snapshots.force()
             case .membership(let change, let effect):
                 outputs.append(.consensus(.confChangeApplied(change, index: entry.index)))
@@ -360,7 +363,7 @@ package struct ApplyRole: Role {
                 v3.holdsCommits = true
             case .compacting(let address, let response): compaction.wait(address, for: response)
             case .outgrewQuota: outgrewQuota = true
-            // Not counted as applied: its partial changes must never be committed.
+            // The entry does not count as applied: its partial changes must never be committed.
             case .failed(let reason): failure = reason
             }
             if failure != nil { break }
@@ -372,7 +375,7 @@ package struct ApplyRole: Role {
         v2State.publishChanges { collected.add($0.port, $1) }
         if appliedTerm > previousTerm {
             outputs.append(.event(.termStarted(appliedTerm)))
-            // A new leader can renew no lease before the next check.
+            // Run the next check at once, because a new leader cannot renew leases before it.
             nextCheck = now.monotonic
         }
         if outgrewQuota { raiseNoSpace(now.monotonic, &outputs) }
@@ -383,7 +386,7 @@ package struct ApplyRole: Role {
         collected.flush(into: &outputs, after: appliedIndex)
     }
 
-    /// Proposes an alarm, because this member's database has outgrown its quota.
+    /// Proposes the NOSPACE alarm, because this member's database has outgrown its quota.
     private func raiseNoSpace(_ now: Instant, _ outputs: inout [ApplyOutput]) {
         guard let request = v3.alarms.noSpaceRequest(of: members.localID) else { return }
         logger.warning(
@@ -392,8 +395,9 @@ package struct ApplyRole: Role {
         v3Proposals.propose(request, now, &outputs)
     }
 
-    /// Proposes the end of that alarm when the database has had room for some seconds. Until then,
-    /// scripts that compact, defragment and disarm find the alarm active, as with etcd.
+    /// Proposes to disarm the NOSPACE alarm when the database has had enough free space for one
+    /// request timeout. Because of this delay, scripts that compact, defragment and disarm still
+    /// find the alarm active, as with etcd.
     private mutating func disarmNoSpace(_ now: Instant, _ outputs: inout [ApplyOutput]) {
         let inUse = v3.views.backend.inUseBytes
         let requests = v3.alarms.spaceRequests(among: members)
@@ -404,7 +408,7 @@ package struct ApplyRole: Role {
         let since = roomSince ?? now
         roomSince = since
         if now < since.advanced(byMilliseconds: settings.requestMilliseconds) { return }
-        // A lost proposal is repeated after the same time.
+        // If the proposal is lost, it is retried after the same delay.
         roomSince = now
         logger.info(
             "database has room again; disarming the alarm",
@@ -434,7 +438,8 @@ package struct ApplyRole: Role {
         outputs.append(.event(.failed(reason)))
     }
 
-    /// Continues if the disk of the database is full, since that may end.
+    /// Stops the member because of `error`, unless the error is a full disk, which may be
+    /// temporary.
     mutating func failUnlessFull(_ error: BackendError, _ outputs: inout [ApplyOutput]) {
         if !error.isNoSpace { fail("the database cannot be written: \(error)", &outputs) }
     }

@@ -1,18 +1,20 @@
-//  Commits of the database. Limits the attempts on a full disk, because each of them processes
-//  everything that is pending.
+//  Commits the database for the apply role. Limits how often a commit is retried on a full disk,
+//  because each attempt processes all pending writes.
 
 import EtcdBackend
 import EtcdStateMachine
 import Logging
 import RuntimeCore
 
+/// Begins and completes the database commits of the apply role, and tracks whether the disk is
+/// full.
 struct DatabaseCommits {
     private static let retryMilliseconds: UInt64 = 500
 
     private let v3State: V3State
     private let status: ReplicaStatus
     private let logger: Logger
-    /// The error of the last commit, and when the next one may be tried.
+    /// The error of the last commit if it failed, and when the next commit may be tried.
     private var rejection: (error: BackendError, until: Instant)?
 
     init(of v3State: V3State, status: ReplicaStatus, clock: any Clock, logger: Logger) {
@@ -29,7 +31,8 @@ struct DatabaseCommits {
         return max(next, rejection?.until ?? next)
     }
 
-    /// Whether no commit may begin: the configuration is not known, or an attempt has just failed.
+    /// Returns whether commits must wait, because the Raft configuration is not known yet after a
+    /// membership change, or because a commit has just failed.
     func isPausing(_ now: Instant) -> Bool {
         v3State.holdsCommits || rejection.map { now < $0.until } ?? false
     }
@@ -44,7 +47,8 @@ struct DatabaseCommits {
         rejection = nil
     }
 
-    /// Begins a commit if one is due. Entries are applied during its syncs, which may take long.
+    /// Begins a commit if one is due. Its fsyncs may take long, so they run on another thread while
+    /// the apply role continues to apply entries.
     mutating func beginIfDue(_ now: Instant, _ outputs: inout [ApplyOutput]) throws(BackendError) {
         guard v3State.backend.mayBeDue(at: now), !isPausing(now) else { return }
         let sync = try attempt(now) { [v3State] () throws(BackendError) in
@@ -55,7 +59,7 @@ struct DatabaseCommits {
         outputs.append(.syncDatabase(sync))
     }
 
-    /// Completes a commit after its syncs.
+    /// Completes a commit after its fsyncs.
     mutating func finish(_ sync: CommitSync, _ now: Instant) throws(BackendError) {
         _ = try attempt(now) { [v3State] () throws(BackendError) in
             try v3State.backend.finishCommit(sync)
@@ -74,9 +78,11 @@ struct DatabaseCommits {
         }
     }
 
-    /// Publishes whether the disk is full. Call after every run, since snapshots commit as well.
+    /// Publishes whether the disk of the database is full. Call it after every run of the apply
+    /// role, because snapshots commit the database as well.
     ///
-    /// - Returns: the reason if the member cannot continue.
+    /// - Returns: the reason why the member must stop, if too many writes wait for space; else
+    ///   `nil`.
     func checkSpace() -> String? {
         let backend = v3State.backend
         let isFull = backend.isOutOfSpace

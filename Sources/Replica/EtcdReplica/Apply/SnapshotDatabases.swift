@@ -1,17 +1,19 @@
-//  Databases to be sent to followers: the apply role pins one, and the transport takes it when it
-//  sends the snapshot message.
+//  Passes the database of a snapshot from the apply role to the peer transport.
 
 package import EtcdBackend
 package import Raft
 import RuntimeCore
 
+/// The read-only views of the database that wait to be sent to followers. The apply role pins a
+/// view, and the transport takes it when it sends the snapshot message. Thread-safe.
 package final class SnapshotDatabases: Sendable {
     private struct Pinned {
         let database: BackendSnapshot
         let since: Instant
     }
 
-    /// Time after which a database is released whose snapshot message consensus never sent.
+    /// A pinned database is released after this time if the transport has not taken it, which
+    /// happens when consensus never sends the snapshot message.
     private static let unclaimedMilliseconds: UInt64 = 30_000
 
     private let pinned = Locked<[MemberID: Pinned]>([:])
@@ -22,7 +24,7 @@ package final class SnapshotDatabases: Sendable {
         pinned.withLock { $0[peer] = Pinned(database: database, since: now) }
     }
 
-    /// The database that belongs to the snapshot message for `peer`.
+    /// Removes and returns the database that belongs to the snapshot message for `peer`.
     package func take(for peer: MemberID) -> BackendSnapshot? {
         pinned.withLock { $0.removeValue(forKey: peer)?.database }
     }

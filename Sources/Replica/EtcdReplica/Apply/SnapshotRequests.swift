@@ -3,15 +3,16 @@
 import Raft
 import RuntimeCore
 
-/// Followers that wait for a snapshot, or for the error that none can be made.
+/// The followers for which consensus has requested a snapshot that the apply role cannot make yet.
 struct SnapshotRequests {
-    /// Delays the error, since the disk would still be full if consensus repeated the request at
-    /// once.
+    /// The delay before consensus learns that a snapshot has failed. Consensus retries at once, and
+    /// without the delay the disk would still be full.
     private static let errorResponseMilliseconds: UInt64 = 500
 
-    /// Wait until the configuration is known.
+    /// Followers whose snapshot waits until the Raft configuration is known.
     private var held: [MemberID] = []
-    /// The disk had no room for their snapshots. Consensus receives the error after the delay.
+    /// Followers whose snapshot has failed, for example on a full disk. Consensus receives the
+    /// error at the time `until`.
     private var rejected: [(peer: MemberID, until: Instant)] = []
 
     mutating func hold(_ peer: MemberID) { held.append(peer) }
@@ -33,7 +34,7 @@ struct SnapshotRequests {
         return due
     }
 
-    /// Removes earlier requests for a follower when there is a new one.
+    /// Removes the earlier requests for a follower. Call it when a new request for it arrives.
     mutating func discard(_ peer: MemberID) {
         held.removeAll { $0 == peer }
         rejected.removeAll { $0.peer == peer }

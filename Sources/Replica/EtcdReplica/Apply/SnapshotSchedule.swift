@@ -1,20 +1,23 @@
-//  Decides when the apply role saves a snapshot of the state to disk, after which old log entries
-//  are no longer needed.
+//  Decides when the apply role saves a snapshot of the state to disk. After a snapshot, the older
+//  entries of the WAL are no longer needed.
 
 import EtcdMembership
 import EtcdStateMachine
 import Raft
 import RuntimeCore
 
+/// Tracks the entries and bytes applied since the last snapshot, and tells when the next one is
+/// due.
 struct SnapshotSchedule {
-    /// Entries applied between two snapshots.
+    /// The number of entries that are applied between two snapshots.
     private let interval: UInt64
     /// The last entry of the newest snapshot.
     private(set) var last: LogIndex
     /// Whether the newest snapshot contains v2 keys, which etcd from 3.6 on rejects.
     private var containsV2Keys: Bool
-    /// The cluster version has been lowered, so that the log should not require a newer release; or
-    /// a downgrade has begun; or the file of the newest snapshot is empty or damaged.
+    /// Whether the next snapshot is due at once. That is the case when the cluster version has been
+    /// lowered (so that the WAL no longer requires a newer release), when a downgrade has begun,
+    /// and when the newest snapshot file is empty or corrupted.
     private(set) var isForced = false
     /// The size of the entries applied after `last`.
     private var logBytes = 0
@@ -36,8 +39,9 @@ struct SnapshotSchedule {
         logBytes = 0
     }
 
-    /// Returns the last entry that a member of the cluster version may be unable to read, if the
-    /// log or the newest snapshot contains v2 keys in such a form (Ordering.md, *closed log*).
+    /// Returns the last entry whose v2 keys have a format that members of the current cluster
+    /// version may be unable to read. Returns `nil` if neither the Raft log nor the newest snapshot
+    /// contains such keys (Ordering.md, *closed log*).
     func unreadableEntry(_ v2State: V2State, _ members: MemberDirectory) -> LogIndex? {
         let bare = v2State.lastBareRequest
         if members.clusterRelease.hasV2KeysEntries {
@@ -47,6 +51,8 @@ struct SnapshotSchedule {
         return entry > last ? entry : nil
     }
 
+    /// Returns whether a snapshot should be saved at the applied index `index`.
+    ///
     /// - Parameter v2Bytes: the size of the saved v2 keys.
     func isDue(at index: LogIndex, v2Bytes: Int) -> Bool {
         // Saving a large v2 store takes as long as applying many entries.

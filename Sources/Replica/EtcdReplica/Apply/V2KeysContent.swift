@@ -6,12 +6,13 @@ import Logging
 import Raft
 import RuntimeCore
 
-/// Saves the leader's store, has it compressed on a background thread, and proposes it. Only while
-/// the v2 keys are suspended, so that the store does not change in the meantime.
+/// Sends the leader's v2 store to all members: serializes it, has it compressed on a background
+/// thread, and proposes it as one entry. This happens only while the v2 keys are suspended
+/// (read-only), so that the store does not change in the meantime.
 package struct V2KeysContent {
     package struct Saved: Sendable {
         let term: Term
-        /// The last request in the store.
+        /// The index of the last request that has changed the store.
         let lastChange: LogIndex
         let store: Bytes
     }
@@ -35,7 +36,7 @@ package struct V2KeysContent {
         _ outputs: inout [ApplyOutput]
     ) {
         let keys = v2State.status
-        // Entries of earlier leaders have been applied when the first one of this term has.
+        // Once an entry of this term is applied, so are all entries of earlier leaders.
         guard status.raftState == .leader, appliedTerm == status.term, keys.suspension != nil,
             attempt?.term != appliedTerm || attempt?.lastChange != keys.lastChange
         else { return }
@@ -81,7 +82,7 @@ package struct V2KeysContent {
                         forwarding: .leaderOnly(saved.term)))))
     }
 
-    /// Allows another attempt if the proposal is among the failed ones.
+    /// Allows another attempt if `ids`, the IDs of failed proposals, contains that of this attempt.
     mutating func failed(_ ids: [UInt64]) {
         if let attempt, ids.contains(attempt.id) { self.attempt = nil }
     }

@@ -1,5 +1,5 @@
 //  Proposals for the v3 state that no client has requested. Time never changes the state itself; it
-//  only adds entries to the log.
+//  only adds entries to the Raft log.
 
 import EtcdAuth
 import EtcdLease
@@ -9,8 +9,8 @@ import EtcdStateMachine
 import Raft
 import RuntimeCore
 
-/// Creates the proposals: automatic compactions, the end of leases and their checkpoints, all by
-/// the leader, and alarms.
+/// Creates the proposals that a member makes by itself. The leader proposes automatic compactions,
+/// revocations of expired leases and lease checkpoints. Any member may propose an alarm.
 struct V3Proposals {
     private static let expiredLeasesMax = 500
     private static let checkpointsMax = 1_000
@@ -20,7 +20,8 @@ struct V3Proposals {
     private let ids: RequestIDs
     private let clock: any Clock
     private let settings: ApplyRole.Settings
-    /// The term for which the lessor was promoted.
+    /// The term in which this member's lessor became the primary, which renews and expires leases;
+    /// `nil` while this member is not the leader.
     private var primaryTerm: Term?
 
     init(
@@ -56,7 +57,8 @@ struct V3Proposals {
             // An early election has not waited for the timeout in which the old leader may still
             // renew leases (Ordering.md, *early elections extend leases*).
             let timeouts: UInt64 = status.earlyElection >= term ? 2 : 1
-            // This run may have taken long, and no lease could be renewed meanwhile.
+            // Read the clock again: this run may have taken long, and no lease could be renewed
+            // meanwhile.
             v3State.lessor.promote(
                 term: term.rawValue,
                 extendMilliseconds: timeouts * settings.electionMilliseconds,
@@ -68,9 +70,9 @@ struct V3Proposals {
             request.id = lease
             propose(.leaseRevoke(request), forwarding: .leaderOnly(term), now, &outputs)
         }
-        // A checkpoint in the log makes etcd 3.3 exit, and it may be a member at cluster version
-        // 3.0 as well. Do not even take checkpoints from the lessor, because the next renewal would
-        // then propose one to clear it.
+        // etcd 3.3 exits if it finds a lease checkpoint in the Raft log, and it may also be a
+        // member at cluster version 3.0. Do not even take checkpoints from the lessor, because the
+        // next keep-alive would then propose a checkpoint that clears the previous one.
         guard clusterVersion ?? .etcd34 >= .etcd34 else { return }
         let checkpoints = v3State.lessor.takeCheckpoints(now: now, max: V3Proposals.checkpointsMax)
         if !checkpoints.isEmpty {

@@ -6,12 +6,13 @@ import EtcdMVCC
 import EtcdStateMachine
 import RuntimeCore
 
+/// The open watch streams of a member, and their queued commands. The apply role owns it.
 struct WatchStreams {
     private let v3State: V3State
     private var addresses: [UInt64: ReplyAddress] = [:]
     /// Commands for the next run, oldest first.
     private var waiting: Deque<WatchCommand> = []
-    /// Commands that this run may still execute.
+    /// How many more commands the current run of the apply role may execute.
     private var budget = Limits.watchRequestsPerRun
 
     init(of v3State: V3State) { self.v3State = v3State }
@@ -20,7 +21,7 @@ struct WatchStreams {
 
     var wakeAt: Instant? { waiting.isEmpty ? v3State.hub.wakeAt : Instant(nanoseconds: 0) }
 
-    /// Executes a command, or keeps it for the next run if this one has executed many, so that
+    /// Executes a command, or queues it for the next run if this run has used up its budget. So
     /// clients with very many watches do not delay writes.
     mutating func take(_ command: WatchCommand, now: Instant) {
         if waiting.isEmpty, budget > 0 {
@@ -49,7 +50,8 @@ struct WatchStreams {
         }
     }
 
-    /// Ends a run of the role: lets the hub do what is due, and announces new deliveries.
+    /// Executes queued commands and the due work of the watch hub, and notifies the streams that
+    /// have new deliveries. Call it at the end of each run of the apply role.
     mutating func run(now: Instant, _ replies: inout ReplyBatches) {
         while budget > 0, let command = waiting.popFirst() {
             execute(command, now: now)
@@ -64,7 +66,7 @@ struct WatchStreams {
         }
     }
 
-    /// Closes the streams whose `.close` was lost, and publishes the hub's counts.
+    /// Closes the streams whose `.close` command was lost, and publishes the watch metrics.
     mutating func check(now: Instant) {
         for stream in v3State.views.takeLostCloses() { take(.close(stream: stream), now: now) }
         let counts = v3State.hub.counts

@@ -1,8 +1,8 @@
-//  How peers prove that a log was shortened or rolled back, also while no leader runs.
+//  Lets peers detect that a member's WAL was truncated or rolled back, even without a leader.
 
 package import Raft
 
-/// A term, and an index in it, that a member has shown another one to be durable.
+/// A term and a Raft log index that a member has confirmed to a peer as durable on its disk.
 package struct Acknowledgement: Sendable, Hashable {
     package let term: Term
     package let index: LogIndex
@@ -23,12 +23,13 @@ package struct Acknowledgement: Sendable, Hashable {
         }
     }
 
-    /// Returns whether `log` has lost what was acknowledged. The leader of a later term may have
-    /// shortened it rightly.
+    /// Returns whether `log` ends before this acknowledgement, which means that acknowledged data
+    /// is lost. A Raft log with a later term is never behind, because the leader of that term may
+    /// have truncated it legitimately.
     package func isBeyond(_ log: LogEnd) -> Bool { (log.term, log.index) < (term, index) }
 }
 
-/// The highest term and the last index of a log.
+/// The highest term and the last index of a member's Raft log.
 package struct LogEnd: Sendable, Hashable {
     package let term: Term
     package let index: LogIndex

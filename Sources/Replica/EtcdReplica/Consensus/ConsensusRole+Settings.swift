@@ -4,7 +4,8 @@ package import EtcdMembership
 package import Raft
 
 extension ConsensusRole {
-    /// Called on the thread of the role; they must not block.
+    /// Functions through which the consensus role observes the rest of its member. They are called
+    /// on the thread that runs the role, and must not block.
     package struct Sensors: Sendable {
         /// The open connections to a peer; `nil` if they are not known.
         package var link: @Sendable (MemberID) -> PeerLink? = { _ in nil }
@@ -18,20 +19,22 @@ extension ConsensusRole {
         package var localID: MemberID
         package var tickMilliseconds: UInt64
         package var electionTicks: Int
-        /// Do not wait for a full election timeout at start (`initial-election-tick-advance`).
+        /// Whether the first election after startup begins before a full election timeout has
+        /// passed (`--initial-election-tick-advance`).
         package var advancesFirstElection: Bool
         /// If there are other voters, `advancesFirstElection` is only safe with pre-vote: without
         /// it, a member that receives the first heartbeat late would depose the leader.
         package var preVote: Bool
         /// The first context of ReadIndex requests; see `RequestIDs`.
         package var firstReadContext: UInt64
-        /// Applied entries kept in memory for slow followers.
+        /// The number of applied entries that stay in memory for slow followers.
         package var catchUpEntries: UInt64
-        /// Time after which a ReadIndex request without a response is repeated (etcd's value).
+        /// The time after which a ReadIndex request without a response is retried (etcd's value).
         package var readRetryMilliseconds: UInt64 = 500
-        /// `--leader-priority`.
+        /// The value of `--leader-priority`. A member with a higher value is preferred as leader.
         package var leaderPriority: Int8
-        /// `--proactive-leader-changes`. Without it, the leader changes only where etcd's would.
+        /// The value of `--proactive-leader-changes`. If false, the leader changes only in the
+        /// cases in which it would change with etcd.
         package var changesLeaderProactively: Bool
 
         var electionMilliseconds: UInt64 { tickMilliseconds * UInt64(electionTicks) }

@@ -1,6 +1,6 @@
-//  Drives the raft core: passes inputs to it, takes one `Ready` for the whole batch and dispatches
-//  that. The batching point of the write path (Consensus.md). So many lines because all inputs
-//  change the same private state.
+//  Drives the Raft core: passes a batch of inputs to it, takes one `Ready` for the whole batch, and
+//  dispatches that `Ready`. This is where writes are batched (Consensus.md). The file is long
+//  because all inputs change the same private state.
 
 import DequeModule
 import EtcdProto
@@ -9,7 +9,8 @@ package import Logging
 package import Raft
 package import RuntimeCore
 
-/// The consensus role. Owns the raft state and the queue of linearizable reads.
+/// The part of a replica that runs Raft. It owns the Raft state and the queue of linearizable
+/// reads, and never waits for the disk.
 package struct ConsensusRole: Role, ~Copyable {
     private let settings: Settings
     private let status: ReplicaStatus
@@ -20,8 +21,9 @@ package struct ConsensusRole: Role, ~Copyable {
     private var nextTick: Instant
     private var tickMonitor: LeaderTickMonitor
     private var writes = PendingWrites()
-    /// While set, no `Ready` is taken: a committed membership change must be applied before further
-    /// writes, votes and acknowledgements (Ordering.md, *membership barrier*).
+    /// The index of a committed membership change that the apply role has not applied yet. While it
+    /// is set, no `Ready` is taken, because the change must be applied before further writes, votes
+    /// and acknowledgements (Ordering.md, *membership barrier*).
     private var confChangeAwaited: LogIndex?
     /// Proposals that wait for `takesProposals`, oldest first; at most `Limits.proposalQueueMax`.
     private var held: Deque<Proposal> = []
@@ -35,14 +37,14 @@ package struct ConsensusRole: Role, ~Copyable {
     /// Whether this member is the only voter, which needs no votes of others to lead.
     private var isSingleVoter: Bool
     private var learners: Set<MemberID>
-    /// The commit index at the last change of the configuration. A former member may have
-    /// acknowledged the writes up to it to clients, so a single voter must apply them before it
-    /// reads without ReadIndex.
+    /// The commit index at the last membership change. A former member may have acknowledged the
+    /// writes up to this index to clients. So a single voter must apply them before it serves reads
+    /// without ReadIndex.
     private var lastSharedCommit = LogIndex(0)
-    /// The commit index at the start, which no confirmed read can be below.
+    /// The commit index at startup. A correct leader never confirms a read at a lower index.
     private let startCommit: LogIndex
     private var lateness: LatenessLog
-    /// The disk of the log is full.
+    /// Whether the disk of the WAL is full.
     private var isStorageFull = false
     private var choice: LeaderChoice
 
@@ -97,14 +99,14 @@ package struct ConsensusRole: Role, ~Copyable {
         if now.monotonic >= nextTick { tick(now.monotonic, &outputs) }
         _ = releaseWaiting(now.monotonic, &outputs)
         drain(now.monotonic, &outputs)
-        // This may have found the leader that held proposals need, or confirmed the round that the
-        // next reads wait for. No other event would wake this role for them.
+        // The drain may have found the leader that held proposals need, or confirmed the ReadIndex
+        // round that the next reads wait for. No other event would wake this role for them.
         if releaseWaiting(now.monotonic, &outputs) { drain(now.monotonic, &outputs) }
     }
 
     // MARK: inputs
 
-    /// Whether so much waits for the log role or the apply role that no entries may be added.
+    /// Whether so much work waits for the WAL role or the apply role that no entries may be added.
     private var isBacklogFull: Bool {
         writes.outstanding.count >= Limits.backlogWritesMax
             || node.commit - node.appliedIndex >= Limits.backlogEntriesMax
@@ -157,7 +159,7 @@ package struct ConsensusRole: Role, ~Copyable {
             node.applied(upTo: index)
             status.revocations.remove(upTo: index)
         case .closeLog(let index):
-            // Even while a snapshot is in flight: its receiver must not get these entries.
+            // Compact even during a snapshot transfer: the receiver must not get these entries.
             if index >= node.firstIndex { node.compactLog(upTo: index) }
         case .confChangeApplied(let change, let index):
             confChangeApplied(change, index, &outputs)
@@ -181,7 +183,8 @@ package struct ConsensusRole: Role, ~Copyable {
         }
     }
 
-    /// Records what the sender has stored, if the message fits the state of the core after it.
+    /// Records the term and index that the sender has confirmed as durable. Call it after the Raft
+    /// core has processed the message; messages that do not match the core's state are ignored.
     private func noteAcknowledgement(_ message: Message) {
         guard message.term == node.term, let known = Acknowledgement(message),
             node.isLeader ? known.index <= writes.lastIndex : message.from == node.leader
@@ -189,7 +192,8 @@ package struct ConsensusRole: Role, ~Copyable {
         status.publish(known, of: message.from)
     }
 
-    /// Records the leader on whose request this member campaigns, if the message was that request.
+    /// Records the sender as the previous leader, if the message is a leadership transfer
+    /// (`timeoutNow`) that has made this member campaign.
     private func noteTransfer(_ message: Message) {
         guard message.kind == .timeoutNow, node.raftState == .candidate,
             node.term == message.term.next
@@ -220,8 +224,9 @@ package struct ConsensusRole: Role, ~Copyable {
         status.trackAcknowledgements(of: state.allMembers)
     }
 
-    /// Rejects a learner that is far behind: as a voter it would count for the quorum, but could
-    /// not acknowledge new entries for a while.
+    /// Proposes the promotion of a learner, or fails it with `rejection` if that is set. A learner
+    /// that has less than 90% of the leader's entries is rejected: as a voter it would count for
+    /// the quorum, but could not acknowledge new entries for a while.
     private mutating func promote(
         _ learner: MemberID, _ proposal: Proposal, otherwise rejection: ServerError?,
         _ outputs: inout [ConsensusOutput]
@@ -262,7 +267,7 @@ package struct ConsensusRole: Role, ~Copyable {
         compactLog(now)
     }
 
-    /// Starts a transfer that `choice` has decided on.
+    /// Starts the leadership transfer that `choice` has decided on, if any.
     private mutating func begin(_ transfer: LeaderChoice.Transfer?) {
         guard let transfer else { return }
         logger.log(
@@ -272,10 +277,12 @@ package struct ConsensusRole: Role, ~Copyable {
         node.transferLeadership(to: transfer.to)
     }
 
-    /// Removes applied entries from memory, except for the last ones, which slow followers may
-    /// still need. Restarts read the log files, and followers that are further behind receive a new
-    /// snapshot, so this need not wait for a snapshot on disk. But the entries after a snapshot in
-    /// flight must stay available, until the follower has received them.
+    /// Drops applied entries from memory, except for the newest ones, which slow followers may
+    /// still need.
+    ///
+    /// This need not wait for a snapshot on disk: a restart reads the WAL, and followers that are
+    /// further behind receive a new snapshot. But while a follower receives a snapshot, the entries
+    /// after that snapshot must stay in memory until the follower has them.
     private mutating func compactLog(_ now: Instant) {
         let lagMax = settings.catchUpEntries / 2
         if transfers.needLog(node.status, lagMax: lagMax, now: now) { return }
@@ -312,7 +319,8 @@ package struct ConsensusRole: Role, ~Copyable {
         }
     }
 
-    /// The member that forwarded the proposal waits for the result, and would not send it again.
+    /// Passes a proposal that a follower has forwarded to the Raft core, or queues it. It must not
+    /// be dropped, because the follower waits for the result and does not send it again.
     private mutating func take(
         forwarded message: Message, _ now: Instant, _ outputs: inout [ConsensusOutput]
     ) {
@@ -391,12 +399,12 @@ package struct ConsensusRole: Role, ~Copyable {
             outputs.append(.send(choice.addingCandidacy(to: messages)))
         }
         // The status is read from the core, not from a `Ready`. No `Ready` is taken during a
-        // membership change, so a leader that is deposed then would still appear to lead.
+        // membership change, so a leader that is deposed in that time would still appear to lead.
         status.publish(leader: node.leader, raftState: node.raftState)
         status.publish(term: node.term, committed: node.commit)
         status.publish(hasLostEntries: node.hasLostEntries)
-        // The messages of this run are sent after it ends, so that a vote for another member cannot
-        // have an effect while this is still set.
+        // The messages of this run are sent only after it ends. So `leadsUndisputed` becomes false
+        // before a vote for another member can have an effect.
         status.publish(
             leadsUndisputed: isSingleVoter && confChangeAwaited == nil && node.isLeader
                 && node.hasAppliedInTerm && node.appliedIndex >= lastSharedCommit
@@ -420,8 +428,8 @@ package struct ConsensusRole: Role, ~Copyable {
         for event in ready.events { note(event) }
         if let soft = ready.softState {
             reads.leaderChanged()
-            // The new leader serves the followers from its own log, so this one may be compacted
-            // again.
+            // The new leader serves the followers from its own Raft log, so this member may compact
+            // its Raft log again.
             if soft.raftState != .leader { transfers = SnapshotRecipients() }
         }
         if let snapshot = ready.snapshot { adopt(snapshot.metadata.confState) }
@@ -433,8 +441,9 @@ package struct ConsensusRole: Role, ~Copyable {
         writes.persist(ready, of: &node, now, &outputs)
         for read in ready.readStates {
             guard let ids = reads.confirmed(context: read.context) else { continue }
-            // The leader's history is another one, with the same terms. Only a learner can know
-            // more than its leader, if that is the only voter and has restarted.
+            // The leader belongs to another lineage that has the same terms. Only a learner can
+            // legitimately know a higher commit index than its leader: when the leader is the only
+            // voter and has restarted.
             if read.index < startCommit, !node.isLeader, !learners.contains(settings.localID) {
                 node.reportConflict()
                 outputs.append(.failed(ids, .noLeader))

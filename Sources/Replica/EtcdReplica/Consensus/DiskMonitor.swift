@@ -2,35 +2,39 @@
 
 import RuntimeCore
 
-/// Times the writes of the log, and tells whether a disk that was slow has recovered.
+/// Measures the latency of this member's WAL writes, and tells whether a slow disk has recovered.
 struct DiskMonitor {
-    /// Writes that take less are never a reason for a transfer.
+    /// Writes that take less than this are never a reason for a leadership transfer.
     static let slowMilliseconds: UInt64 = 30
-    /// How many times as long as another's a write must take to be much slower. Among equal disks
-    /// the factor can reach two, by the wait for the previous sync.
+    /// A disk counts as much slower than another member's if its writes take this many times as
+    /// long. Equal disks can differ by a factor of two, because a write may wait for the previous
+    /// fsync.
     static let slowFactor: UInt64 = 3
-    /// For so long a disk must have been slow, or quick again.
+    /// How long a disk must stay slow, or fast again, before the change counts.
     static let lastingMilliseconds: UInt64 = 5_000
-    /// A member that has given way has recovered when its writes stay below this time, or below
-    /// `slowMilliseconds` for `probationMilliseconds`. A third of their former time suffices, too.
+    /// A member that has given up leadership because of its disk has recovered when its writes stay
+    /// below this latency, or below a third of their former latency. It has also recovered when
+    /// they stay below `slowMilliseconds` for `probationMilliseconds`.
     private static let recoveredMilliseconds: UInt64 = 20
     private static let probationMilliseconds: UInt64 = 60_000
-    /// A disk whose writes keep taking this long is reported, whatever the others do.
+    /// A disk whose writes keep taking this long is reported as slow, even if the disks of the
+    /// other members are no faster.
     private static let reportedMilliseconds: UInt64 = 100
-    /// The report ends after this time without a write, because the disk may have recovered.
+    /// A disk is no longer reported as slow after this time without a write, because it may have
+    /// recovered.
     private static let reportLifeMilliseconds: UInt64 = 60_000
 
     var writes = WriteTimer()
-    /// When this member transferred its leadership because of its writes, and their time then;
-    /// `nil` after they have become much quicker.
+    /// When this member transferred its leadership because of its disk, and the write latency at
+    /// that time; `nil` after the disk has recovered.
     private(set) var transfer: (at: Instant, milliseconds: UInt64)?
     private var slowWrites = Streak()
     private var recoveredWrites = Streak()
-    /// Until when the last measurement describes the disk.
+    /// The time at which the last measurement becomes too old to report.
     private var measuredUntil = Instant(nanoseconds: 0)
     private var probationEnd = Instant(nanoseconds: 0)
 
-    /// How long writes take while they stay slow; otherwise 0.
+    /// Returns the write latency if the disk is persistently slow; otherwise 0.
     func slowMilliseconds(at now: Instant) -> UInt64 {
         let isSlow = slowWrites.milliseconds >= Self.lastingMilliseconds || transfer != nil
         return isSlow && now < measuredUntil ? writes.milliseconds ?? 0 : 0
@@ -43,7 +47,8 @@ struct DiskMonitor {
         probationEnd = now.advanced(byMilliseconds: Self.probationMilliseconds)
     }
 
-    /// Ends a period, and returns the time of its writes; `nil` if it has shown nothing new.
+    /// Ends a measurement period, and returns its write latency in milliseconds; `nil` if the
+    /// period has no new measurement.
     mutating func endPeriod(at now: Instant) -> UInt64? {
         guard let time = writes.endPeriod(at: now) else { return nil }
         measuredUntil = now.advanced(byMilliseconds: Self.reportLifeMilliseconds)
@@ -52,8 +57,9 @@ struct DiskMonitor {
         return time
     }
 
-    /// Recovering takes more than not being slow, or else a preferred member whose writes are near
-    /// the limit would keep taking the leadership and transferring it again.
+    /// Clears `transfer` if the disk has recovered. The threshold for recovery is lower than that
+    /// for being slow. Otherwise a preferred member whose latency is near the threshold would keep
+    /// taking the leadership and giving it up again.
     private mutating func checkRecovery(_ time: UInt64, _ now: Instant) {
         guard let before = transfer?.milliseconds else { return }
         let isMuchQuicker = time < max(Self.recoveredMilliseconds, before / Self.slowFactor)

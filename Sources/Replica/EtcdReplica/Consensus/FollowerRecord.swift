@@ -3,18 +3,20 @@
 import Raft
 import RuntimeCore
 
-/// A member that has responded to this leader without interruption.
+/// The leader's observations of one follower, for choosing a successor. The record exists only
+/// while the follower keeps responding.
 struct FollowerRecord {
     let id: MemberID
     private(set) var heardAt: Instant
-    /// Since when its priority and health have not changed, and it has been linked and kept up.
+    /// Since when the follower has been connected and has kept up, with unchanged priority and
+    /// health.
     var stableSince: Instant
-    /// `nil` for a member that runs etcd.
+    /// The priority and health that the follower has last reported; `nil` if it runs etcd.
     private(set) var stated: LeaderCandidacy?
-    /// From each append to its acknowledgement.
+    /// Measures the time from each append to the follower's acknowledgement.
     var writes = WriteTimer()
     private(set) var keepsUp = true
-    /// The successive periods in which its writes were much quicker than the leader's.
+    /// The consecutive periods in which the follower's writes were much faster than the leader's.
     var quicker = Streak()
 
     init(_ id: MemberID, now: Instant) {
@@ -38,9 +40,9 @@ struct FollowerRecord {
         }
     }
 
-    /// Ends a period of its writes.
+    /// Ends a measurement period of the follower's write latency, and updates `keepsUp`.
     ///
-    /// - Parameter limit: the milliseconds within which a follower that keeps up acknowledges them.
+    /// - Parameter limit: the highest latency, in milliseconds, that still counts as keeping up.
     mutating func endPeriod(limit: UInt64, at now: Instant) {
         guard let time = writes.endPeriod(at: now) else { return }
         keepsUp = time <= limit
@@ -48,8 +50,8 @@ struct FollowerRecord {
     }
 }
 
-/// Doubles a wait after each attempt, up to 64 times. Forgets the attempts when twice the longest
-/// wait has passed since the last one.
+/// An exponential back-off: doubles a delay after each attempt, up to 64 times the initial delay.
+/// It resets when twice the longest delay has passed since the last attempt.
 struct Backoff {
     private static let doublingsMax = 6
 

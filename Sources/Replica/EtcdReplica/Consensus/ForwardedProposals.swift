@@ -6,19 +6,21 @@ import EtcdStateMachine
 import Raft
 import RuntimeCore
 
-/// The ids of the proposals that a follower has forwarded last, whether they are answered or not.
+/// The IDs of the proposals that a follower has recently forwarded to the leader, answered or not.
 ///
-/// They are given up when their leader has refused a connection and an entry of a later term is
-/// applied: what that leader had appended is applied by then, or never will be. They are not
-/// proposed again, because a leader that is alive could still pass them on to its successor.
+/// The follower fails these proposals when their leader has refused a connection and an entry of a
+/// later term has been applied. By then, each entry of the old leader is either applied or never
+/// will be. The proposals are not retried, because an old leader that is still alive could pass
+/// them on to its successor.
 struct ForwardedProposals {
-    /// Older proposals are forgotten. If they are still unanswered, they time out.
+    /// The number of IDs that are kept. Older proposals that are still unanswered time out.
     private static let idsMax = 16_384
 
-    /// The term in which `recent` were forwarded, and so their leader.
+    /// The term in which the proposals in `recent` were forwarded. It identifies their leader.
     private var term = Term(0)
     private var recent: Deque<UInt64> = []
-    /// Forwarded to a leader that has refused a connection afterwards, in `doubtfulTerm` or before.
+    /// Proposals that were forwarded, in `doubtfulTerm` or before, to a leader that has refused a
+    /// connection afterwards.
     private var doubtful: [UInt64] = []
     private var doubtfulTerm = Term(0)
 
@@ -38,8 +40,9 @@ struct ForwardedProposals {
         recent.removeAll(keepingCapacity: true)
     }
 
-    /// Fails the proposals that are lost. Call it after the output that applies an entry of `term`,
-    /// so that those in the log receive their results first.
+    /// Fails the proposals that were lost with a leader before `term`. Call it after the output
+    /// that applies an entry of `term`, so that proposals that did reach the Raft log receive their
+    /// results first.
     mutating func failLost(before term: Term, _ outputs: inout [ConsensusOutput]) {
         guard !doubtful.isEmpty, term > doubtfulTerm else { return }
         outputs.append(.failed(exchange(&doubtful, with: []), .timeoutDueToLeaderFailure))

@@ -17,10 +17,10 @@ struct LatenessLog {
         self.logger = logger
     }
 
-    /// Records a tick. Heartbeats are sent with ticks: a leader whose ticks are late may lose its
-    /// followers.
+    /// Records a tick, and logs a warning if it is late. A leader sends its heartbeats at ticks, so
+    /// late ticks may cause an election.
     ///
-    /// - Parameter members: those that this member leads; empty if it needs no followers.
+    /// - Parameter members: the members that this member leads; empty if it needs no followers.
     mutating func tick(_ now: Instant, leading members: [MemberProgress]) {
         defer { heartbeatAt = members.isEmpty ? nil : now }
         let expected = 2 * settings.tickMilliseconds

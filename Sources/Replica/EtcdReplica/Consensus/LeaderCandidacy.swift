@@ -2,21 +2,22 @@
 
 import Raft
 
-/// A member's statement in its heartbeats and their responses.
+/// The priority and health that a member reports in its heartbeats and heartbeat responses.
 ///
-/// It travels in `Message.vote`. etcd uses that field only in messages to its own storage, and
-/// ignores it in those of peers; releases before 3.6 skip it as unknown. Bit 0 is always set, and
-/// bit 1 means "not healthy". Bytes 1 to 3 are the priority, the health and the callers, and bytes
-/// 4 and 5 the back-off. Readers ignore the other bits.
+/// The report is encoded in `Message.vote`. etcd uses that field only in messages to its own
+/// storage, and ignores it in messages from peers; releases before 3.6 skip it as unknown. Bit 0 is
+/// always set, and bit 1 means "not healthy". Bytes 1 to 3 are `priority`, `health` and `callers`,
+/// and bytes 4 and 5 are `backOffSeconds`. Readers ignore the other bits.
 struct LeaderCandidacy: Equatable {
-    /// What is assumed of a member that runs etcd.
+    /// The values that are assumed for a member that runs etcd, which reports nothing.
     static let standard = LeaderCandidacy(priority: 0)
 
     var priority: Int8
     var health: MemberHealth = []
-    /// The number of members that have connected to its peer port; 0 if it is not known.
+    /// The number of members that have connected to the sender's peer port; 0 if it is not known.
     var callers: UInt8 = 0
-    /// For how much longer leaders should be more patient with slow disks.
+    /// For how many more seconds leaders should wait longer than usual before they transfer
+    /// leadership because of a slow disk.
     var backOffSeconds: UInt16 = 0
 
     var isHealthy: Bool { health.isEmpty }
@@ -28,7 +29,7 @@ struct LeaderCandidacy: Equatable {
 }
 
 extension LeaderCandidacy {
-    /// Returns `nil` if the sender has made no statement.
+    /// Decodes the report in `message`. Returns `nil` if there is none, as in messages from etcd.
     init?(_ message: Message) {
         let field = message.vote
         guard field & 1 == 1 else { return nil }

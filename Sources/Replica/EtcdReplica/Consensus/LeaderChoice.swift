@@ -6,13 +6,14 @@ import EtcdMembership
 import Raft
 import RuntimeCore
 
-/// Compares this member with the others by their health, their disks and their priorities.
+/// Chooses the best leader by comparing the health, disk latency and priority of the members.
 ///
-/// A leader times its own writes, and each follower's from the append to the acknowledgement. The
-/// latter includes the network and the leader's own delays, so equal disks never look quicker than
-/// the own one, and no two members can each find the other quicker.
+/// A leader measures its own WAL writes, and for each follower the time from an append to its
+/// acknowledgement. A follower's time includes the network and the leader's own delays. So a
+/// follower with an equal disk never looks faster, and leadership cannot bounce between two members
+/// that each find the other faster.
 struct LeaderChoice {
-    /// The reason for a transfer, as the log names it.
+    /// The reason for a leadership transfer. The raw value appears in the log message.
     enum Reason: String {
         case stop = "member is stopping"
         case fullDisk = "disk is full"
@@ -27,8 +28,9 @@ struct LeaderChoice {
     typealias Transfer = (to: MemberID, reason: Reason)
 
     private static let periodMilliseconds: UInt64 = 1_000
-    /// A disk that has recovered within this time was not worth a transfer. For the next
-    /// `backOffSeconds`, all leaders wait so long before they give way to a quicker disk.
+    /// If a slow disk recovers within this time, the transfer was not worth it. For the next
+    /// `backOffSeconds`, a leader's disk must then be slow for this long before the leader
+    /// transfers its leadership.
     private static let episodeMilliseconds: UInt64 = 30_000
     private static let backOffSeconds: UInt64 = 600
 
@@ -43,22 +45,24 @@ struct LeaderChoice {
     private var periodEnd: Instant
     /// The commit index at the end of the last period. A follower that lacks it is catching up.
     private var earlierCommit = LogIndex(0)
-    /// Members pass it on to each other, so that it outlasts terms and restarts.
+    /// The end of the back-off for slow disks. Members pass it on in heartbeats, so that it
+    /// outlasts terms and restarts.
     private var backOffEnd = Instant(nanoseconds: 0)
 
     /// The term that this member leads, to which the next four properties belong.
     private var ledTerm: Term?
     private var followers: [FollowerRecord] = []
-    /// The members to which a transfer has been attempted. Cleared when all have had their turn.
+    /// The members to which a transfer has been attempted. Cleared when all have been tried.
     private var attempted: Set<MemberID> = []
     private var slowAttempts = Backoff()
     private var nextSlowAttempt = Instant(nanoseconds: 0)
 
     /// The sender of the last heartbeat, and since when both it and this member have been stable.
     private var leader: (id: MemberID, stated: LeaderCandidacy?, stableSince: Instant)?
-    /// Whether the last append has left this member without some of the committed entries.
+    /// Whether this member still lacked committed entries after the last append that it received.
     private var isCatchingUp = false
-    /// By transferee. Outlasts terms, so that a member that keeps failing gets ever fewer chances.
+    /// The back-off of priority transfers, by target member. It outlasts terms, so that a member
+    /// that keeps failing is tried less and less often.
     private var priorityAttempts: [MemberID: Backoff] = [:]
 
     init(
@@ -80,7 +84,7 @@ struct LeaderChoice {
 
     // MARK: observations
 
-    /// Records that the log role and the followers have been given the entries of a `Ready`.
+    /// Records that the WAL role and the followers have been given the entries of a `Ready`.
     mutating func beginWrite(_ ready: Ready, at now: Instant) {
         guard let last = ready.entries.last else { return }
         disk.writes.begin(ready.number, at: now)
@@ -120,7 +124,8 @@ struct LeaderChoice {
         followers[place].receive(message, at: now)
     }
 
-    /// Returns the messages, with this member's statement in heartbeats and their responses.
+    /// Returns the messages, with this member's priority and health added to heartbeats and
+    /// heartbeat responses.
     func addingCandidacy(to messages: [Message]) -> [Message] {
         var result = messages
         for place in result.indices where result[place].hasCandidacy {
@@ -129,7 +134,8 @@ struct LeaderChoice {
         return result
     }
 
-    /// Forgets what belongs to another term.
+    /// Sets the term that this member leads (`nil` for none), and resets the per-term state if the
+    /// term has changed.
     private mutating func lead(_ term: Term?) {
         guard term != ledTerm else { return }
         ledTerm = term
@@ -139,7 +145,8 @@ struct LeaderChoice {
         nextSlowAttempt = Instant(nanoseconds: 0)
     }
 
-    /// Ignores small extensions, or the delays of messages would add up without end.
+    /// Extends the back-off for slow disks to `seconds` from now. Ignores extensions of up to five
+    /// seconds, because otherwise message delays would prolong the back-off forever.
     private mutating func backOff(seconds: UInt64, _ now: Instant) {
         let end = now.advanced(byMilliseconds: 1_000 * min(seconds, Self.backOffSeconds))
         if end > max(backOffEnd, now).advanced(byMilliseconds: 5_000) { backOffEnd = end }
@@ -167,7 +174,8 @@ struct LeaderChoice {
         let progressAt = stalls.tick(
             now, raft: raft, applied: status.applied, applyNanoseconds: sensors.applyNanoseconds(),
             writes: writes)
-        // A full disk is reported by itself, and a restart would not help.
+        // A full disk does not count as a stall: it is reported separately, and a restart would not
+        // help.
         status.publishProgress(at: isLogFull ? now : progressAt)
         status.publish(waitedMilliseconds: isLogFull ? 0 : stalls.waitedMilliseconds)
         status.publish(restoresSnapshot: stalls.isRestoring)
@@ -175,7 +183,7 @@ struct LeaderChoice {
         if endsPeriod { endPeriod(now) }
         defer {
             if endsPeriod { earlierCommit = raft.commit }
-            // After the decision, so that whoever sees a new leader finds the reason in metrics.
+            // Publish after the decision, so that the metrics explain a change of leader.
             assess(now, raft, oldestWrite: writes.first?.since, isLogFull: isLogFull)
         }
 
@@ -185,7 +193,7 @@ struct LeaderChoice {
         if isLogFull { return attempt(.fullDisk, raft) { candidates.contains($0.id) } }
         if let transfer = transferForStall(now, raft, among: candidates) { return transfer }
         guard endsPeriod, settings.changesLeaderProactively else { return nil }
-        // If the successor needs this member's vote, that must reach the disk in time.
+        // If the successor needs this member's vote, the vote must reach the disk in time.
         let ready = followers.count { isReady($0, raft) }
         let needsOwnVote = ready <= raft.confState.voters.count / 2
         if needsOwnVote, (disk.writes.milliseconds ?? 0) > election / 2 { return nil }
@@ -209,7 +217,7 @@ struct LeaderChoice {
         {
             backOff(seconds: Self.backOffSeconds, now)
         }
-        // The heartbeat interval stands for the round trip.
+        // The heartbeat interval serves as an estimate of the round-trip time.
         let keepUpLimit = settings.tickMilliseconds + 2 * (disk.writes.milliseconds ?? 0)
         for place in followers.indices {
             followers[place].endPeriod(limit: keepUpLimit, at: now)
@@ -222,7 +230,7 @@ struct LeaderChoice {
         }
     }
 
-    /// Updates what this member states and reports about itself.
+    /// Updates the health that this member reports in heartbeats and publishes in `status`.
     private mutating func assess(
         _ now: Instant, _ raft: RaftStatus, oldestWrite: Instant?, isLogFull: Bool
     ) {
@@ -230,7 +238,8 @@ struct LeaderChoice {
         if isLogFull { own.insert(.full) }
         if disk.transfer != nil { own.insert(.slow) }
         status.publish(health: own)
-        // By the change of the priority, the leader notices even the quickest restart.
+        // A member hides a positive priority right after startup. This change lets the leader
+        // notice even the quickest restart.
         let isNew = now < startedAt.advanced(byMilliseconds: election)
         let links = otherLinks(raft)
         candidacy = LeaderCandidacy(
@@ -256,11 +265,11 @@ struct LeaderChoice {
 
     // MARK: the successor
 
-    /// Returns the best voter that is not stopping and fulfils `isSuitable`. Every transfer that a
-    /// leader begins by itself goes to such a member.
+    /// Returns the best successor among the voters that are not stopping and satisfy `isSuitable`.
+    /// Every transfer that a leader begins by itself goes to such a member.
     ///
-    /// The best one is ready, or else at least reachable or healthy. Then the priority decides,
-    /// and last the length of its log.
+    /// The criteria are, in this order: reachable, healthy, ready, keeping up with writes, the
+    /// highest priority, and the longest Raft log.
     private func successor(_ raft: RaftStatus, where isSuitable: (FollowerRecord) -> Bool)
         -> FollowerRecord?
     {
@@ -278,8 +287,9 @@ struct LeaderChoice {
         }.max { rank($0) < rank($1) }
     }
 
-    /// Whether this member and the follower can dial each other, and as many members reach the
-    /// follower as this member. Followers must dial their leader to renew leases.
+    /// Returns whether this member and the follower can connect to each other, and at least as many
+    /// members reach the follower as reach this member. This matters because followers must connect
+    /// to their leader to forward keep-alives.
     private func isReachable(_ follower: FollowerRecord) -> Bool {
         guard let link = sensors.link(follower.id) else { return true }
         let callers = follower.candidacy.callers
@@ -295,8 +305,8 @@ struct LeaderChoice {
             && progress.state == .replicate && progress.match >= min(earlierCommit, raft.commit)
     }
 
-    /// Returns a transfer that cannot wait. It lasts one election timeout at most; then the next
-    /// suitable member is tried.
+    /// Returns an urgent transfer to a suitable member that has not been tried yet. A transfer
+    /// lasts one election timeout at most; if it fails, the next call chooses another member.
     private mutating func attempt(
         _ reason: Reason, _ raft: RaftStatus, where isSuitable: (FollowerRecord) -> Bool
     ) -> Transfer? {
@@ -317,7 +327,8 @@ struct LeaderChoice {
     private mutating func transferForStall(
         _ now: Instant, _ raft: RaftStatus, among candidates: [MemberID]
     ) -> Transfer? {
-        // etcd sends no heartbeats while its log hangs, and so loses its leadership, too.
+        // This matches etcd, which sends no heartbeats while its WAL hangs, and so loses
+        // leadership.
         if stalls.doesLogHang(now: now) {
             return attempt(.stall, raft) { candidates.contains($0.id) }
         }
@@ -325,7 +336,7 @@ struct LeaderChoice {
         guard settings.changesLeaderProactively,
             stalls.hasLedWithoutApplying(for: patience, now: now)
         else { return nil }
-        // A member of etcd does not state whether it does better, so the leader waits longer.
+        // A follower that runs etcd does not report its health, so the leader waits longer.
         let isOverdue = stalls.hasLedWithoutApplying(for: stalls.requestMilliseconds, now: now)
         let better = followers.filter { follower in
             let isStable = now >= follower.stableSince.advanced(byMilliseconds: patience)
@@ -340,7 +351,7 @@ struct LeaderChoice {
         let best = successor(raft) { isReady($0, raft) && $0.quicker.milliseconds >= wait }
         guard let best, now >= nextSlowAttempt else { return nil }
         disk.gaveWay(at: now)
-        // A transfer that fails holds the writes for an election timeout.
+        // Back off, because a transfer that fails blocks writes for an election timeout.
         let stable = stableMilliseconds
         nextSlowAttempt = now.advanced(byMilliseconds: slowAttempts.wait(stable, at: now))
         slowAttempts.attempted(after: stable, at: now)
@@ -361,8 +372,9 @@ struct LeaderChoice {
         return (followers[place].id, .priority)
     }
 
-    /// A leader that runs etcd knows no priorities, so a preferred member asks it for a transfer.
-    /// It waits longer than a leader would, because it cannot remember its own crashes.
+    /// Returns a transfer to this member if it has a positive priority and the leader runs etcd,
+    /// which knows no priorities. The member waits twice as long as a leader would, because it
+    /// cannot remember its own crashes.
     private mutating func requestForPriority(_ now: Instant, _ raft: RaftStatus) -> Transfer? {
         let wait = 2 * stableMilliseconds
         guard settings.leaderPriority > 0, settings.changesLeaderProactively, canReplaceEtcd(raft),
@@ -387,10 +399,11 @@ struct LeaderChoice {
 
     // MARK: a leader that refuses connections
 
-    /// Whether a refused connection shows that the process of the leader has ended.
+    /// Returns whether a refused connection indicates that the leader's process has ended.
     ///
-    /// It does not while a connection that the leader has opened is still there: then a proxy or a
-    /// firewall refuses. Nor does it if this member has lost most of the other voters as well.
+    /// Returns false while a connection that the leader has opened is still up, because then a
+    /// proxy or a firewall has refused. Also returns false if this member is not connected to a
+    /// quorum.
     func hasLeaderEnded(_ raft: RaftStatus) -> Bool {
         guard settings.changesLeaderProactively, sensors.link(raft.leader)?.inbound != true else {
             return false

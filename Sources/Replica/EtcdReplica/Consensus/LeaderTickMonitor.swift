@@ -2,17 +2,20 @@
 
 import RuntimeCore
 
-/// Monitors the ticks of a member to detect that it was suspended, because its disk hung or its
-/// process was stopped. Other members may have deposed it in the meantime.
+/// Decides until when a leader may assume that it still leads. Late ticks show that the member was
+/// suspended, for example by a hanging disk or a stopped process. The other members may have
+/// elected a new leader in the meantime.
 ///
-/// A leader that is cut off from the others still ticks on time, and steps down only after up to
-/// two election timeouts. So it is trusted for at most one election timeout after the last
-/// responses of a quorum. That is the time by which its successor extends all leases.
+/// A partitioned leader still ticks on time, and steps down only after up to two election timeouts.
+/// So it is trusted for at most one election timeout after the last responses of a quorum. Its
+/// successor extends all leases by that time.
 struct LeaderTickMonitor {
-    /// Three ticks (etcd's value), or half an election timeout if that is longer. Followers that
-    /// have received the heartbeat of the last tick do not campaign within this time.
+    /// How long the leader is trusted after a tick: three ticks (etcd's value), or half an election
+    /// timeout if that is longer. Followers that have received the heartbeat of the last tick do
+    /// not campaign within this time.
     private let trustMilliseconds: UInt64
-    /// The time within which a leader without a quorum steps down.
+    /// How long the leader is not trusted after a late tick. A leader without a quorum steps down
+    /// within this time.
     private let doubtMilliseconds: UInt64
     /// The number of ticks within which a quorum must have responded for the leader to be trusted.
     let quorumTicks: Int
@@ -28,11 +31,12 @@ struct LeaderTickMonitor {
 
     /// Records a tick.
     ///
-    /// - Parameter leads: whether this member leads, with responses within `quorumTicks`.
-    /// - Returns: until when that can be trusted; `nil` if it cannot.
+    /// - Parameter leads: whether this member leads, and a quorum has responded within
+    ///   `quorumTicks`.
+    /// - Returns: the time until which this member may assume that it leads; `nil` if it may not.
     mutating func tick(_ now: Instant, leads: Bool) -> Instant? {
         if let lastTick, now > lastTick.advanced(byMilliseconds: trustMilliseconds) {
-            // Messages that others have sent in the meantime may still be in flight.
+            // Messages that other members have sent during the pause may still be in flight.
             doubtsUntil = now.advanced(byMilliseconds: doubtMilliseconds)
         }
         lastTick = now

@@ -1,13 +1,15 @@
-//  Lets membership changes wait for the moment at which they take effect without a pause.
+//  Delays membership changes until they can take effect without interrupting the cluster.
 
 import EtcdProto
 import Raft
 import RuntimeCore
 
-/// The proposed membership changes that the core has not received yet. Other proposals pass them.
+/// A queue of proposed membership changes that the Raft core has not received yet. Normal proposals
+/// do not wait behind them.
 ///
-/// The removal of the leader waits for a transfer of its leadership. The other members drop the
-/// messages of a removed one, so that afterwards only an election timeout could replace it.
+/// The removal of the leader waits until leadership has been transferred. Otherwise the cluster
+/// would have no leader for an election timeout, because members drop the messages of a removed
+/// member.
 struct MembershipProposals {
     enum Step {
         case propose(Proposal)
@@ -19,16 +21,16 @@ struct MembershipProposals {
     /// After this time a removal is proposed even though the transfer has not succeeded.
     private let transferMilliseconds: UInt64
     private var waiting: [Proposal] = []
-    /// The transfer that the first proposal waits for.
+    /// The leadership transfer that the first proposal waits for.
     private var transfer: (from: MemberID, deadline: Instant)?
-    /// The entry of the last removal that this member has released as the leader.
+    /// The index of the last removal that this member has proposed as the leader.
     private var removalIndex = LogIndex(0)
 
     init(electionMilliseconds: UInt64) { transferMilliseconds = 2 * electionMilliseconds }
 
     var isEmpty: Bool { waiting.isEmpty }
 
-    /// Returns false if too many are waiting.
+    /// Queues a proposal. Returns false if the queue is full.
     mutating func add(_ proposal: Proposal) -> Bool {
         guard waiting.count < Self.waitingMax else { return false }
         waiting.append(proposal)
@@ -49,9 +51,9 @@ struct MembershipProposals {
             transfer = nil
         }
         guard let first = waiting.first else { return nil }
-        // The core would drop a change that follows an uncommitted removal. A second removal is
-        // left to that fate, as in etcd: each was checked without the other, and together they
-        // could leave no quorum.
+        // The core would drop a change that follows an uncommitted removal, so such a change waits.
+        // But a second removal is passed on and dropped, as in etcd: each removal was validated
+        // without the other, and together they could leave no quorum.
         let isRemoving = raft.commit < removalIndex && removalIndex <= raft.lastIndex
         if isRemoving, first.removedMember == nil { return nil }
         if let transfer {

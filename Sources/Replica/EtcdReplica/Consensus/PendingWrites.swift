@@ -4,18 +4,21 @@ import DequeModule
 import Raft
 import RuntimeCore
 
-/// The `Ready`s that wait for the log role (Ordering.md, *durable before sent*).
+/// The `Ready`s that wait for the WAL role, with the messages that may be sent only after the write
+/// is durable (Ordering.md, *durable before sent*).
 struct PendingWrites {
     /// Ordered by number; completed from the front.
     private(set) var outstanding: Deque<OutstandingReady> = []
-    /// The last entry that was sent to the log role since the start.
+    /// The index of the last entry that was sent to the WAL role since startup.
     private(set) var lastIndex = LogIndex(0)
-    /// The last hard state that was sent to the log role.
+    /// The last hard state that was sent to the WAL role.
     private var lastHardState = HardState.initial
 
-    /// Sends everything that must be written to the log role. A `Ready` that need not be durable is
-    /// complete when its predecessors are. A commit index alone is written at once, because a
-    /// recovery that keeps only committed entries relies on it, but it is not synced.
+    /// Sends the parts of `ready` that must be written to the WAL role.
+    ///
+    /// A `Ready` with nothing to make durable is complete when all earlier ones are. A new commit
+    /// index alone is written at once, but without an fsync. It is written because a disaster
+    /// recovery that keeps only committed entries relies on it.
     mutating func persist(
         _ ready: Ready, of node: inout RawNode, _ now: Instant, _ outputs: inout [ConsensusOutput]
     ) {
@@ -42,8 +45,8 @@ struct PendingWrites {
         }
     }
 
-    /// Completes the `Ready`s up to `number`, and those behind them that need no write: informs the
-    /// core, and sends the messages that have waited for the disk.
+    /// Completes the `Ready`s up to `number`, and the following ones that need no write: informs
+    /// the Raft core, and sends the messages that have waited for the disk.
     mutating func persisted(
         _ number: UInt64, of node: inout RawNode, _ outputs: inout [ConsensusOutput]
     ) {
@@ -74,12 +77,12 @@ struct OutstandingReady {
     private(set) var number: UInt64
     private(set) var messages: [Message]
     let snapshot: Snapshot?
-    /// Needs no write of its own, only the completion of its predecessors.
+    /// Whether this `Ready` needs no write of its own, and only waits for earlier ones.
     let isWritten: Bool
     /// The first and the last of its own entries; `nil` if it has none.
     let firstIndex: LogIndex?
     let lastIndex: LogIndex?
-    /// When it was passed to the log role.
+    /// When it was passed to the WAL role.
     let since: Instant
 
     init(_ ready: Ready, isWritten: Bool, now: Instant) {
@@ -92,9 +95,9 @@ struct OutstandingReady {
         self.isWritten = isWritten
     }
 
-    /// Adds the next `Ready`, which needs no write either. A message replaces the previous one to
-    /// the same member if it supersedes that: otherwise every heartbeat would add one while the
-    /// disk is full.
+    /// Merges `next` into this `Ready`; neither of them needs a write. A new message replaces the
+    /// previous message to the same member if it supersedes it. Otherwise the queue would grow with
+    /// every heartbeat while the disk is full.
     mutating func join(_ next: Ready) {
         number = next.number
         for message in next.messagesAfterPersist {
@@ -110,8 +113,9 @@ struct OutstandingReady {
 }
 
 extension Message {
-    /// Whether the receiver can do without `earlier`, the previous message to the same member: both
-    /// are equal, or this one acknowledges at least as much of the same leader's log.
+    /// Returns whether this message makes `earlier`, the previous message to the same member,
+    /// unnecessary: both are equal, or this one acknowledges at least as many entries in the same
+    /// term.
     fileprivate func supersedes(_ earlier: Message) -> Bool {
         if self == earlier { return true }
         return kind == .appendResponse && earlier.kind == .appendResponse && term == earlier.term
@@ -120,8 +124,8 @@ extension Message {
 }
 
 extension HardState {
-    /// Replaces this state by the next one. Stops the process if that would break a promise to
-    /// other members.
+    /// Replaces this state by `next`. Crashes the process if the term would decrease or the vote
+    /// would change within a term, because either would break Raft's safety.
     mutating func advance(to next: HardState) {
         precondition(next.term >= term, "The term must not decrease.")
         precondition(

@@ -1,5 +1,5 @@
 //  Proposals that are triggered by time: publishing this member's attributes, and expiring v2 keys.
-//  Time never changes the state itself; it only adds entries to the log.
+//  Time never changes the state itself; it only adds entries to the Raft log.
 
 import EtcdMembership
 import EtcdProto
@@ -8,7 +8,8 @@ import EtcdV2Store
 import Raft
 import RuntimeCore
 
-/// Creates the proposals. The apply role calls `check` ten times a second.
+/// Proposes this member's name and client URLs, and the expiry of v2 keys. The apply role calls
+/// `check` ten times a second.
 struct PeriodicProposals {
     private let localID: MemberID
     private let ids: RequestIDs
@@ -16,10 +17,10 @@ struct PeriodicProposals {
     private let requestMilliseconds: UInt64
     private var nextAnnouncement: Instant?
     private var lastSync: Instant?
-    /// Id of the request that publishes the attributes for this start. Distinguishes it from the
-    /// requests of earlier starts that are still in the log.
+    /// The ID of the request that publishes the attributes after this startup. It distinguishes the
+    /// request from those of earlier startups that are still in the Raft log.
     private(set) var announcementID: UInt64?
-    /// Set when that request has been applied; until then it is repeated.
+    /// Set when the request `announcementID` has been applied. Until then the request is retried.
     var isAnnounced = false
 
     init(localID: MemberID, ids: RequestIDs, settings: ApplyRole.Settings) {
@@ -40,8 +41,9 @@ struct PeriodicProposals {
         endTTLs(now, v2State, members, status, &outputs)
     }
 
-    /// Proposes this member's name and client URLs until they have been applied. Before the cluster
-    /// version is decided, it is not known which form all members can read.
+    /// Proposes this member's name and client URLs until they have been applied. Waits until the
+    /// cluster version is decided, because the version determines which format all members can
+    /// read.
     private mutating func announce(
         _ now: ClockReading, _ members: MemberDirectory, _ outputs: inout [ApplyOutput]
     ) {
@@ -66,9 +68,9 @@ struct PeriodicProposals {
         }
     }
 
-    /// When a deadline has passed, the leader proposes its clock, at most twice a second; all
-    /// members then remove the same keys. No key is removed early: its deadline must not be later
-    /// than the entry's time.
+    /// Expires v2 keys. When the TTL of a key has ended, the leader proposes its current time, at
+    /// most twice a second. Every member then deletes the keys that expire up to that time, so all
+    /// members delete the same keys, and none early.
     private mutating func endTTLs(
         _ now: ClockReading, _ v2State: V2State, _ members: MemberDirectory,
         _ status: ReplicaStatus, _ outputs: inout [ApplyOutput]

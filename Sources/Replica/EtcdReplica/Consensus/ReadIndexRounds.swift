@@ -5,7 +5,7 @@ import DequeModule
 import Raft
 import RuntimeCore
 
-/// Reads that wait for a confirmed index.
+/// Groups linearizable reads into ReadIndex rounds. At most one round is in progress at a time.
 struct ReadIndexRounds {
     private struct Waiter {
         let id: UInt64
@@ -13,7 +13,7 @@ struct ReadIndexRounds {
     }
 
     private struct Round {
-        /// The contexts of the first request and of its repetitions.
+        /// The contexts of the first request and of its retries.
         var contexts: [Bytes] = []
         let waiters: [Waiter]
         var requestedAt: Instant
@@ -26,7 +26,7 @@ struct ReadIndexRounds {
     private var round: Round?
     private var nextContext: UInt64
     private var mustRetry = false
-    /// Whether the last request was a repetition, because no response had arrived in time.
+    /// Whether the last request was a retry, because no response had arrived in time.
     private(set) var wasLate = false
 
     /// - Parameter firstContext: must differ between members and between starts of one member,
@@ -42,11 +42,13 @@ struct ReadIndexRounds {
         waiting.append(Waiter(id: id, expires: expires))
     }
 
-    /// Returns the context of a ReadIndex request that is due now. A request without a response is
-    /// repeated, because its message may have been lost, or the leader may have changed.
+    /// Returns the context of a ReadIndex request that is due now; `nil` if none is. A request
+    /// without a response is retried, because its message may have been lost, or the leader may
+    /// have changed.
     ///
-    /// Each repetition has a new context. Leaders of etcd name their heartbeat rounds by it, and
-    /// would take late responses to the first round for a confirmation of their leadership.
+    /// Each retry has a new context. A leader that runs etcd identifies its heartbeat rounds by the
+    /// context, and would mistake late responses to the first round for a new confirmation of its
+    /// leadership.
     mutating func contextToRequest(now: Instant, hasLeader: Bool) -> Bytes? {
         guard hasLeader else { return nil }
         if let current = round {
@@ -79,9 +81,9 @@ struct ReadIndexRounds {
 
     /// Reads that have timed out.
     struct Dropped: Hashable {
-        /// A ReadIndex request has remained without a response.
+        /// Whether a ReadIndex request has timed out without a response.
         var unansweredRound = false
-        /// Reads for which no request could be sent, because there was no leader.
+        /// The number of reads for which no request could be sent, because there was no leader.
         var unsentReads = 0
     }
 

@@ -1,4 +1,4 @@
-//  The followers that a leader helps with a snapshot.
+//  The followers that catch up from a snapshot of this leader.
 
 import Raft
 import RuntimeCore
@@ -25,8 +25,9 @@ struct SnapshotRecipients {
         restoring = restoring.filter { members.contains($0.key) }
     }
 
-    /// Whether a follower needs all entries after its snapshot. After a snapshot, it needs them
-    /// until at most `lagMax` applied entries are missing.
+    /// Returns whether any follower still needs the entries after its snapshot. A follower needs
+    /// them during the transfer, and afterwards until it lacks at most `lagMax` applied entries or
+    /// its time is up.
     mutating func needLog(_ raft: RaftStatus, lagMax: UInt64, now: Instant) -> Bool {
         restoring = restoring.filter { peer, end in
             now < end

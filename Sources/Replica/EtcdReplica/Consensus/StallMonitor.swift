@@ -1,18 +1,19 @@
-//  Notices a log or an apply role that does not keep up. Consensus continues beside them, so no
-//  election timeout replaces a leader whose disk hangs.
+//  Detects a WAL role or an apply role that hangs. The consensus role keeps sending heartbeats in
+//  that case, so no election timeout would replace a leader whose disk hangs.
 
 import DequeModule
 import Raft
 import RuntimeCore
 
-/// Follows the progress of the log role and the apply role, at the ticks of the consensus role.
+/// Tracks the progress of the WAL role and the apply role, at each tick of the consensus role.
 ///
-/// An apply role that uses the processor without finishing an entry does not hang. It executes an
-/// expensive entry, as every member must, and then writes much to the disk.
+/// An apply role that uses the processor without finishing an entry does not count as hanging. It
+/// is applying an expensive entry, as every member must, and will then write much to the disk.
 struct StallMonitor {
-    /// A thread that runs for less than one part in so many is waiting.
+    /// A thread that gets less than 1/`workingShare` of the elapsed time counts as waiting.
     private static let workingShare: UInt64 = 10
-    /// The longest time after an expensive entry for which its writes excuse a slow disk.
+    /// The longest time after an expensive entry during which slow writes are not held against the
+    /// disk.
     private static let excuseMillisecondsMax: UInt64 = 30_000
     /// An apply role that works on one entry for longer is taken to be in an endless loop.
     private static let entryMillisecondsMax: UInt64 = 300_000
@@ -27,15 +28,15 @@ struct StallMonitor {
     private var followedAt = Instant(nanoseconds: 0)
     /// The last tick, and the processor time of the apply role until then.
     private var lastTick: (at: Instant, nanoseconds: UInt64)?
-    /// The last tick at which the next entry was not durable, so that other work kept the apply
-    /// role busy, if any did.
+    /// The last tick at which the next entry to apply was not yet in the WAL. Processor time that
+    /// the apply role used before this tick was not spent on that entry.
     private var waitedForLogAt = Instant(nanoseconds: 0)
     /// Until when an expensive entry explains delays.
     private var excusedUntil = Instant(nanoseconds: 0)
     /// The last tick that came after a long pause of the whole process or its machine.
     private var resumedAt = Instant(nanoseconds: 0)
-    /// For how long either role had kept work waiting at the last tick. A pause of the process does
-    /// not count, because it is no evidence against the disk.
+    /// For how long the WAL role or the apply role had kept work waiting at the last tick. A pause
+    /// of the whole process does not count, because it says nothing about the disk.
     private(set) var waitedMilliseconds: UInt64 = 0
     /// Whether the state was being replaced by a snapshot at the last tick.
     private(set) var isRestoring = false
@@ -44,9 +45,11 @@ struct StallMonitor {
 
     init(electionMilliseconds: UInt64) { self.electionMilliseconds = electionMilliseconds }
 
-    /// Records a tick, and returns since when either role has kept work waiting; `now` if neither
-    /// has. The apply role reads all of a snapshot's database, which takes minutes for a large one.
-    /// That counts as progress while it gets any processor time.
+    /// Records a tick, and returns since when the WAL role or the apply role has kept work waiting;
+    /// `now` if neither has.
+    ///
+    /// To restore a snapshot, the apply role reads its whole database, which can take minutes. That
+    /// counts as progress as long as the role uses any processor time.
     ///
     /// - Parameter applyNanoseconds: the processor time that the apply role has used.
     mutating func tick(
@@ -98,16 +101,16 @@ struct StallMonitor {
     /// Whether this member executes an expensive entry, or may still be writing its effects.
     func isBusy(at now: Instant) -> Bool { now < excusedUntil }
 
-    /// Returns whether the others have committed an entry within half an election timeout, and the
-    /// disk of this leader has not stored it a whole one later. If their disks are slower, an
-    /// election would hardly succeed.
+    /// Returns whether this leader's WAL hangs: the followers have committed an entry within half
+    /// an election timeout, and the leader has still not stored it a whole election timeout later.
+    /// Slower followers do not count, because they would hardly win an election.
     func doesLogHang(now: Instant) -> Bool {
         guard let since = slowerThanQuorum?.since else { return false }
         return now >= max(since, excusedUntil).advanced(byMilliseconds: electionMilliseconds)
     }
 
-    /// Returns whether this member has led for so long while committed entries waited, and has
-    /// neither applied nor worked on any of them.
+    /// Returns whether this member has led for `milliseconds` while committed entries waited, and
+    /// has neither applied nor worked on any of them.
     func hasLedWithoutApplying(for milliseconds: UInt64, now: Instant) -> Bool {
         guard let applied else { return false }
         let since = max(applied.since, followedAt, excusedUntil)

@@ -2,10 +2,10 @@
 
 import RuntimeCore
 
-/// The mean time of one member's writes, by periods. It times one write at a time, so that the cost
-/// does not grow with the load.
+/// Measures the mean write latency of one member in consecutive periods. It times only one write at
+/// a time, so that the cost does not grow with the load.
 struct WriteTimer {
-    /// The result of the last period that had one; `nil` before that.
+    /// The latency in the last period that had a measurement; `nil` before the first one.
     private(set) var milliseconds: UInt64?
     private var pending: (position: UInt64, since: Instant)?
     private var sum: UInt64 = 0
@@ -24,8 +24,8 @@ struct WriteTimer {
         pending = nil
     }
 
-    /// Ends a period, and returns its result. An unfinished write counts with its time so far, if
-    /// that is longer. Returns `nil` if the period has shown nothing new.
+    /// Ends a period, and returns its mean latency in milliseconds, or the age of an unfinished
+    /// write if that is longer. Returns `nil` if the period has no new measurement.
     mutating func endPeriod(at now: Instant) -> UInt64? {
         let waited = (pending.map { now.nanoseconds(since: $0.since) } ?? 0) / 1_000_000
         guard count > 0 || waited > (milliseconds ?? 0) else { return nil }
@@ -36,14 +36,15 @@ struct WriteTimer {
     }
 }
 
-/// Tells a lasting condition from a hiccup. Periods without a measurement neither count nor
-/// interrupt it, so a light load suffices.
+/// Measures for how long a condition has held in consecutive periods, to tell a lasting condition
+/// from a short spike. Periods without a measurement neither count nor interrupt the streak, so it
+/// also works under a light load.
 struct Streak {
     private static let periodsMin = 3
 
     private var since: Instant?
     private var periods = 0
-    /// For how long the condition has held in all periods; 0 until these are three.
+    /// For how long the condition has held; 0 until it has held for `periodsMin` periods.
     private(set) var milliseconds: UInt64 = 0
 
     mutating func record(_ holds: Bool, at now: Instant) {

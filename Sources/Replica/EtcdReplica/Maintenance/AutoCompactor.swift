@@ -11,8 +11,8 @@ package struct AutoCompactor {
         case periodic(milliseconds: UInt64)
         /// Keeps this number of revisions.
         case revision(Int64)
-        /// Keeps all revisions while there is space, and those that are younger than this in any
-        /// case. etcd has no such mode.
+        /// Compacts only when the database needs space, and even then keeps the revisions that are
+        /// younger than this. etcd has no such mode.
         case quota(milliseconds: UInt64)
     }
 
@@ -65,7 +65,8 @@ package struct AutoCompactor {
         max(1, min(period, hourMilliseconds) / samplesPerInterval)
     }
 
-    /// Followers take samples as well, so that a new leader knows the revision of one period ago.
+    /// Records the current revision if a sample is due. Followers take samples as well, so that a
+    /// new leader knows the revision of one period ago.
     ///
     /// - Returns: whether a sample was due.
     private mutating func sample(_ now: Instant, _ revision: Int64, for period: UInt64) -> Bool {
@@ -76,7 +77,7 @@ package struct AutoCompactor {
         return true
     }
 
-    /// The number of samples whose first is at least one period old.
+    /// Returns how many samples must be kept so that the oldest is at least one period old.
     private static func samples(_ period: UInt64) -> Int {
         Int((period + step(period) - 1) / step(period)) + 1
     }
@@ -89,7 +90,8 @@ package struct AutoCompactor {
         return revision
     }
 
-    /// Call after every compaction, including those that clients requested.
+    /// Records a compaction. Call it after every compaction, including those that clients
+    /// requested.
     mutating func compacted(to revision: Int64) { lastCompacted = max(lastCompacted, revision) }
 
     private mutating func isDue(_ now: Instant, every milliseconds: UInt64) -> Bool {

@@ -9,6 +9,7 @@ import Logging
 import RuntimeCore
 import Synchronization
 
+/// Runs compactions in steps for the apply role, and replies to the clients that wait for them.
 struct CompactionSchedule {
     private let v3State: V3State
     private let clock: any Clock
@@ -18,7 +19,7 @@ struct CompactionSchedule {
     private(set) var nextStep: Instant?
     /// When the compaction in progress executed its first step.
     private var began: Instant?
-    /// A compaction deletes nothing while its hash is computed.
+    /// Whether the hash of the compaction is being computed. Nothing is deleted until it is done.
     private var isHashing = false
 
     init(of v3State: V3State, mode: AutoCompactor.Mode, clock: any Clock, logger: Logger) {
@@ -38,10 +39,11 @@ struct CompactionSchedule {
                 && views.quota.needsCompaction(inUse: views.backend.inUseBytes))
     }
 
-    /// Compacts in steps, with pauses in which entries are applied and reads proceed.
+    /// Runs the next step of the compaction if it is due. Between the steps are pauses, in which
+    /// entries are applied and reads proceed.
     ///
-    /// The deletions of each step have a commit of their own. Each of them may change another page,
-    /// and the file needs room for all pages of a commit, which the roles wait for.
+    /// Each step is committed separately, to keep commits small: every deletion may change another
+    /// page, the file needs space for all pages of a commit, and the roles wait for the commit.
     mutating func run(_ now: Instant, _ outputs: inout [ApplyOutput]) {
         guard v3State.store.hasCompaction, !isHashing else {
             nextStep = nil
@@ -115,7 +117,7 @@ struct CompactionSchedule {
             ])
     }
 
-    /// A received snapshot has replaced the store, and with it the compaction in progress.
+    /// Records that a received snapshot has replaced the store, which ends the current compaction.
     mutating func storeReplaced() { began = nil }
 
     // MARK: waiting clients
@@ -128,7 +130,7 @@ struct CompactionSchedule {
     /// Whether clients wait for the commit of a finished compaction.
     var needsCommit: Bool { !waiters.isEmpty && !v3State.store.hasCompaction }
 
-    /// Call after the commit.
+    /// Replies to the clients that wait for the compaction. Call it after the database commit.
     mutating func respond(_ replies: inout ReplyBatches) {
         for waiter in waiters {
             replies.add(waiter.address, .v3(.success(.compaction(waiter.response))))

@@ -1,4 +1,5 @@
-//  Defragmentation of the database: copied in the background, then switched to by the apply role.
+//  Defragments the database: a background thread copies it, and the apply role switches to the
+//  copy.
 
 import EtcdBackend
 import EtcdProto
@@ -11,7 +12,7 @@ struct DefragmentationTask {
     private let clock: any Clock
     private let logger: Logger
     private var waiters: [ReplyAddress] = []
-    /// `nil` unless a defragmentation is in progress.
+    /// When the current defragmentation began; `nil` if none is in progress.
     private var began: Instant?
 
     init(of v3State: V3State, clock: any Clock, logger: Logger) {
@@ -20,7 +21,8 @@ struct DefragmentationTask {
         self.logger = logger
     }
 
-    /// Replies to `address` at the end. Requests during a defragmentation share its result.
+    /// Starts a defragmentation, and replies to `address` when it has ended. A request that arrives
+    /// during a defragmentation shares its result.
     mutating func request(
         _ address: ReplyAddress, _ replies: inout ReplyBatches, _ outputs: inout [ApplyOutput]
     ) {

@@ -38,8 +38,8 @@ struct FileShrinking {
         outputs.append(.background { .pagesFound(search()) })
     }
 
-    /// Moves the pages with the next commit. While that cannot make the file smaller, waits longer
-    /// each time.
+    /// Schedules the page moves that the background search has found for the next commit. If they
+    /// cannot make the file smaller, doubles the pause before the next step.
     mutating func take(_ moves: PageMoves) {
         isSearching = false
         v3State.views.metrics.movedPages.add(UInt64(moves.count))

@@ -12,8 +12,9 @@ struct IndexSaving {
     /// The save in progress, between two steps.
     private var save: IndexSave?
     private var isRunning = false
-    /// When the next save may begin: normally at `end`, and at `urgentEnd` if the saved index is
-    /// far behind. Both leave the database time to commit which file is valid.
+    /// When the next save may begin: normally at `end`, but already at `urgentEnd` if the saved
+    /// index is far behind. Both pauses give the database time to commit the name of the valid
+    /// index file.
     private var pause: (end: Instant, urgentEnd: Instant)?
 
     init(of v3State: V3State, logger: Logger) {

@@ -1,4 +1,4 @@
-//  Changes the schema of the database after the cluster version (Protocol/etcd-3.7.md 2.2).
+//  Adapts the schema of the database to the cluster version (Protocol/etcd-3.7.md 2.2).
 
 import EtcdBackend
 import EtcdMembership
@@ -7,10 +7,10 @@ import Logging
 import Raft
 import RuntimeCore
 
-/// Migrates the local database. Every member does so on its own, and can be replaced by the older
-/// release afterwards.
+/// Upgrades or downgrades the schema of the local database. Every member does so on its own. After
+/// a downgrade, the member can be replaced by the older release.
 struct SchemaMigration {
-    /// etcd's interval; failed migrations are repeated.
+    /// The interval between checks (etcd's value). A failed schema change is retried at each check.
     private static let checkMilliseconds: UInt64 = 4_000
 
     private let v3State: V3State
@@ -27,9 +27,11 @@ struct SchemaMigration {
         nextCheck = now
     }
 
-    /// Migrates the database if the cluster version differs. Only a lower schema is durable on
-    /// return, because the operator starts the older release next. A higher one joins the next
-    /// commit: the syncs of one of its own would stop a new member just when it has become ready.
+    /// Changes the schema if it differs from the cluster version.
+    ///
+    /// A downgrade is committed before this function returns, because the operator starts the older
+    /// release next. An upgrade waits for the next regular commit, because extra fsyncs would stall
+    /// a new member just when it has become ready.
     mutating func run(_ now: Instant, _ commits: inout DatabaseCommits) throws(BackendError) {
         let cluster = members.clusterVersion
         guard cluster != clusterVersion || now >= nextCheck, !commits.isPausing(now) else {
@@ -57,8 +59,8 @@ struct SchemaMigration {
                 "storage-version": "\(current?.description ?? "unknown")",
             ])
         do throws(SchemaError) {
-            // A fall of the cluster version has forced a snapshot, after which the log contains
-            // nothing that an older release cannot read.
+            // Lowering the cluster version has forced a snapshot. After that snapshot, the WAL
+            // contains nothing that an older release cannot read.
             try DatabaseRecords.migrate(v3State.backend, to: target, logRequires: .etcd35)
         } catch {
             logger.error(

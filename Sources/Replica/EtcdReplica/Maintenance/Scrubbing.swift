@@ -1,5 +1,5 @@
-//  Reads the log, the snapshot file and the database from the device in the background, so that
-//  damage is found while other members still have the data (StorageEngine.md, "The scrub").
+//  The scrub reads the WAL, the snapshot file and the database from the device in the background,
+//  to find corruption while other members still have the data (StorageEngine.md, "The scrub").
 
 import Bolt
 import EtcdBackend
@@ -9,17 +9,18 @@ import Logging
 import Raft
 import RuntimeCore
 
-/// One pass over a member's files, between two steps.
+/// The progress of one scrub pass over a member's files, kept from one step to the next.
 package struct ScrubPass: Sendable {
-    /// A little less than one read of the log, so that a step usually needs no second one.
+    /// The bytes that one step checks. This is a little less than one read of the WAL, so that a
+    /// step usually needs no second read.
     private static let stepBytes = 960 << 10
 
     fileprivate var log: WALScrub?
     fileprivate var pages = PageScrub()
     fileprivate var corruption: StorageCorruption?
-    /// Damage to the snapshot file that the last step has found.
+    /// The corruption that the last step has found in the snapshot file, if any.
     fileprivate var snapshotCorruption: StorageCorruption?
-    /// An error that proves no damage.
+    /// An error that has ended the pass, but is no proof of corruption.
     fileprivate var failure: String?
 
     fileprivate var bytes: Int { (log?.bytes ?? 0) + pages.bytes }
@@ -38,7 +39,7 @@ package struct ScrubPass: Sendable {
                 try views.advance(&pages, by: Self.stepBytes)
             }
         } catch BackendError.corrupt {
-            // There is none if the damaged file has just been replaced.
+            // The result is `nil` if the corrupted file has just been replaced.
             corruption = views.corruption.map { StorageCorruption(.database, "\($0)") }
         } catch {
             failure = "\(error)"
@@ -46,12 +47,14 @@ package struct ScrubPass: Sendable {
     }
 }
 
+/// Schedules the steps of the scrub for the apply role, and handles the corruption that they find.
 struct Scrubbing {
     /// The pause after a step, as a multiple of its duration: the scrub has a twentieth of the
     /// disk's time at most.
     private static let pausesPerStep: UInt64 = 19
     private static let pauseMillisecondsMax: UInt64 = 10_000
-    /// A start reads only a part of the files, so the first pass does not wait longer than this.
+    /// The longest delay of the first pass. It is short because startup reads only a part of the
+    /// files.
     private static let firstPassMilliseconds: UInt64 = 60_000
 
     private let v3State: V3State
@@ -59,9 +62,10 @@ struct Scrubbing {
     private let clock: any Clock
     private let logger: Logger
     private var pass: ScrubPass?
-    /// `nil` during a step, after a finding, and if the scrub is off.
+    /// When the next step is due; `nil` during a step, after corruption was found, and if the scrub
+    /// is off.
     private var nextStep: Instant?
-    /// Set from a finding in the log until no start needs its segment.
+    /// The repair of a corrupted WAL segment; `nil` again when startup no longer needs the segment.
     private var healing: WALHealing?
     /// Whether a new snapshot file waits for an entry that has not been proposed yet.
     private var needsEntry = false
@@ -97,10 +101,10 @@ struct Scrubbing {
             })
     }
 
-    /// Takes the next step to replace a damaged segment or snapshot file. The apply role calls this
-    /// ten times a second.
+    /// Takes the next step to replace a corrupted WAL segment or snapshot file. The apply role
+    /// calls this ten times a second.
     ///
-    /// - Returns: whether the caller must propose an entry.
+    /// - Returns: whether the caller must propose an entry, which a new snapshot needs.
     mutating func heal(
         applied: LogIndex, _ now: Instant, _ snapshots: inout SnapshotSchedule,
         _ outputs: inout [ApplyOutput]
@@ -123,7 +127,7 @@ struct Scrubbing {
         return status.leader != .none && exchange(&needsEntry, with: false)
     }
 
-    /// Takes the result of a step that has lasted `nanoseconds`.
+    /// Handles the result of a step that has taken `nanoseconds`, and schedules the next step.
     mutating func take(
         _ result: ScrubPass, nanoseconds: UInt64, _ now: Instant,
         _ snapshots: inout SnapshotSchedule

@@ -1,35 +1,37 @@
-//  When a member has seen which revision (MVCCAndWatch.md). Not part of the replicated state.
+//  Records when a member has seen each revision (MVCCAndWatch.md). This is not replicated state.
 
 package import EtcdProto
 package import RuntimeCore
 
-/// Observations of the newest revision, with their file. Thread-safe.
+/// A mapping between wall-clock times and revisions, built from regular observations of the newest
+/// revision and saved in a file. Thread-safe.
 ///
-/// A time is rather unknown than wrong: nothing is assumed between observations that are far apart,
-/// and all of them are discarded if the clock is set or the revision goes back.
+/// It prefers no answer to a wrong one. It assumes nothing between observations that are far apart,
+/// and discards all observations if the clock is set or the revision decreases.
 package final class Timeline: Sendable {
     package static let intervalMilliseconds: Int64 = 250
-    /// The longest time between two observations that is not a gap, and the largest step of the
-    /// clock that is tolerated.
+    /// Two observations that are further apart than this have a gap between them. This is also the
+    /// largest jump of the clock that is tolerated.
     private static let toleranceMilliseconds: Int64 = 5_000
-    /// For how many observations no save is requested after one has failed: a minute.
+    /// The number of observations (one minute) to wait before a failed save is retried.
     private static let retryObservations = 240
-    /// A revision, a time, and their checksum.
+    /// The size of one record in the file: a revision, a time, and their checksum.
     private static let recordBytes = 24
 
-    /// Why a time has no revision.
+    /// The error for a time whose revision is not known.
     package struct Unknown: Error, Sendable {
         package let reason: String
     }
 
     private struct State {
-        /// Neither times nor revisions decrease. A revision has its first and its last observation.
+        /// The observations, with non-decreasing times and revisions. Only the first and the last
+        /// observation of each revision are kept.
         var marks: [RevisionTime] = []
         /// The difference between the wall clock and the monotonic one at the last observation.
         var clockOffset: Int64?
-        /// The number of marks at the start that the file has as they are now.
+        /// How many marks, counted from the oldest, are in the file with their current values.
         var savedCount = 0
-        /// The last revision at the start of the last save; `nil` if that has failed.
+        /// The newest revision when the last save began; `nil` if that save has failed.
         var savedRevision: Int64?
         var observationsUntilRetry = 0
         var isSaving = false
@@ -40,7 +42,7 @@ package final class Timeline: Sendable {
     private let marksMax: Int
     private let state: Locked<State>
 
-    /// Reads the file up to its first damage, if there is a file.
+    /// Loads the file, if it exists, up to its first corrupted record.
     ///
     /// - Parameter marksMax: beyond this number of observations, the oldest quarter is discarded.
     package init(path: String, in files: any FileSystem & Sendable, marksMax: Int = 400_000) {
@@ -80,10 +82,10 @@ package final class Timeline: Sendable {
 
     // MARK: Recording
 
-    /// Notes the newest revision of a member that has caught up with its cluster.
+    /// Records the newest revision. Call it only while the member is caught up with its cluster.
     ///
-    /// - Returns: whether the caller should call `save`. Not while the revision stays the same:
-    ///   the end of an idle time is saved with the next revision.
+    /// - Returns: whether the caller should call `save`. False while the revision stays the same,
+    ///   because the end of an idle period is saved together with the next revision.
     @discardableResult
     package func observe(_ revision: Int64, at now: ClockReading) -> Bool {
         let time = max(1, now.wall.unixNanoseconds / 1_000_000)
@@ -114,8 +116,8 @@ package final class Timeline: Sendable {
         }
     }
 
-    /// Writes what the file lacks, unless another thread does. It does not sync: a lost end of the
-    /// file is only a gap.
+    /// Writes the new observations to the file, unless another thread is doing so. There is no
+    /// fsync, because losing the end of the file only leaves a gap.
     package func save() throws(FileError) {
         let work = state.withLock { state -> (start: Int, marks: [RevisionTime])? in
             if state.isSaving || state.savedCount == state.marks.count { return nil }
@@ -164,7 +166,8 @@ package final class Timeline: Sendable {
         return after.time
     }
 
-    /// Returns the newest revision that was seen until a time that has passed.
+    /// Returns the newest revision that this member had seen at `time`, which is in the past and in
+    /// milliseconds since 1970. Throws if there are no observations around that time.
     package func revision(at time: Int64) throws(Unknown) -> Int64 {
         let (before, after) = neighbors { $0.time > time }
         guard let before else {

@@ -1,16 +1,17 @@
-//  Makes a damaged part of the log unnecessary while the member runs (Repair.md, "The log").
+//  Makes a corrupted WAL segment unnecessary while the member runs (Repair.md).
 
 import EtcdWAL
 import Raft
 package import RuntimeCore
 
-/// Decides the steps after which no start reads a damaged segment: a new segment, and a snapshot of
-/// an entry in it. Both are ordinary operations of the log, so a crash may interrupt them anywhere.
+/// Decides the steps that retire a corrupted WAL segment: begin a new segment, and save a snapshot
+/// at an entry in it. After that, startup no longer reads the corrupted segment. Both steps are
+/// ordinary WAL operations, so a crash at any point is safe.
 ///
-/// The state in memory is right, so the member serves and votes meanwhile.
+/// The state in memory is correct, so the member keeps serving clients and voting meanwhile.
 package struct WALHealing {
     package struct Finding: Sendable {
-        /// The sequence number of the damaged segment.
+        /// The sequence number of the corrupted segment.
         package let segment: UInt64
         package let corruption: StorageCorruption
     }
@@ -25,7 +26,7 @@ package struct WALHealing {
         case finish
     }
 
-    /// A step is repeated after this time, because a proposal may be lost and a disk may be full.
+    /// A step is retried after this time, because a proposal may be lost and a disk may be full.
     private static let retryMilliseconds: UInt64 = 1_000
 
     let finding: Finding

@@ -1,10 +1,10 @@
-//  Logs the events of the raft core with the texts that monitoring of etcd matches
+//  Logs the events of the Raft core, with the texts that monitoring tools for etcd match
 //  (Protocol/operations.md 2.1).
 
 import Logging
 import Raft
 
-/// Writes the events of one member's core to its log.
+/// Writes a log message for each event of one member's Raft core.
 struct RaftEventLog {
     let id: MemberID
     let logger: Logger

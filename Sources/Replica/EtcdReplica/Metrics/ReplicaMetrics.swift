@@ -7,14 +7,14 @@ import Raft
 package import RuntimeCore
 import Synchronization
 
-/// Updated by the roles, read by `/metrics`.
+/// The counters and histograms of one replica. The roles update them, and `/metrics` reads them.
 package final class ReplicaMetrics: Sendable {
     package let proposalsFailed = Counter()
     package let slowReadIndexes = Counter()
     package let failedReadIndexes = Counter()
     package let lateHeartbeats = Counter()
     package let promotions = Counter()
-    /// Counts by the text of the reason.
+    /// The number of rejected learner promotions, by the text of the error.
     private let rejectedPromotions = Locked<[String: UInt64]>([:])
     let snapshotsBeingApplied = Atomic<Int>(0)
     package let walWrite = Histogram(first: 0.001, count: 14)
@@ -31,7 +31,7 @@ package final class ReplicaMetrics: Sendable {
         rejectedPromotions.withLock { $0[reason, default: 0] += 1 }
     }
 
-    /// The replica's part of `/metrics`.
+    /// Appends the metrics of Raft, the WAL and snapshots to the response of `/metrics`.
     package func write(
         into text: inout MetricsText, status: ReplicaStatus, members: MemberDirectory,
         pending: Int, serverVersion: SemanticVersion
@@ -146,7 +146,7 @@ package final class ReplicaMetrics: Sendable {
             type: "counter", rejected.map { ("Reason=\"\($0.key)\"", Double($0.value)) })
     }
 
-    /// The part of `/metrics` for the v2 keys.
+    /// Appends the metrics of the v2 store to the response of `/metrics`.
     package func write(into text: inout MetricsText, _ v2State: V2State) {
         text.gauge(
             "etcd_swift_v2_keys_writable",

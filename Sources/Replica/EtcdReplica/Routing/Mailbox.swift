@@ -15,16 +15,19 @@ package final class Mailbox<Message: Sendable>: Port {
     /// Whether `content` has messages; written under its lock, read without.
     private let hasMail = Atomic(false)
 
+    /// Creates an empty queue.
+    ///
     /// - Parameter capacity: the limit for `post`; `postReserved` may exceed it.
     package init(capacity: Int) { self.capacity = capacity }
 
-    /// Returns false, and drops the message, if the queue has reached its capacity.
+    /// Appends a message. Returns false, and drops the message, if the queue is at its capacity.
     package func post(_ message: Message) -> Bool { add(message, limit: capacity, wakes: true) }
 
-    /// Posts a message of another role of the same member. Such messages are limited by that role's
-    /// work in flight, so there is always room for them, regardless of client requests.
+    /// Appends a message from another role of the same member. The sender's work in flight bounds
+    /// the number of such messages, so there is always space for them, however many client requests
+    /// are queued.
     ///
-    /// - Parameter wakesReader: false if the caller sees to it that the role runs.
+    /// - Parameter wakesReader: false if the caller will run the reading role itself.
     package func postReserved(_ message: Message, wakesReader: Bool = true) {
         let isTaken = add(message, limit: capacity + Limits.roleQueueMax, wakes: wakesReader)
         precondition(isTaken, "a role's queue is full")
@@ -47,13 +50,13 @@ package final class Mailbox<Message: Sendable>: Port {
 
     package var isEmpty: Bool { !hasMail.load(ordering: .sequentiallyConsistent) }
 
-    /// Has `wake` called, on the thread of the writer, after each post.
+    /// Sets the function that is called after each post, on the thread of the writer.
     package func onMessage(_ wake: @escaping @Sendable () -> Void) {
         content.withLock { $0.wakeReader = wake }
     }
 
-    /// Moves the oldest messages, up to `limit`, into an empty array. If these are all, the queue
-    /// reuses the capacity of that array.
+    /// Moves the oldest messages, up to `limit`, into an empty array. The queue takes over the
+    /// storage of that array in exchange, to avoid an allocation.
     package func drain(into empty: inout [Message], limit: Int = .max) {
         content.withLock { content in
             swap(&content.messages, &empty)
@@ -83,8 +86,10 @@ package struct RoleMailboxes: Sendable {
     package let log = Mailbox<WALInput>(capacity: Limits.roleQueueMax)
     package let apply: Mailbox<ApplyInput>
 
-    /// - Parameter capacity: the number of waiting messages from which on those of clients and
-    ///   peers are rejected; `nil` for the limits of the daemon.
+    /// Creates the three mailboxes.
+    ///
+    /// - Parameter capacity: with this many messages queued, a mailbox rejects those of clients and
+    ///   peers; `nil` for the defaults in `Limits`.
     package init(capacity: Int? = nil) {
         consensus = Mailbox(capacity: capacity ?? Limits.proposalQueueMax)
         apply = Mailbox(capacity: capacity ?? Limits.roleQueueMax)

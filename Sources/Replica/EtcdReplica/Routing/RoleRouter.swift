@@ -7,11 +7,12 @@ import EtcdStateMachine
 package import Raft
 package import RuntimeCore
 
-/// Passes the outputs of each role to the mailboxes of the others, to clients and to listeners.
+/// Passes the outputs of each role to the mailboxes of the other roles, to clients and to
+/// listeners.
 ///
-/// Call `route` after each run of a role, before its next one. The log role must receive
-/// `releaseReplies` as its `onWritten`. The outputs of the log role and of the apply role do not
-/// wake consensus: the caller must run it afterwards if it has messages.
+/// Call `route` after each run of a role, before its next run. The WAL role must receive
+/// `releaseReplies` as its `onWritten`. The outputs of the WAL role and of the apply role do not
+/// wake the consensus role: the caller must run that role afterwards if it has messages.
 package final class RoleRouter: Sendable {
     /// Receivers outside of the replica. They are called by `route`, and must not block.
     package struct Listeners: Sendable {
@@ -21,7 +22,9 @@ package final class RoleRouter: Sendable {
         let peers: @Sendable (PeerChange) -> Void
         let event: @Sendable (ReplicaEvent) -> Void
 
-        /// - Parameter syncs: runs the syncs of database commits, and no work that takes long.
+        /// Creates the listeners.
+        ///
+        /// - Parameter syncs: runs the fsyncs of database commits, and no long-running work.
         package init(
             send: @escaping @Sendable ([Message]) -> Void, background: any BackgroundPool,
             syncs: any BackgroundPool, peers: @escaping @Sendable (PeerChange) -> Void,
@@ -45,8 +48,9 @@ package final class RoleRouter: Sendable {
     private let listeners: Listeners
     private let status: ReplicaStatus
     private let registry: ProposalRegistry
-    /// The index up to which replies may be sent, and the later ones in order (Ordering.md,
-    /// *commit index before replies*). They are delivered under the lock, which keeps that order.
+    /// The commit index that the WAL contains, and the replies for later entries, which must wait
+    /// (Ordering.md, *commit index before replies*). Replies are delivered under this lock, which
+    /// keeps them in order.
     private let held = Locked<(released: LogIndex, batches: Deque<HeldReplies>)>((0, []))
 
     package init(replica: Replica, mailboxes: RoleMailboxes, listeners: Listeners) {
@@ -86,8 +90,9 @@ package final class RoleRouter: Sendable {
         replies.flush { $0.deliver($1) }
     }
 
-    /// Posts the results of requests, which no work in flight bounds. Behind an apply role that
-    /// hangs they are dropped, and their requests time out.
+    /// Posts the results of requests to the apply role, or drops them if its mailbox is full.
+    /// Nothing else bounds their number if the apply role hangs. The requests of dropped results
+    /// time out.
     private func reply(_ input: ApplyInput) {
         if apply.count < Limits.roleQueueMax { apply.postReserved(input) }
     }
@@ -109,7 +114,7 @@ package final class RoleRouter: Sendable {
                 }
             }
         }
-        // Last, so that a client's next request finds consensus informed of the applied index.
+        // Reply last, so that consensus knows the applied index before a client's next request.
         for case .reply(let port, let replies, let index) in outputs {
             held.withLock { held in
                 if index <= held.released { return port.deliver(replies) }
@@ -133,7 +138,8 @@ package final class RoleRouter: Sendable {
         consensus.postReserved(input, wakesReader: false)
     }
 
-    /// Delivers the results of the entries up to `index`, now and from now on.
+    /// Delivers the held replies for the entries up to `index`. Later replies for these entries are
+    /// delivered at once.
     package func releaseReplies(upTo index: LogIndex) {
         held.withLock { held in
             held.released = index

@@ -1,4 +1,4 @@
-//  Makes the log durable: group commit, snapshot files, and the handling of disk errors.
+//  Makes the Raft log durable: group commit to the WAL, snapshot files, and disk errors.
 
 import DequeModule
 import EtcdProto
@@ -7,14 +7,15 @@ package import Logging
 package import Raft
 package import RuntimeCore
 
-/// The log role. Owns the segments and the snapshot files.
+/// The part of a replica that writes to the WAL and the snapshot files, and owns both. It runs on
+/// one thread, and joins all waiting appends into one write and one fsync.
 package struct WALRole: Role {
     package struct Settings: Sendable {
         package var maxSnapshots: Int
         package var maxWALs: Int
-        /// A sync that takes longer is logged as a warning (etcd's value).
+        /// An fsync that takes longer is logged as a warning (etcd's value).
         package var slowSyncMilliseconds: UInt64 = 1_000
-        /// Interval of write attempts while the disk is full.
+        /// The interval between write attempts while the disk is full.
         package var retryMilliseconds: UInt64 = 500
 
         package init(maxSnapshots: Int, maxWALs: Int) {
@@ -33,28 +34,33 @@ package struct WALRole: Role {
     private let onWritten: (LogIndex) -> Void
     /// The commit index that was last written.
     private var writtenCommit = LogIndex(0)
-    /// Inputs that are not written yet, in order. Between two runs, only those that a full disk
-    /// rejected.
+    /// Inputs that are not written yet, in order. Between two runs, it contains only the inputs
+    /// that failed on a full disk.
     private var waiting: Deque<WALInput> = []
     private var nextRetry: Instant?
     private var nextPurge: Instant
     private var isStopped = false
-    /// The next segment is prepared in steps while the role is idle.
+    /// Whether the next segment still needs preparation, which happens in steps while the role is
+    /// idle.
     private var mustPrepare = true
     /// When the preparation continues after a failure.
     private var nextPreparation = Instant(nanoseconds: 0)
-    /// When the preparation writes zeros again after a large write. Until then it only allocates.
+    /// When the preparation may fill the next segment with zeros again, after a large write. Until
+    /// then it only allocates space.
     private var nextZeros = Instant(nanoseconds: 0)
 
-    /// After a write of this size the zeros pause, in proportion to the size. They make the syncs
-    /// of small writes faster; between large ones they would take half of the disk's time.
+    /// After a write of at least this size, the zero-filling of the next segment pauses, in
+    /// proportion to the size. Prefilled zeros make the fsyncs of small writes faster, but between
+    /// large writes they would take half of the disk's time.
     private static let largeWriteBytes = 64 << 10
     private static let largeWritePauseMilliseconds = 25
     private static let pauseMillisecondsMax = 200
 
-    /// - Parameter onWritten: receives the index up to which replies may be sent: a commit index
-    ///   when it is written, before its sync (Ordering.md, *commit index before replies*), and the
-    ///   greatest index while the disk rejects writes.
+    /// Creates the role.
+    ///
+    /// - Parameter onWritten: receives the index up to which replies may be sent. That is each
+    ///   commit index after its write and before its fsync (Ordering.md, *commit index before
+    ///   replies*), or the greatest possible index while the disk rejects writes.
     package init(
         settings: Settings, wal: WAL, snapshotter: Snapshotter, status: ReplicaStatus,
         metrics: ReplicaMetrics, clock: any Clock, logger: Logger, now: Instant,
@@ -83,7 +89,7 @@ package struct WALRole: Role {
     package mutating func run(_ inputs: [WALInput], now: ClockReading, outputs: inout [WALOutput]) {
         guard !isStopped else { return }
         defer { status.publish(durableLog: DurableWAL(wal, snapshotter)) }
-        // Remove old files before writing, because they may occupy the space that the writes need.
+        // Delete old files before writing, because they may occupy the space that the writes need.
         if now.monotonic >= nextPurge { purge(now.monotonic, limit: nextRetry == nil ? 1 : .max) }
         waiting.append(contentsOf: inputs)
         if waiting.isEmpty {
@@ -110,8 +116,7 @@ package struct WALRole: Role {
 
     // MARK: writing
 
-    /// Writes all waiting inputs. If the disk is full and the log can free space, tries again at
-    /// once.
+    /// Writes all waiting inputs. If the disk is full and the WAL can free space, retries at once.
     private mutating func writeOrMakeRoom(_ now: Instant, _ outputs: inout [WALOutput])
         throws(WALError)
     {
@@ -138,9 +143,9 @@ package struct WALRole: Role {
                 report(request.number, &outputs)
                 waiting.removeFirst()
             case .saveSnapshot(let snapshot):
-                // Consensus may not have sent the commit index yet. Without it, the record would be
-                // ignored after a crash, and the files that it replaces may have been removed by
-                // then.
+                // Consensus may not have sent the commit index yet. Without it, startup would
+                // ignore the snapshot record after a crash, although the files that the snapshot
+                // replaces may have been deleted by then.
                 try wal.raiseCommit(to: snapshot.metadata.index)
                 try save(snapshot)
                 wal.releaseSegments(upTo: snapshot.metadata.index)
@@ -165,8 +170,8 @@ package struct WALRole: Role {
         isStopped = true
     }
 
-    /// Joins consecutive appends into one write and one sync: all of them, or as many as the limit
-    /// for one write permits.
+    /// Joins consecutive appends into one write and one fsync: all of them, or as many as the size
+    /// limit for one write permits.
     private mutating func writeGroup(_ outputs: inout [WALOutput]) throws(WALError) {
         var entries: [Entry] = []
         var hardState: HardState?
@@ -194,8 +199,8 @@ package struct WALRole: Role {
         if last > 0 { report(last, &outputs) }
     }
 
-    /// Reports only the greatest number, which includes all before it. A backlog may have more
-    /// numbers than the queue has room for.
+    /// Reports that the requests up to `number` are durable. This replaces a directly preceding
+    /// report, because a long backlog could otherwise overflow the mailbox of consensus.
     private func report(_ number: UInt64, _ outputs: inout [WALOutput]) {
         precondition(wal.isDurable, "A request must be synced before it is reported as durable.")
         if case .persisted? = outputs.last { outputs.removeLast() }
@@ -239,8 +244,8 @@ package struct WALRole: Role {
         }
     }
 
-    /// Writes the file before the record, because the record promises that the file exists
-    /// (Ordering.md, *snapshot order*).
+    /// Saves a snapshot file, and then its record in the WAL. The order matters, because the record
+    /// promises that the file exists (Ordering.md, *snapshot order*).
     private func save(_ snapshot: Snapshot) throws(WALError) {
         let start = clock.monotonic()
         let file = Snapshotter.encode(snapshot)
@@ -259,6 +264,8 @@ package struct WALRole: Role {
 
     // MARK: errors
 
+    /// Handles a failed write: retries later if the disk is full, and otherwise stops the member.
+    ///
     /// - Parameter mustClose: whether a request to close is waiting.
     private mutating func rejected(
         _ error: WALError, mustClose: Bool, _ now: Instant, _ outputs: inout [WALOutput]
@@ -295,17 +302,17 @@ package struct WALRole: Role {
     /// Tries to free space for a write that the disk has rejected. Returns true if there may be
     /// room now.
     private mutating func makeRoom(_ now: Instant) throws(WALError) -> Bool {
-        // Only the first attempt removes old files, because it leaves none for later attempts.
+        // Only the first attempt deletes old files, because it leaves none for later attempts.
         let hasPurged = nextRetry == nil ? purge(now, limit: .max) : false
         // Old segments are recycled into the next one, which may therefore have the space.
         return try wal.cutToPrepared() || hasPurged
     }
 
-    /// Removes up to `limit` old segments, and old snapshot files. Returns true if there were any.
+    /// Deletes up to `limit` old segments, and old snapshot files. Returns true if there were any.
     @discardableResult
     private mutating func purge(_ now: Instant, limit: Int) -> Bool {
         nextPurge = now.advanced(byMilliseconds: Limits.purgeMilliseconds)
-        // Otherwise the scrub could take a removed file for a lost one.
+        // Otherwise the scrub could mistake a deleted file for a lost one.
         status.publish(durableLog: DurableWAL(wal, snapshotter))
         var hasPurged = false
         do throws(WALError) {
@@ -315,8 +322,8 @@ package struct WALRole: Role {
                 nextPurge = now
                 logger.info("purged file", metadata: ["path": "\(name)"])
             }
-            // While the record of a snapshot waits for free space, its file does not count: a start
-            // would use an older one.
+            // Keep all snapshot files while the WAL record of a snapshot waits for free space,
+            // because startup would still use an older file.
             guard !snapshotWaits else { return hasPurged }
             let applied = status.applied
             for name in try snapshotter.purge(keeping: settings.maxSnapshots, applied: applied) {
@@ -350,9 +357,9 @@ package struct WALRole: Role {
                 mustPrepare = try wal.prepareNextSegment()
             }
         } catch {
-            // Not critical: a cut then creates its segment itself, or finds the disk full, which
-            // can be reported to clients. Attempts are rare, because the database may need the
-            // remaining space more.
+            // Not critical: when the WAL needs the next segment, it creates the segment itself, or
+            // finds the disk full and reports that to clients. Retries are rare, because the
+            // database may need the remaining space more.
             nextPreparation = now.advanced(byMilliseconds: Limits.segmentRetryMilliseconds)
             logger.warning(
                 "cannot prepare the next log segment", metadata: ["error": "\(error)"])

@@ -10,12 +10,13 @@ package import Logging
 import Raft
 package import RuntimeCore
 
-/// Compares the hash of the latest compaction that all members know, periodically while this member
-/// leads. Raises the alarm for members that differ.
+/// A periodic check on the leader: compares the members' hashes of the latest compaction that all
+/// of them know, and raises the CORRUPT alarm for members that differ.
 package struct CompactionHashChecker: CoordinatedProcedure {
     package typealias Outcome = Never
 
-    /// The timeout for a peer's hash, which it must compute if it has started since the compaction.
+    /// The timeout for a peer's hash. A peer that has restarted since the compaction must compute
+    /// the hash again, which takes time.
     private static let timeoutMilliseconds: UInt64 = 7_000
 
     package private(set) var wakeAt: Instant?
@@ -24,7 +25,7 @@ package struct CompactionHashChecker: CoordinatedProcedure {
     private let periodMilliseconds: UInt64
     private let handler: RequestHandler
     private let logger: Logger
-    /// The hash of each compaction that the check has yet to compare, the latest first.
+    /// This member's hashes of the compactions that are still to be compared, the latest first.
     private var pending: [HashKVResponse] = []
     private var round: HashRound?
     /// The number of compactions that the check has compared.
@@ -39,7 +40,7 @@ package struct CompactionHashChecker: CoordinatedProcedure {
     package mutating func run(_ event: CoordinatorEvent, now: Instant) -> CoordinatorStep<Never> {
         switch event {
         case .wake:
-            // The first check follows a period after the start.
+            // The first check runs one period after startup.
             guard wakeAt != nil, handler.status.raftState == .leader else { return sleep(now) }
             beginCheck()
         case .response: if let query = round?.take(event, now: now) { return .ask(query) }

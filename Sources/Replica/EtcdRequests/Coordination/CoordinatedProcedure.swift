@@ -1,4 +1,4 @@
-//  The procedures that query the replica of their member, or its peers.
+//  The interface of procedures: state machines that query the local replica or the peers.
 
 package import EtcdMembership
 package import EtcdProto
@@ -6,12 +6,14 @@ package import EtcdStateMachine
 package import Raft
 package import RuntimeCore
 
-/// A procedure that a `Coordinator` runs. It may also make proposals that need no reply.
+/// A multi-step task, written as a state machine, that queries the local replica or the peers. A
+/// `Coordinator` runs it. It may also make proposals that need no reply.
 package protocol CoordinatedProcedure: Procedure
 where Event == CoordinatorEvent, Query == CoordinatorQuery {}
 
 package typealias CoordinatorStep<Outcome: Sendable> = ProcedureStep<CoordinatorQuery, Outcome>
 
+/// An input to a procedure: a timer, a new term, or the result of its last query.
 package enum CoordinatorEvent: ProcedureEvent {
     case wake
     /// The member has applied the first entry of a term.
@@ -26,6 +28,7 @@ package enum CoordinatorEvent: ProcedureEvent {
     case lateResponse(PeerResponse)
 }
 
+/// What a procedure asks for next: something from the local replica, or from a peer.
 package enum CoordinatorQuery: Sendable {
     case replica(ReplicaQuery)
     case peer(PeerQuery)
@@ -33,44 +36,47 @@ package enum CoordinatorQuery: Sendable {
 
 /// A query to the member's own replica.
 package enum ReplicaQuery: Sendable {
-    /// Reply: `.barrier`, when a quorum has confirmed the leader and all entries that were
-    /// committed before are applied here.
+    /// Requests a linearizable read barrier. The reply `.barrier` arrives when a quorum has
+    /// confirmed the leader and this member has applied all entries that were committed before.
     case barrier
-    /// Reply: `.barrier`, when the entry at this index is applied here.
+    /// Waits for an index. The reply `.barrier` arrives when this member has applied that entry.
     case applied(LogIndex)
-    /// Proposes a checkpoint, if this member leads the term. Reply: `.v3`.
+    /// Proposes a lease checkpoint, if this member leads the given term. The reply is `.v3`.
     case checkpoint(LeaseCheckpoint, Term)
-    /// Proposes the entry at which all members compare their state. Reply: `.barrier`, when it is
-    /// applied here.
+    /// Proposes the entry at which all members compare their state. The reply `.barrier` arrives
+    /// when this member has applied it.
     case beginComparison
-    /// The hash of all keys. It has no timeout, because it reads the whole database. Reply: `.v3`.
+    /// Computes the hash of all keys. The reply is `.v3`. There is no timeout, because this reads
+    /// the whole database.
     case hash(HashKVRequest)
 }
 
-/// A request to the peer port of another member (Protocol/peer-and-disk.md 2). It always gets one
-/// response, `.failed` at the latest after its timeout.
+/// A request to the peer port of another member (Protocol/peer-and-disk.md 2). It always gets
+/// exactly one response, which is `.failed` if the request times out.
 package enum PeerQuery: Sendable {
-    /// `leader` contains the leader's peer URLs. The timeout counts from the sending, before
-    /// which the request may wait for its turn.
+    /// Forwards a keep-alive or a TTL request to the leader, whose peer URLs are in `leader`. The
+    /// timeout begins when the request is sent; the request may wait in a queue before that.
     case lease(LeaseQuery.Request, leader: [String], timeoutMilliseconds: UInt64)
-    /// Asks for the times that leases had left at the end of a term that the member has led.
+    /// Asks the former leader of `term` for the remaining TTLs of the leases at the end of that
+    /// term.
     case leaseTimes(of: Member, term: Term, timeoutMilliseconds: UInt64)
     case hash(of: Member, HashKVRequest, timeoutMilliseconds: UInt64)
     case version(of: Member, timeoutMilliseconds: UInt64)
-    /// The timeout is one second.
+    /// Asks for the member's status, with a timeout of one second.
     case status(of: Member)
 }
 
+/// A peer's response to a `PeerQuery`.
 package enum PeerResponse: Sendable {
-    /// See `LeaseQuery.Outcome`.
+    /// The lease, without a response header. After a keep-alive, only its ID and TTL are set.
     case lease(LeaseTimeToLiveResponse)
-    /// Without leases if the member runs etcd.
+    /// The remaining TTLs of the leases; empty if the peer runs etcd.
     case leaseTimes(LeaseTimes)
     case hash(HashKVResponse)
     /// The server version.
     case version(SemanticVersion)
-    /// A member of etcd reports only its version.
+    /// The peer's status. A peer that runs etcd reports only its version.
     case status(StatusResponse)
-    /// `.leaseNotFound` if the leader does not know a lease.
+    /// The request has failed. The error is `.leaseNotFound` if the leader does not know the lease.
     case failed(ServerError)
 }

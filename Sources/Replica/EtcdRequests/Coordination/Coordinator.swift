@@ -5,14 +5,16 @@ import EtcdReplica
 package import EtcdStateMachine
 package import RuntimeCore
 
-/// Passes a procedure's queries to the replica, limits their time, and matches replies and
-/// responses with their queries. Its driver provides a timer, a reply port and the network.
+/// Runs one procedure: passes its queries to the replica, applies timeouts to them, and matches
+/// replies and responses with their queries. The caller (the driver) provides a timer, a reply port
+/// and the network.
 package struct Coordinator<Body: CoordinatedProcedure> {
     package enum Input {
-        /// The first input. It has the first step if the caller has already run the procedure,
-        /// which saves the driver if that step is `.finish`.
+        /// The first input. It carries the procedure's first step if the caller has already run
+        /// that step. A caller can do so to avoid creating a driver for a procedure that finishes
+        /// at once.
         case start(CoordinatorStep<Body.Outcome>?)
-        /// Ignored before `wakeAt`.
+        /// The timer has fired. Ignored before `wakeAt`.
         case wake
         case termStarted
         case reply(Reply, token: UInt64)
@@ -20,7 +22,7 @@ package struct Coordinator<Body: CoordinatedProcedure> {
     }
 
     package enum Output {
-        /// The driver returns the response with this number.
+        /// Send this query to a peer. The driver must pass the response back with the same number.
         case send(PeerQuery, number: Int)
         case finished(Body.Outcome)
     }
@@ -32,7 +34,7 @@ package struct Coordinator<Body: CoordinatedProcedure> {
     }
 
     private let handler: RequestHandler
-    /// `nil` after the end.
+    /// The procedure; `nil` after it has ended.
     private var procedure: Body?
     /// The number of the latest query.
     private var queries = 0
@@ -50,7 +52,8 @@ package struct Coordinator<Body: CoordinatedProcedure> {
         return min(deadline, procedure?.wakeAt ?? deadline)
     }
 
-    /// Processes an input; ignores those after the end.
+    /// Processes an input, and returns what the driver must do, if anything. Inputs after the end
+    /// of the procedure are ignored.
     ///
     /// - Parameter address: returns an address with a new token, for a query to the replica.
     package mutating func run(_ input: Input, now: Instant, address: () -> ReplyAddress) -> Output?
@@ -100,7 +103,7 @@ package struct Coordinator<Body: CoordinatedProcedure> {
         return procedure?.run(event, now: now)
     }
 
-    /// Returns an error if the replica rejects the query.
+    /// Passes a query to the replica. Returns an error if the replica rejects it.
     private mutating func start(_ query: ReplicaQuery, _ address: ReplyAddress, now: Instant)
         -> ServerError?
     {

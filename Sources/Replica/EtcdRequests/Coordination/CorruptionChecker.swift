@@ -10,8 +10,9 @@ package import Logging
 import Raft
 package import RuntimeCore
 
-/// Hashes the keys before and after it asks the peers, each time after a barrier, so that no
-/// healthy peer can be ahead of the second hash. Raises the alarm for members that differ.
+/// The leader's periodic corruption check. It hashes its own keys, asks the peers for their hashes,
+/// and hashes again. A read barrier precedes each own hash, so that no healthy peer can be ahead of
+/// the second one. It raises the CORRUPT alarm for members that differ.
 package struct CorruptionChecker: CoordinatedProcedure {
     package typealias Outcome = Never
 
@@ -69,7 +70,9 @@ package struct CorruptionChecker: CoordinatedProcedure {
         return .wait
     }
 
-    /// - Parameter new: this member's hash after the responses of the peers.
+    /// Compares the hashes of a round, and raises the alarm if they differ.
+    ///
+    /// - Parameter new: this member's second hash, computed after the responses of the peers.
     private func compare(_ round: HashRound, after new: HashKVResponse) {
         guard let old = round.ownHash else { return }
         let localID = handler.members.localID

@@ -1,5 +1,5 @@
-//  The one round of hashes that serves all corruption checks (Protocol/operations.md 5.1), and
-//  their alarm.
+//  Collects the hashes of all members for the corruption checks (Protocol/operations.md 5.1), and
+//  raises their alarm.
 
 import EtcdMVCC
 import EtcdMembership
@@ -9,15 +9,16 @@ import Logging
 import Raft
 import RuntimeCore
 
-/// Hashes the keys of this member, and asks its peers, one after the other, for their hashes of
-/// that revision. The checks differ only in when they run it, and in what they conclude.
+/// One round of collecting hashes: hashes the keys of this member, and then asks each peer in turn
+/// for its hash at the same revision. All corruption checks use it; they differ only in when they
+/// run it and in what they conclude.
 struct HashRound: Sendable {
     /// This member's hash, whose header has the hashed revision; `nil` until it is known, and after
     /// an error, which is logged.
     private(set) var ownHash: HashKVResponse?
     let peers: [Member]
     private(set) var responses: [(peer: Member, hash: HashKVResponse)] = []
-    /// Of the peers without a comparable hash, if `asksForStatus`.
+    /// The statuses of the peers that have no comparable hash; collected only if `asksForStatus`.
     private(set) var statuses: [(peer: Member, status: StatusResponse)] = []
     var asksForStatus = false
     private let known: [Member]
@@ -29,7 +30,9 @@ struct HashRound: Sendable {
     private var answered = 0
     private var awaitsStatus = false
 
-    /// - Parameter known: all members.
+    /// Creates a round.
+    ///
+    /// - Parameter known: all members, including this one.
     init(among known: [Member], handler: RequestHandler, logger: Logger) {
         self.known = known
         self.handler = handler
@@ -40,7 +43,7 @@ struct HashRound: Sendable {
     private var localID: MemberID { handler.members.localID }
     private var own: HashKVResponse { ownHash ?? HashKVResponse() }
 
-    /// Returns the first query.
+    /// Begins the round, and returns its first query, which computes this member's hash.
     mutating func begin(_ request: HashKVRequest = HashKVRequest(), now: Instant)
         -> CoordinatorQuery
     {
@@ -92,7 +95,9 @@ struct HashRound: Sendable {
         return begin(with: own, timeoutMilliseconds: timeoutMilliseconds)
     }
 
-    /// A request for the revision of a compaction returns an error, or the hash from before it.
+    /// Whether peers are asked for their latest revision instead of this member's. That is
+    /// necessary when the revision has just been compacted: a request for it returns an error, or
+    /// the hash from before the compaction.
     private var asksForLatest: Bool { own.revision == own.compactRevision }
 
     /// The responses that cover the same revisions as this member's hash.
@@ -117,7 +122,8 @@ struct HashRound: Sendable {
             metadata: ["member-ids": "\(wrong)", "revision": "\(own.revision)"])
     }
 
-    /// The members whose database is the unconfirmed copy of another one.
+    /// The members whose database was received from a peer and has not been confirmed by a
+    /// comparison since.
     var copies: Set<MemberID> {
         Set(responses.filter(\.hash.isOfCopy).map(\.peer.id) + (own.isOfCopy ? [localID] : []))
     }
@@ -140,7 +146,8 @@ struct HashRound: Sendable {
         return comparison
     }
 
-    /// Compares one of `HashKVResponse.parts` among the members that have told it.
+    /// Compares one part of the state (a key of `HashKVResponse.parts`, such as "leases") among the
+    /// members that have reported it.
     func comparison(ofPart name: String) -> HashComparison<MemberID> {
         var comparison = HashComparison<MemberID>(voters: known.count { !$0.isLearner })
         for member in known {
@@ -173,8 +180,9 @@ extension HashRound {
         }
     }
 
-    /// Raises the alarm for each member that differs from the majority. As in etcd, the alarm has
-    /// the member id 0 if there is no majority. The next check raises it again if it is lost.
+    /// Raises the CORRUPT alarm for each member that differs from the majority. As in etcd, the
+    /// alarm has the member ID 0 if there is no majority. If the proposal is lost, the next check
+    /// raises the alarm again.
     static func raiseAlarm(
         for result: HashComparison<MemberID>.Result, reason: String, proposer: Proposer,
         logger: Logger

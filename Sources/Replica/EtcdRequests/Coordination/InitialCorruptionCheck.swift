@@ -7,9 +7,9 @@ package import Logging
 import Raft
 package import RuntimeCore
 
-/// Rejects the start of a member whose hash differs from a peer's at the same revision, unless a
-/// majority has the hash of this member. Ignores peers that do not respond or do not have the
-/// revision.
+/// The corruption check at startup. It fails if this member's hash differs from a peer's at the
+/// same revision, unless a majority has this member's hash. It ignores peers that do not respond or
+/// do not have the revision.
 package struct InitialCorruptionCheck: CoordinatedProcedure {
     package typealias Outcome = Result<Void, Failure>
 
@@ -22,7 +22,9 @@ package struct InitialCorruptionCheck: CoordinatedProcedure {
     private let logger: Logger
     private var round: HashRound
 
-    /// - Parameter known: the members according to the applied log.
+    /// Creates the check.
+    ///
+    /// - Parameter known: the members according to the applied entries.
     package init(among known: [Member], handler: RequestHandler, logger: Logger) {
         self.known = known
         self.handler = handler
@@ -51,7 +53,7 @@ package struct InitialCorruptionCheck: CoordinatedProcedure {
         return .finish(.failure(Failure(description: text)))
     }
 
-    /// Returns why the member must not start; otherwise logs the result.
+    /// Returns why the member must not start. If it may start, logs the result and returns `nil`.
     private func inconsistency(at revision: Int64) -> String? {
         let comparison = round.comparison(with: round.comparable)
         switch comparison.result {

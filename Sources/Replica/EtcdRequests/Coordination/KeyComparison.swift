@@ -9,17 +9,20 @@ package import Logging
 import Raft
 package import RuntimeCore
 
-/// Runs on every member. One that has started, has received a snapshot, or has not compared for a
-/// period proposes an entry, and all members of this program compare their state as of that entry.
-/// So does one that reconnects to a peer which has missed the last round, because etcd begins none.
+/// The regular check for data inconsistency, which runs on every member.
 ///
-/// A difference is only reported, in the log and in `ReplicaStatus.differingMembers`: the majority
-/// may be the side that is wrong, as when only one member was restored. A peer that has no
-/// comparable hash is asked for its status, which shows whether the same log has led to other
-/// revisions there. Differences in users, leases and v2 keys are only logged.
+/// A member begins a round after startup, after it has received a snapshot, and when it has not
+/// compared for one period. It proposes an entry, and all members that run etcd-swift compare their
+/// state as of that entry. A member also begins a round when a peer that has missed the last round
+/// reconnects, because a peer that runs etcd never begins one.
 ///
-/// A database that has come from a peer would only repeat that peer's vote. It has none until a
-/// majority without such copies, or all voters, have agreed with it.
+/// A difference is only reported, in a log message and in `ReplicaStatus.differingMembers`. Nothing
+/// is repaired, because the majority may be wrong, for example when only one member was restored. A
+/// peer without a comparable hash is asked for its status, which shows whether the same entries
+/// have led to other revisions there. Differences in users, leases and v2 keys are only logged.
+///
+/// A database that was received from a peer would only repeat that peer's vote. So it has no vote
+/// until a majority without such copies, or all voters, have agreed with it.
 package struct KeyComparison: CoordinatedProcedure {
     package typealias Outcome = Never
 
@@ -41,16 +44,18 @@ package struct KeyComparison: CoordinatedProcedure {
     private let logger: Logger
     private var phase = Phase.starting
     private var nextRound = Instant(nanoseconds: 0)
-    /// The pause after the last round if that has not found equal keys on all members; otherwise 0.
+    /// The pause before the retry, if the last round has not found equal keys on all members;
+    /// otherwise 0.
     private var retryMilliseconds: UInt64 = 0
-    /// The peers that have not responded in the last round, and the end of that pause.
+    /// The peers that have not responded in the last round, and the earliest time at which their
+    /// return may begin a new round.
     private var absent: (peers: [MemberID], retryAt: Instant) = ([], Instant(nanoseconds: 0))
     /// The number of snapshots that the member had received when the last round began.
     private var snapshots = 0
     private var round: HashRound?
-    /// The entry of the last round.
+    /// The index of the entry at which the last round has compared the state.
     private var comparedIndex = LogIndex(0)
-    /// At least the index of the entry that has created the hashed revision.
+    /// An upper bound for the index of the entry that has created the hashed revision.
     private var hashedIndex = LogIndex(0)
 
     package init(periodMilliseconds: UInt64, handler: RequestHandler, logger: Logger) {
@@ -59,7 +64,7 @@ package struct KeyComparison: CoordinatedProcedure {
         self.logger = logger
     }
 
-    /// The longest time from a start or a received snapshot to the next round.
+    /// The longest time from startup or a received snapshot to the next round.
     private var pauseMilliseconds: UInt64 { min(periodMilliseconds, 5_000) }
     private var reader: StoreReader { handler.v3.reader }
     private var hasNewDatabase: Bool { reader.compactionHashes.replacements != snapshots }
@@ -114,7 +119,7 @@ package struct KeyComparison: CoordinatedProcedure {
 
     private mutating func endRound(areEqual: Bool, _ now: Instant) -> CoordinatorStep<Never> {
         absent.peers = round?.silentPeers ?? []
-        // Each round reads the databases of all members.
+        // Retries back off, because each round reads the databases of all members.
         let pause = min(periodMilliseconds, max(pauseMilliseconds, 2 * retryMilliseconds))
         retryMilliseconds = areEqual && absent.peers.isEmpty ? 0 : pause
         absent.retryAt = now.advanced(byMilliseconds: pause)
@@ -129,7 +134,8 @@ package struct KeyComparison: CoordinatedProcedure {
         return .wait
     }
 
-    /// Reports the result of a round. Returns whether a majority has taken part, and none differs.
+    /// Reports the result of a round. Returns whether a majority has taken part and no member
+    /// differs.
     private func judge() -> Bool {
         guard let round, let own = round.ownHash, !hasNewDatabase else { return false }
         reportOtherParts(own, round)
@@ -183,13 +189,15 @@ package struct KeyComparison: CoordinatedProcedure {
         }
     }
 
-    /// Call after the second barrier, when no healthy peer can have reported a later revision than
-    /// the current one of this member.
+    /// Compares the hashes and statuses that a round has collected. Call it after the second read
+    /// barrier, when no healthy peer can have reported a later revision than this member's current
+    /// one.
     private func compare(_ own: HashKVResponse, _ round: HashRound, abstaining: Set<MemberID>)
         -> HashComparison<MemberID>
     {
         let comparable = round.comparable.filter { $0.hash.hash == own.hash || isUnambiguous(own) }
-        // Such a peer was restored without this member, and may only have begun with its keys.
+        // A peer with the same hash but a later revision was restored without this member. It may
+        // only have started from the same keys.
         let ahead = comparable.filter {
             $0.hash.hash == own.hash && $0.hash.revision > reader.currentRevision
         }.map(\.peer)
@@ -211,8 +219,9 @@ package struct KeyComparison: CoordinatedProcedure {
         return comparison
     }
 
-    /// Returns whether every healthy member has this hash. At a revision without keys, etcd hashes
-    /// all compacted records that it still stores, which depend on its release and its progress.
+    /// Returns whether every healthy member must have this hash. That is not so at a revision
+    /// without keys: there, etcd hashes all compacted records that it still stores, which depend on
+    /// its release and on the progress of its compaction.
     private func isUnambiguous(_ hash: HashKVResponse) -> Bool {
         if hash.compactRevision <= 0 { return true }
         var request = RangeRequest(key: [0], rangeEnd: [0])

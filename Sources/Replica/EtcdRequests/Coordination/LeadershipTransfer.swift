@@ -1,5 +1,5 @@
-//  Transfers leadership before a leader stops, so that the others need not wait for an election
-//  timeout.
+//  Transfers leadership before a leader stops, so that the other members need not wait for an
+//  election timeout.
 
 import EtcdLease
 import EtcdMembership
@@ -9,14 +9,15 @@ package import Logging
 import Raft
 package import RuntimeCore
 
-/// Finishes when another member leads and has fetched the times of the leases, or after the request
-/// timeout. The outcome is whether this member has handed its leadership over. The consensus role
-/// chooses the successor.
+/// The procedure that a member runs before it stops. It finishes when another member leads and has
+/// fetched the remaining TTLs of the leases, or after the request timeout. The outcome is whether
+/// this member has transferred its leadership. The consensus role chooses the successor.
 package struct LeadershipTransfer: CoordinatedProcedure {
     private enum Phase {
         case starting
         case transferring(deadline: Instant)
-        /// Followers forward proposals to this member until they know the new leader.
+        /// The transfer is done, but this member keeps running briefly, because followers forward
+        /// proposals to it until they know the new leader.
         case lingering
     }
 
@@ -69,8 +70,9 @@ package struct LeadershipTransfer: CoordinatedProcedure {
         return .wait
     }
 
-    /// Whether a new leader may still ask for the times of the leases (`LeaseInheritance`). It does
-    /// so when it has applied its first entry, which takes some syncs. etcd never does.
+    /// Whether the new leader may still ask for the remaining TTLs of the leases
+    /// (`LeaseInheritance`). It asks after applying its first entry, which takes a few fsyncs. A
+    /// leader that runs etcd never asks.
     private var awaitsSuccessor: Bool {
         let leader = handler.status.leader
         guard let since = handler.v3.lessor.timesUnclaimedSince,

@@ -9,8 +9,9 @@ package import Logging
 import Raft
 package import RuntimeCore
 
-/// Whenever this member has become the leader by a transfer, asks its predecessor how much time the
-/// leases had left. Without a response they keep their full TTLs. Never finishes.
+/// A procedure that preserves lease TTLs across a leadership transfer. Whenever this member has
+/// become the leader by a transfer, it asks the previous leader for the remaining TTLs. Without a
+/// response, the leases restart with their full TTLs. The procedure never finishes.
 package struct LeaseInheritance: CoordinatedProcedure {
     package typealias Outcome = Never
 
@@ -29,8 +30,8 @@ package struct LeaseInheritance: CoordinatedProcedure {
         self.logger = logger
     }
 
-    /// What a lease that is about to end is left: three seconds by default. Its client may have to
-    /// reconnect, and a follower that runs etcd holds its renewals for an election timeout.
+    /// The least time that an inherited lease gets: three seconds by default. Its client may have
+    /// to reconnect, and a follower that runs etcd delays keep-alives for an election timeout.
     private var graceMilliseconds: UInt32 {
         UInt32(clamping: max(3_000, 3 * handler.settings.electionMilliseconds))
     }

@@ -9,15 +9,15 @@ package import EtcdStateMachine
 import Raft
 package import RuntimeCore
 
-/// One renewal of a lease, or one request for its remaining time. A leader that ticks on time
-/// renews a live lease in the first step, whatever its disk does.
+/// A procedure that serves one keep-alive, or one request for a lease's remaining TTL. A leader
+/// whose ticks are on time renews a live lease in the first step, without waiting for its disk.
 ///
-/// A client's request is forwarded to the leader if necessary, and repeated until the request
-/// timeout, or until the client should try a member that can reach the leader. A request that
-/// another member has forwarded gets one attempt, because that member repeats it.
+/// A follower forwards a client's request to the leader. The request is retried until it times out,
+/// or until the client should move to a member that can reach the leader. A request that another
+/// member has forwarded gets only one attempt, because that member retries it.
 package struct LeaseQuery: CoordinatedProcedure {
-    /// The lease without a header, after a renewal only its id and TTL. The error is
-    /// `.leaseNotFound` if the lease does not exist.
+    /// The lease, without a response header; after a keep-alive, only its ID and TTL are set. The
+    /// error is `.leaseNotFound` if the lease does not exist.
     package typealias Outcome = Result<LeaseTimeToLiveResponse, ServerError>
 
     package enum Request: Sendable, Hashable {
@@ -33,7 +33,8 @@ package struct LeaseQuery: CoordinatedProcedure {
     }
 
     package enum Origin: Sendable {
-        /// The caller checks the permission for a renewal, the query that for `.timeToLive`.
+        /// A client of this member. For a keep-alive, the caller must check the permission; for
+        /// `.timeToLive`, the query checks it.
         case client(CallContext)
         /// Another member, which has checked the permissions of its client.
         case peer
@@ -43,51 +44,58 @@ package struct LeaseQuery: CoordinatedProcedure {
         case starting
         /// Waits until the entries are applied that were committed when the request arrived.
         case catchingUp
-        /// Waits for the barrier that shows that this member leads and knows all leases.
+        /// Waits for a read barrier, which shows that this member leads and knows all leases.
         case confirming
-        /// Waits until an entry has cleared the lease's checkpoint. The renewal is then repeated,
-        /// so that its TTL counts from the response.
+        /// Waits until an entry has cleared the lease's checkpoint. The lease is then renewed
+        /// again, so that its TTL counts from the response.
         case recording
         case forwarded(leader: [String])
         case pausing
     }
 
-    /// What the leader's own leases say.
+    /// The result of looking up the lease on the leader.
     private enum Finding {
         case live(LeaseTimeToLiveResponse)
-        /// The lease is renewed, but a successor would not know it before this is applied.
+        /// The lease is renewed, but a new leader would not know that until this checkpoint is
+        /// applied.
         case needs(LeaseCheckpoint)
         /// The lease has expired, and its revocation is overdue.
         case expired
         /// The lease does not exist, or its grant is not applied yet.
         case notFound
-        /// The term has only just begun, or the lease has only just expired.
+        /// Try again shortly: the term has only just begun, or the lease has only just expired.
         case notYet
     }
 
     /// The pause between attempts, as in etcd.
     private static let retryMilliseconds: UInt64 = 50
-    /// How soon a forwarded request goes to a new leader if the old one does not respond.
+    /// How often a forwarded request checks whether the leader has changed, while it has no
+    /// response.
     private static let leaderCheckMilliseconds: UInt64 = 100
-    /// For how long after its expiry the renewal of a lease waits for the revocation. etcd has no
-    /// limit, but the responses for live leases may be queued behind this one.
+    /// For how long after a lease has expired a keep-alive waits for the revocation. etcd waits
+    /// without a limit, but the responses for live leases may be queued behind this one.
     private static let revocationMilliseconds: UInt64 = 500
-    /// How long a peer waits for the applied index, and again for a barrier. A stalled leader may
-    /// have been replaced, and the peer can find the new one in the meantime.
+    /// How long a request from a peer waits for the applied index, and again for a read barrier.
+    /// The time is short because a stalled leader may have been replaced, and the peer can then try
+    /// the new leader.
     private static let peerWaitMilliseconds: UInt64 = 1_000
 
     private let request: Request
     private let origin: Origin
     private let handler: RequestHandler
     private var phase = Phase.starting
-    /// For a client the end of the request, for a peer that of the phase.
+    /// For a client's request, when it times out; for a peer's request, when the current phase
+    /// does.
     private var deadline: Instant?
     private var nextCheck: Instant?
     /// The leader that has not responded to any attempt, and the time of the first one.
     private var silent: (leader: [String], since: Instant)?
     private var hasTimedOut = false
 
-    /// - Parameter deadline: the end of a client's request; by default after the request timeout.
+    /// Creates the query.
+    ///
+    /// - Parameter deadline: when a client's request times out; by default after the request
+    ///   timeout.
     package init(
         _ request: Request, from origin: Origin, handler: RequestHandler, deadline: Instant? = nil
     ) {
@@ -99,7 +107,7 @@ package struct LeaseQuery: CoordinatedProcedure {
 
     package var wakeAt: Instant? { nextCheck.map { min($0, deadline ?? $0) } ?? deadline }
 
-    /// A checkpoint in the log makes etcd 3.3 exit.
+    /// Whether lease checkpoints may be proposed. A checkpoint in the Raft log makes etcd 3.3 exit.
     private var takesCheckpoints: Bool { handler.versions.oldestRelease >= .etcd34 }
 
     private var isFromPeer: Bool {
@@ -139,7 +147,8 @@ package struct LeaseQuery: CoordinatedProcedure {
         if shouldClientMove(now) { return .finish(.failure(.timeoutDueToConnectionLost)) }
         switch phase {
         case .starting where isFromPeer:
-            // As in etcd, a peer gets the keys of all entries that it may have applied itself.
+            // As in etcd, catch up first, so that the response includes the keys of all entries
+            // that the peer may have applied.
             let committed = handler.status.committed
             guard case .timeToLive = request, handler.status.applied < committed else {
                 return attempt(now)
@@ -171,12 +180,13 @@ package struct LeaseQuery: CoordinatedProcedure {
         }
     }
 
-    /// Answers the request from the local leases if this member may, and otherwise forwards it,
-    /// confirms the leadership or retries.
+    /// Answers the request from the local leases if this member may do so. Otherwise forwards the
+    /// request, confirms this member's leadership, or schedules a retry.
     ///
-    /// - Parameter isConfirmed: whether a barrier since the arrival of the request has shown that
-    ///   this member leads and has applied everything. Without that, it cannot know that a lease
-    ///   does not exist, and does not respond at all while it may have been deposed.
+    /// - Parameter isConfirmed: whether a read barrier since the arrival of the request has shown
+    ///   that this member leads and has applied everything. Without that, the member cannot know
+    ///   that a lease does not exist, and it does not respond at all while it may have been
+    ///   deposed.
     private mutating func attempt(_ now: Instant, isConfirmed: Bool = false)
         -> CoordinatorStep<Outcome>
     {
@@ -238,8 +248,9 @@ package struct LeaseQuery: CoordinatedProcedure {
         }
     }
 
-    /// Whether the times of a transfer are about to arrive. A TTL that is reported before cannot be
-    /// shortened any more.
+    /// Returns whether the remaining TTLs from the previous leader are about to arrive. A request
+    /// for the TTL waits for them, because a TTL that has been reported must not be shortened
+    /// afterwards.
     private func awaitsPredecessor(term: Term, at time: Instant) -> Bool {
         guard handler.status.predecessor?.term.next == term else { return false }
         guard let promotion = handler.v3.lessor.promotion, promotion.term == term.rawValue else {
@@ -261,8 +272,9 @@ package struct LeaseQuery: CoordinatedProcedure {
         return .ask(.peer(.lease(request, leader: leader, timeoutMilliseconds: timeout)))
     }
 
-    /// Whether this member has a leader that it cannot reach, for so long that the lease is in
-    /// danger. A leader that has stopped is given up within two election timeouts.
+    /// Returns whether the client should move to another member, because this member has been
+    /// unable to reach its leader for a third of the lease's TTL. It waits at least two election
+    /// timeouts, within which a leader that has stopped is replaced anyway.
     private func shouldClientMove(_ now: Instant) -> Bool {
         guard case .renew(let id) = request, let silent else { return false }
         let milliseconds = now.nanoseconds(since: silent.since) / 1_000_000
@@ -273,8 +285,9 @@ package struct LeaseQuery: CoordinatedProcedure {
         return Int64(milliseconds) * 3 / 1_000 >= lease.grantedTTL
     }
 
-    /// Waits for a barrier. That needs the applied index, and so the disk; the request is therefore
-    /// also attempted at intervals, in case the ticks show sooner that this member leads.
+    /// Waits for a read barrier, to confirm that this member leads. The barrier depends on the
+    /// apply role and therefore on the disk. So the request is also retried at intervals, in case
+    /// the ticks confirm the leadership sooner.
     private mutating func confirm(_ now: Instant) -> CoordinatorStep<Outcome> {
         nextCheck = now.advanced(byMilliseconds: Self.retryMilliseconds)
         if case .confirming = phase { return .wait }

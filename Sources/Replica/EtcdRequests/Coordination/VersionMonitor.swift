@@ -7,43 +7,46 @@ package import Logging
 import Raft
 package import RuntimeCore
 
-/// Requests the versions of all members every few seconds while this member leads. Proposes the
-/// lowest of them if it is higher than the cluster version, or the target of a downgrade. Ends the
-/// downgrade once all members run its target. On every member, it then checks the v2 keys.
+/// A procedure that maintains the cluster version. While this member leads, it requests the
+/// versions of all members every few seconds. It proposes the lowest of them if that is higher than
+/// the cluster version, or else the target of a downgrade. It ends a downgrade once all members run
+/// the target version. On every member, it also checks the copies of the v2 keys.
 ///
-/// A new term starts a check, so that a new cluster gets its version without waiting for a period.
+/// A new term starts a check at once, so that a new cluster gets its version without delay.
 package struct VersionMonitor: CoordinatedProcedure {
     package typealias Outcome = Never
 
-    /// One request to every member.
+    /// One round of version requests, to every member in turn.
     private struct Round {
         let attempt: Int
-        /// The first of them is being asked.
+        /// The members that have yet to respond. The first of them is being asked.
         var members: ArraySlice<Member>
-        /// `nil` for a member that has not responded.
+        /// The versions collected so far; `nil` for a member that has not responded.
         var servers: [SemanticVersion?] = []
     }
 
-    /// The first cluster version determines which requests the log may contain, so it waits for
-    /// members that start at the same time.
+    /// How many rounds the first cluster version waits for members that are still starting. It is
+    /// worth waiting, because that version determines which requests the Raft log may contain.
     private static let firstVersionAttempts = 5
     private static let attemptMilliseconds: UInt64 = 500
     private static let timeoutMilliseconds: UInt64 = 1_000
 
     package var periodMilliseconds = Limits.versionNegotiationMilliseconds
-    /// True for a simulated member of etcd, which knows neither v2 keys nor histories.
+    /// True if this member simulates etcd, which knows neither the copies of v2 keys nor lineages.
     package var isEtcd = false
     package private(set) var wakeAt: Instant?
     private let handler: RequestHandler
     private let holdsVersion: Bool
     private let logger: Logger
-    /// `nil` between checks.
+    /// The current round; `nil` between checks.
     private var round: Round?
     /// Whether a term has started during the check.
     private var mustRepeat = false
 
-    /// - Parameter holdsVersion: whether the cluster version may only return to one that it has
-    ///   had, after a downgrade that was cancelled.
+    /// Creates the procedure.
+    ///
+    /// - Parameter holdsVersion: if true, the cluster version is never raised above the highest one
+    ///   that it has had. It can still return to that version after a cancelled downgrade.
     package init(handler: RequestHandler, holdsVersion: Bool, logger: Logger) {
         self.handler = handler
         self.holdsVersion = holdsVersion
@@ -126,7 +129,7 @@ package struct VersionMonitor: CoordinatedProcedure {
                 metadata: [
                     "from": "\(cluster.version ?? "not_decided")", "to": "\(proposal.version)",
                 ])
-            // The next check proposes it again if it is lost.
+            // If the proposal is lost, the next check proposes it again.
             handler.versions.proposeClusterVersion(proposal)
         } catch {
             logger.warning("failed to update cluster version", metadata: ["error": "\(error)"])

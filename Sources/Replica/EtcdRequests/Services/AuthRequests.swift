@@ -1,4 +1,4 @@
-//  The v3 requests that change users and roles, and logins.
+//  The v3 requests that authenticate clients, and that change users and roles.
 
 import EtcdAuth
 import EtcdMembership
@@ -32,7 +32,7 @@ package final class AuthRequests: Sendable {
 
     private var v3: V3ReadState { replica.v3 }
 
-    /// Returns whether auth is enabled. Call it when a linearizable read is permitted.
+    /// Returns whether authentication is enabled. Call it when a linearizable read is permitted.
     package func status() -> AuthStatusResponse {
         var response = AuthStatusResponse(
             enabled: v3.auth.isEnabled, authRevision: v3.auth.revision)
@@ -47,8 +47,9 @@ package final class AuthRequests: Sendable {
         proposer.propose(kind, context, address)
     }
 
-    /// Hashes the password in the background. Errors are delivered to `address` as well. As in
-    /// etcd, a hash in the request is ignored, and the password may be empty.
+    /// Adds a user, after hashing the password on a background thread. Both the result and errors
+    /// are delivered to `address`. As in etcd, a hash in the request is ignored, and the password
+    /// may be empty.
     package func addUser(
         _ request: AuthUserAddRequest, context: CallContext, for requester: PasswordRequester,
         address: ReplyAddress
@@ -71,18 +72,20 @@ package final class AuthRequests: Sendable {
         }
     }
 
-    /// Like `addUser`. Without a password, the user gets the hash of the request; if that is empty
-    /// as well, no password is valid. Call it when a linearizable read is permitted.
+    /// Changes a user's password, after hashing it on a background thread. If the request has no
+    /// password, the user gets the hash in the request; if that is empty as well, no password is
+    /// valid. Call it when a linearizable read is permitted.
     ///
-    /// If the user has this password already, nothing is proposed, and its logins stay valid: many
-    /// clients would lose their watches each time that a provisioning script runs.
+    /// If the user already has this password, nothing is proposed, and the user's tokens stay
+    /// valid. Otherwise many clients would lose their watches each time that a provisioning script
+    /// runs.
     package func changePassword(
         _ request: AuthUserChangePasswordRequest, context: CallContext,
         for requester: PasswordRequester, address: ReplyAddress
     ) {
         let present = v3.auth.passwordHash(of: request.name) ?? .empty
         @Sendable func change(to hash: String, _ password: String?) {
-            // Apply does not check the caller of a request that is not proposed.
+            // Check the permission here, because the apply role never sees this request.
             if !present.isEmpty, hash == PasswordWork.base64(present),
                 access.adminPermissionError(context) == nil
             {
@@ -103,10 +106,11 @@ package final class AuthRequests: Sendable {
         }
     }
 
-    /// Returns the field `password` of a log entry, which is normally empty. Members of etcd before
-    /// 3.5 know no other field, and would make the empty password valid.
+    /// Returns the value for the field `password` of a Raft entry. It is empty from cluster version
+    /// 3.5 on. etcd before 3.5 does not know the field for the hash, and would accept the empty
+    /// password, so it needs the plain password.
     ///
-    /// - Parameter password: `nil` if the request has none.
+    /// - Parameter password: `nil` if the request has none; a random password is then used.
     private func passwordForLog(_ password: String?) -> String {
         guard replica.members.clusterRelease ?? versions.oldestRelease < .etcd35 else { return "" }
         return password ?? AuthStore.makeUnknownPassword()
@@ -120,9 +124,9 @@ package final class AuthRequests: Sendable {
         address.deliver(.v3(.failure(error)))
     }
 
-    // MARK: Logging in
+    // MARK: Authentication
 
-    /// Proposes a login whose password `PasswordWork` has found correct.
+    /// Proposes an Authenticate request whose password `PasswordWork` has found correct.
     package func authenticate(_ login: Login, address: ReplyAddress)
         -> Result<RequestID, ServerError>
     {
@@ -132,8 +136,9 @@ package final class AuthRequests: Sendable {
         return proposer.propose(.authenticate(request), CallContext(), address)
     }
 
-    /// Gives a simple token the form that the members of etcd accept. From 3.5.3 on, that has the
-    /// index of the entry before the login. Members of this program accept both forms.
+    /// Converts a simple token to the format that the peers running etcd accept. From etcd 3.5.3
+    /// on, a token contains the index of the entry before the Authenticate request. etcd-swift
+    /// accepts both formats.
     private func forPeers(_ applied: AuthenticateResponse) -> AuthenticateResponse {
         let etcds = replica.members.list.filter { peers.lineage(of: $0.id) == nil }
         guard let oldest = etcds.compactMap({ peers.release(of: $0.id) }).min(),
@@ -145,8 +150,9 @@ package final class AuthRequests: Sendable {
         return response
     }
 
-    /// The response to an applied login. `nil` if users or roles have changed since the password
-    /// was compared; the caller must then repeat the login.
+    /// Returns the response, with the token, to an applied Authenticate request. Returns `nil` if
+    /// users or roles have changed since the password was compared; the caller must then retry the
+    /// authentication.
     package func token(of login: Login, applied: AuthenticateResponse)
         -> Result<AuthenticateResponse, ServerError>?
     {

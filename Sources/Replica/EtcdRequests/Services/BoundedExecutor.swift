@@ -3,7 +3,7 @@
 import DequeModule
 package import RuntimeCore
 
-/// One pool for each kind of long work, so that no kind waits for another.
+/// One thread pool for each kind of long work, so that no kind waits for another.
 package struct BlockingWorkPools: Sendable {
     let passwords: any BackgroundPool
     let scans: any BackgroundPool
@@ -26,8 +26,8 @@ package struct BlockingWorkPools: Sendable {
     }
 }
 
-/// Runs work on a pool, up to a limit. Clients with waiting work are served in round-robin order.
-/// Shared by all event loops.
+/// Runs work on a thread pool, and limits how much work may be waiting or running. Clients with
+/// waiting work are served in round-robin order. Shared by all event loops.
 package final class BoundedExecutor: Sendable {
     private typealias Work = @Sendable () -> Void
 
@@ -35,7 +35,7 @@ package final class BoundedExecutor: Sendable {
         var byClient: [String: Deque<Work>] = [:]
         /// Clients with waiting work; the first is served next.
         var order: Deque<String> = []
-        /// Waiting and running work.
+        /// The number of waiting and running work items.
         var count = 0
 
         mutating func next() -> Work? {
@@ -54,16 +54,18 @@ package final class BoundedExecutor: Sendable {
     private let limit: Int
     private let queues = Locked(Queues())
 
-    /// - Parameter limit: maximum of waiting and running work items.
+    /// Creates an executor.
+    ///
+    /// - Parameter limit: the maximum number of waiting and running work items.
     package init(on pool: any BackgroundPool, limit: Int) {
         self.pool = pool
         self.limit = limit
     }
 
-    /// Queues `work`. Returns false if the limit is reached; `work` is not called then.
+    /// Queues `work`. Returns false, without calling `work`, if the limit is reached.
     ///
-    /// - Parameter client: the client that requests the work. It can use at most half of what
-    ///   others leave of the limit; `nil` for work without such a share.
+    /// - Parameter client: the client that requests the work. One client can use at most half of
+    ///   the capacity that other clients leave free; `nil` for work without that restriction.
     package func submit(for client: String? = nil, _ work: @escaping @Sendable () -> Void) -> Bool {
         let isAccepted = queues.withLock { queues in
             let name = client ?? ""

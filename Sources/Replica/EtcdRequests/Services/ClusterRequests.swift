@@ -38,11 +38,12 @@ package final class ClusterRequests: Sendable {
             context: Bytes(context), address: address)
     }
 
-    /// Proposes a member whose id is derived from its URLs and the time.
+    /// Proposes a new member, whose ID is derived from its peer URLs and the current time.
     package func addMember(peerURLs: [String], isLearner: Bool, address: ReplyAddress)
         -> Result<(member: Member, id: RequestID), ServerError>
     {
-        // etcd 3.3 has no learners. It adds a voter instead, and exits if its log adds a learner.
+        // etcd 3.3 has no learners: it adds a voter instead, and exits at an entry that adds a
+        // learner.
         let member = Member(
             name: "", peerURLs: peerURLs, token: "", addedAt: replica.clock.now().wall,
             isLearner: isLearner && versions.oldestRelease >= .etcd34)
@@ -64,8 +65,8 @@ package final class ClusterRequests: Sendable {
             .updateNode, of: member, context: context, address: address)
     }
 
-    /// Promotes a learner to a voter if it has nearly all of the leader's log. Only the leader
-    /// knows that.
+    /// Promotes a learner to a voter if it has nearly all of the leader's Raft log. Fails with
+    /// `.notLeader` on other members, because only the leader knows the learner's progress.
     package func promoteMember(_ member: MemberID, address: ReplyAddress)
         -> Result<RequestID, ServerError>
     {
@@ -131,7 +132,8 @@ package final class ClusterRequests: Sendable {
         return active - 1 < remaining.count / 2 + 1 ? .unhealthyCluster : nil
     }
 
-    /// The learner itself counts as started.
+    /// Returns an error if too few voters would be started for a quorum after a promotion. The
+    /// learner itself counts as started.
     private func promotionError() -> ServerError? {
         guard replica.configuration.strictReconfigCheck else { return nil }
         let voters = voters

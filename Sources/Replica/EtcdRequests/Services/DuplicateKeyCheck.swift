@@ -23,8 +23,8 @@ struct DuplicateKeyCheck {
         return writes > 1
     }
 
-    /// `nil` if a key would be put twice, or put and deleted, by operations that can both be
-    /// executed.
+    /// Returns the keys that the operations put and delete. Returns `nil` if a key would be put
+    /// twice, or put and deleted, by operations that can both be executed.
     static func collect(_ operations: [RequestOp]) -> DuplicateKeyCheck? {
         var uses = DuplicateKeyCheck()
         uses.deletes = DeletedKeys(
@@ -44,7 +44,8 @@ struct DuplicateKeyCheck {
         return uses
     }
 
-    /// Only one branch of a nested transaction is executed, so both may write the same key.
+    /// Adds the keys of a nested transaction, and returns false if they conflict with those so far.
+    /// Only one of its branches is executed, so both branches may write the same key.
     private mutating func addNested(_ request: TxnRequest) -> Bool {
         guard let success = DuplicateKeyCheck.collect(request.success),
             let failure = DuplicateKeyCheck.collect(request.failure)
@@ -74,7 +75,7 @@ private struct DeletedKeys {
     private typealias Range = (key: Bytes, end: Bytes)
 
     private var single: Set<Bytes> = []
-    /// Ascending and disjoint.
+    /// The deleted ranges, in ascending order and disjoint.
     private var ranges: [Range] = []
 
     init() {}

@@ -1,5 +1,5 @@
-//  The v3 key-value requests. Writes go through the log; reads are served by the event loop that
-//  received them, after a ReadIndex barrier if they must be linearizable.
+//  The v3 key-value requests. Writes go through the Raft log. Reads are served by the event loop
+//  that received them, after a ReadIndex barrier if they must be linearizable.
 
 import EtcdAuth
 import EtcdMVCC
@@ -12,9 +12,10 @@ import RuntimeCore
 
 /// How a transaction is served.
 package enum TxnStart: Sendable {
-    /// `.v3(.txn)` will arrive.
+    /// The transaction has been proposed. The reply `.v3(.txn)` will arrive at the caller's
+    /// address.
     case proposed(RequestID)
-    /// The transaction changes nothing: call `readTxn`.
+    /// The transaction changes nothing. The caller must serve it with `readTxn`.
     case read(ReadStart)
 }
 
@@ -70,6 +71,8 @@ package final class KVRequests: Sendable {
         return proposer.propose(.compaction(request), context, address)
     }
 
+    /// Checks a transaction, and proposes it unless it is read-only.
+    ///
     /// - Parameter address: evaluated only if the transaction is proposed.
     package func txn(
         _ request: TxnRequest, context: CallContext, address: @autoclosure () -> ReplyAddress
@@ -83,11 +86,11 @@ package final class KVRequests: Sendable {
         return proposer.propose(.txn(request), context, address()).map { .proposed($0) }
     }
 
-    /// Whether `rangeRevisionError` must be called before the transaction is proposed.
+    /// Returns whether `rangeRevisionError` must be called before the transaction is proposed.
     ///
-    /// Members of etcd before 3.7 check the ranges of a transaction only if they have proposed it,
-    /// and otherwise apply its writes. If this member proposed a transaction that it then rejects,
-    /// their keys would differ from its own.
+    /// A member that runs etcd before 3.7 checks the revisions of a transaction's ranges only if it
+    /// has proposed the transaction, and otherwise applies its writes. If this member proposed a
+    /// transaction and then rejected it, the keys of the members would differ.
     package func mustCheckRanges(_ request: TxnRequest) -> Bool {
         RequestChecks.hasRangeRevisions(request) && !RequestChecks.isReadOnly(request)
             && (replica.members.clusterRelease ?? .etcd35) < .etcd37
@@ -109,18 +112,20 @@ package final class KVRequests: Sendable {
 
     // MARK: Reads
 
-    /// Returns when the range may be read. Permissions are checked only then, by `readRange`: this
-    /// member may not have applied all changes that precede the request.
+    /// Checks a range request, and returns when it may be served. Permissions are checked only at
+    /// that time, by `readRange`, because this member may not yet have applied all earlier changes
+    /// of users and roles.
     package func range(_ request: RangeRequest) -> Result<ReadStart, ServerError> {
         if let rejection = checks.check(request) { return .failure(rejection) }
         return reads.startRead(isLocal: request.serializable)
     }
 
-    /// Reads on the calling thread. Call it when `range` permits it.
+    /// Serves a range request on the calling thread. Call it at the time that `range` has returned.
     ///
-    /// - Parameters:
-    ///   - bytesMax: the limit of keys and values; the error beyond it is `responseTooLarge`.
-    ///   - countsAll: as for `StoreReader.range`.
+    /// - Parameter bytesMax: the size limit of keys and values; beyond it, the error is
+    ///   `responseTooLarge`.
+    /// - Parameter countsAll: whether the response counts all keys in the range, even beyond the
+    ///   request's limit.
     package func readRange(
         _ request: RangeRequest, context: CallContext, bytesMax: Int = Limits.maxResponseBytes,
         countsAll: Bool = true

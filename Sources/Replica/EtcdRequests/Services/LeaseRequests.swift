@@ -1,4 +1,5 @@
-//  The v3 lease requests. Grants and revocations go through the log; `LeaseQuery` renews leases.
+//  The v3 lease requests. Grants and revocations go through the Raft log; `LeaseQuery` serves
+//  keep-alives.
 
 import EtcdAuth
 import EtcdLease
@@ -24,7 +25,7 @@ package final class LeaseRequests: Sendable {
 
     private var v3: V3ReadState { replica.v3 }
 
-    /// Assigns an id if the request has none.
+    /// Proposes a new lease, and assigns it an ID if the request has none.
     package func grant(
         _ request: LeaseGrantRequest, context: CallContext, address: ReplyAddress
     ) -> Result<RequestID, ServerError> {
@@ -52,11 +53,12 @@ package final class LeaseRequests: Sendable {
         return response
     }
 
-    /// Returns the times of the leases for the successor of this member, which no longer renews any
-    /// in that term. `nil` while the term has not ended here. Waits for no role.
+    /// Returns the remaining TTLs of the leases for the next leader. From then on, this member
+    /// renews no lease in the requested term. Returns `nil` if this member has not seen a later
+    /// term yet. Does not wait for any role.
     package func handOver(_ request: LeaseTimesRequest) -> LeaseTimes? {
         guard replica.status.term.rawValue > request.term else { return nil }
-        // First the index, so that the leases are at least as new.
+        // Read the index first, so that the leases are at least as new as the index.
         let applied = replica.status.applied.rawValue
         let leases = v3.lessor.handOver(term: request.term, now: replica.clock.monotonic())
         return LeaseTimes(appliedIndex: applied, leases: leases)
@@ -64,7 +66,8 @@ package final class LeaseRequests: Sendable {
 
     // MARK: Permissions (Protocol/grpc-v3.md 8)
 
-    /// Renewing a lease requires write permission for all its keys.
+    /// Returns an error if the caller may not renew the lease. A keep-alive requires write
+    /// permission for all keys of the lease.
     package func keepAliveError(_ id: Int64, _ context: CallContext) -> ServerError? {
         guard v3.auth.isEnabled else { return nil }
         return access.authenticationError(context)
@@ -77,7 +80,8 @@ package final class LeaseRequests: Sendable {
         return access.rejection(context) { $0.rejection(.read, ofKeys: keys) }
     }
 
-    /// The list contains all leases, so it requires read permission for the keys of each.
+    /// Returns an error if the caller may not list the leases. That requires read permission for
+    /// the keys of every lease.
     package func listError(_ context: CallContext) -> ServerError? {
         guard v3.auth.isEnabled else { return nil }
         let leases = v3.lessor.leases()

@@ -11,7 +11,7 @@ import Raft
 import RuntimeCore
 
 /// The requests of the Maintenance service, apart from downgrades. A method that returns only an
-/// optional error has no request id, so its caller cannot unregister it.
+/// optional error has no request ID, so its caller cannot unregister the request.
 package final class MaintenanceRequests: Sendable {
     private let replica: Replica
     private let proposer: Proposer
@@ -34,7 +34,7 @@ package final class MaintenanceRequests: Sendable {
     private var status: ReplicaStatus { replica.status }
     private var v3: V3ReadState { replica.v3 }
 
-    /// Available on learners as well.
+    /// Returns the response to a Status request. Learners serve it as well.
     package func statusResponse() -> StatusResponse {
         var response = StatusResponse()
         // Read first, so that the revision in the header includes this entry.
@@ -63,25 +63,27 @@ package final class MaintenanceRequests: Sendable {
         return response
     }
 
-    /// Reply: `.v3(.alarm)`.
+    /// Proposes a request that lists, raises or disarms alarms. The reply is `.v3(.alarm)`.
     package func alarm(_ request: AlarmRequest, context: CallContext, address: ReplyAddress)
         -> Result<RequestID, ServerError>
     {
         proposer.propose(.alarm(request), context, address)
     }
 
-    /// Proposes a new branch of the backups. There is no reply: the next attempt to make a backup
-    /// proposes it again if it is lost.
+    /// Proposes to begin a new backup line. There is no reply: if the proposal is lost, the next
+    /// attempt to make a backup proposes it again.
     package func propose(_ branch: LineageBranch) {
         proposer.proposeInternal(LineageChange(branch: branch).request)
     }
 
-    /// Proposes the id of the history if a member lacks it, as after it has run etcd. Assigns one
-    /// if all lack it. Call it on the leader, when the peers have just reported theirs.
+    /// Proposes the lineage ID if a member lacks it, for example because it has run etcd. Assigns a
+    /// new ID if all members lack it. Call it on the leader, right after the peers have reported
+    /// their IDs.
     ///
-    /// Waits until all members run this program, because an absent one may have an id.
+    /// It does nothing until all members are reachable and run etcd-swift, because an absent member
+    /// may have an ID.
     package func shareLineage() {
-        // Before the id, which an entry may set in between.
+        // Read the index before the lineage ID, which an entry may set in between.
         let applied = status.applied
         var ids = [v3.lineageID]
         for member in replica.members.list where member.id != replica.members.localID {
@@ -110,7 +112,7 @@ package final class MaintenanceRequests: Sendable {
 
     // MARK: Hashes, computed in the background
 
-    /// Reply: `.v3(.hashKV)`.
+    /// Computes the hash of the keys in the background. The reply is `.v3(.hashKV)`.
     package func hashKV(_ request: HashKVRequest, address: ReplyAddress) -> ServerError? {
         let isAccepted = scans.submit { [self] in
             let result: Result<V3Result, ServerError>
@@ -135,7 +137,7 @@ package final class MaintenanceRequests: Sendable {
         return isAccepted ? nil : .tooManyRequests
     }
 
-    /// Reply: `.v3(.hash)`.
+    /// Computes the hash of the whole database in the background. The reply is `.v3(.hash)`.
     package func hash(address: ReplyAddress) -> ServerError? {
         let isAccepted = scans.submit { [self] in
             var response = HashResponse()

@@ -1,5 +1,5 @@
-//  Shares the threads that hash and compare passwords among clients. Any client can request a
-//  comparison, so that a flood of logins must not keep others from logging in.
+//  Shares the threads that hash and compare passwords fairly among clients. Anyone can send an
+//  Authenticate request, and a flood of them must not keep other clients from authenticating.
 
 import DequeModule
 import EtcdStateMachine
@@ -7,11 +7,13 @@ import RuntimeCore
 
 /// The source of a request with a password.
 package struct PasswordRequester: Sendable {
-    /// The host, the user and the connection.
+    /// The requester's position in the queue's tree: its host, its user and its connection.
     fileprivate let path: [String]
 
-    /// - Parameter user: the name of an existing user, which bounds its length; empty for a new
-    ///   password.
+    /// Creates a requester.
+    ///
+    /// - Parameter user: the name of an existing user, so that its length is bounded; empty for a
+    ///   request that sets a new password.
     package init(remoteAddress: String, user: String = "") {
         let host = remoteAddress.lastIndex(of: ":").map { String(remoteAddress[..<$0]) }
         path = [host ?? remoteAddress, user, remoteAddress]
@@ -27,7 +29,8 @@ final class PasswordQueue: Sendable {
         let work: @Sendable () -> Void
     }
 
-    /// A node of that tree. A connection has jobs; the levels above it have lanes.
+    /// A node in the tree of hosts, users and connections. A connection has jobs; a host or a user
+    /// has child lanes.
     private struct Lane {
         private var jobs: Deque<Job> = []
         private var lanes: [String: Lane] = [:]
@@ -69,21 +72,25 @@ final class PasswordQueue: Sendable {
         }
     }
 
-    /// The weight of a job that retains its request; that of a v3 login, which does not, is 1.
+    /// The weight of a job that keeps its whole request in memory. A v3 Authenticate request does
+    /// not, and has the weight 1.
     private static let requestWeight = 8
 
     private let pool: any BackgroundPool
     private let weightMax: Int
     private let waiting = Locked((lane: Lane(), weight: 0))
 
-    /// - Parameter limit: the maximum of waiting jobs that retain their requests.
+    /// Creates a queue.
+    ///
+    /// - Parameter limit: the maximum number of waiting jobs that keep their requests in memory.
     init(on pool: any BackgroundPool, limit: Int) {
         self.pool = pool
         weightMax = limit * Self.requestWeight
     }
 
-    /// Queues `work`. Beyond the limit, the requester with the most jobs loses its newest one,
-    /// possibly this one: the job's address receives `tooManyRequests`, and its work is not called.
+    /// Queues `work`. If the queue is over its limit, the newest job of the requester with the most
+    /// jobs is dropped, which may be this job. A dropped job is not run, and its address receives
+    /// `tooManyRequests`.
     func submit(
         for requester: PasswordRequester, address: ReplyAddress, retainsRequest: Bool = true,
         _ work: @escaping @Sendable () -> Void

@@ -29,9 +29,10 @@ package final class PasswordWork: Sendable {
         }
     }
 
-    /// Compares the password of a v3 login with the user's. Reply: `.passwordMatches`, or an error.
+    /// Compares the password of a v3 Authenticate request with the user's. The reply is
+    /// `.passwordMatches`, or an error.
     package func compare(_ login: Login, remoteAddress: String, address: ReplyAddress) {
-        // A login that needs no comparison takes no place in the queue.
+        // A request that fails without a comparison takes no place in the queue.
         do throws(AuthError) {
             _ = try auth.credentials(of: login.name)
         } catch {
@@ -69,7 +70,8 @@ package final class PasswordWork: Sendable {
     /// Hashes a password for the v3 API, and calls `next` on the background thread with the hash in
     /// Base64. An error is delivered to `address` instead.
     ///
-    /// - Parameter present: is the result if it is a hash of this password that is strong enough.
+    /// - Parameter present: the user's current hash. It is reused if it matches this password and
+    ///   is strong enough.
     func hash(
         _ password: String, reusing present: Bytes = .empty, for requester: PasswordRequester,
         address: ReplyAddress, then next: @escaping @Sendable (String) -> Void
@@ -82,7 +84,7 @@ package final class PasswordWork: Sendable {
         }
     }
 
-    /// Returns a hash in the form that log entries have.
+    /// Returns a hash in Base64, as Raft entries contain it.
     static func base64(_ hash: Bytes) -> String {
         var quoted: [UInt8] = []
         ProtobufJSON.writeBase64(hash, into: &quoted)
@@ -97,10 +99,11 @@ package final class PasswordWork: Sendable {
     }
 }
 
-/// The credentials of a login in progress.
+/// The credentials of an Authenticate request in progress.
 package final class Login: Sendable {
     let name: String
-    /// Only the bytes that are compared, so that a queued login holds little memory.
+    /// The password, truncated to the bytes that bcrypt compares, so that a queued request holds
+    /// little memory.
     let password: Bytes
     private let checkedRevision = Atomic<UInt64>(0)
     private let abandoned = Atomic<Bool>(false)

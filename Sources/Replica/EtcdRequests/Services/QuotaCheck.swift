@@ -27,7 +27,8 @@ final class QuotaCheck: Sendable {
         return false
     }
 
-    /// If the proposal is lost, the next rejected request raises the alarm again.
+    /// Proposes the NOSPACE alarm. If the proposal is lost, the next rejected request raises the
+    /// alarm again.
     private func raiseNoSpace() {
         guard let request = v3.alarms.noSpaceRequest(of: replica.members.localID) else { return }
         proposer.proposeAlarm(request)

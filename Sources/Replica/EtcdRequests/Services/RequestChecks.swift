@@ -4,10 +4,12 @@ package import EtcdProto
 package import EtcdStateMachine
 package import RuntimeCore
 
+/// Validates v3 requests before they are served or proposed, without reading any state.
 package struct RequestChecks {
     /// The release of etcd whose behaviour the member has.
     let serverVersion: SemanticVersion
-    /// The limit for the operations of a branch, including nested transactions.
+    /// The maximum number of operations in a branch of a transaction, including nested
+    /// transactions.
     let operationsMax: Int
 
     package init(serverVersion: SemanticVersion, operationsMax: Int) {
@@ -66,8 +68,8 @@ package struct RequestChecks {
         }
     }
 
-    /// Whether both branches contain only ranges, nested transactions included. Such a transaction
-    /// does not go through the log.
+    /// Returns whether both branches contain only ranges, nested transactions included. Such a
+    /// transaction does not go through the Raft log.
     package static func isReadOnly(_ request: TxnRequest) -> Bool {
         func isRead(_ operation: RequestOp) -> Bool {
             switch operation.request {

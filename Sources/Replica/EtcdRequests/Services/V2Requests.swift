@@ -1,5 +1,5 @@
 //  Requests for the v2 keys, and the decisions that keep these keys equal on all members while
-//  members without them come and go (V2Keys.md).
+//  members that cannot store them (etcd 3.6 and later) join and leave (V2Keys.md).
 
 import EtcdMembership
 package import EtcdProto
@@ -56,8 +56,9 @@ package final class V2Requests: Sendable {
         return proposer.propose(id, data, address: address)
     }
 
-    /// Whether the v2 keys by themselves stay within the quota, which bounds their memory. As in
-    /// etcd, the v3 keys and the alarm NOSPACE do not count. Deletes and refreshes need no space.
+    /// Returns whether the v2 keys alone stay within the quota after this request, which bounds
+    /// their memory. As in etcd, the v3 keys and the NOSPACE alarm do not count. Deletes and TTL
+    /// refreshes need no space.
     private func hasRoom(for request: V2Request) -> Bool {
         let isRefresh = request.refresh == true && request.previousExists != false
         guard request.method == .post || request.method == .put && !isRefresh else { return true }
@@ -70,10 +71,10 @@ package final class V2Requests: Sendable {
     /// Suspends v2 writes while a member cannot store them, and makes all copies equal again after
     /// the last such member has left. Call it every few seconds on every member.
     ///
-    /// While the v2 API is not in use, no entry is needed: `writeError` rejects the first write.
-    /// So the log of a cluster with members of etcd contains nothing that its tools do not know.
+    /// While the v2 API is not in use, no entry is needed, because `writeError` rejects the first
+    /// write. So the WAL of a mixed cluster contains nothing that etcd's tools do not know.
     package func checkCopies() {
-        // Until then, the apply role may not have restored the keys.
+        // Before the first applied entry, the apply role may not have restored the keys.
         guard replica.status.applied > 0 else { return }
         let reason = reasonToSuspend
         v2State.publish(rejectsBareRequests: reason != nil)
@@ -111,13 +112,14 @@ package final class V2Requests: Sendable {
         }
     }
 
-    /// Names the members that cannot store v2 keys, as far as this one knows; `nil` if there are
-    /// none.
+    /// Why v2 writes must be suspended, with the names of the members that cannot store them; `nil`
+    /// if this member knows of no reason.
     private var reasonToSuspend: String? {
         if let names = names(ofMembersWith: .unsupported) {
             return "etcd 3.6 and later cannot store them, and runs on \(names)"
         }
-        // A bare request stops such a member, which must be known before the first one.
+        // A bare v2 request would crash etcd 3.6, so all releases must be known before the first
+        // one.
         if v2State.isOfLoweredCluster, !members.clusterRelease.hasV2KeysEntries,
             let names = names(ofMembersWith: .unknown)
         {
@@ -126,7 +128,8 @@ package final class V2Requests: Sendable {
         return nil
     }
 
-    /// The names of other members; `nil` if there are none.
+    /// Returns the names of the peers that have reported `keys`, separated by commas; `nil` if
+    /// there are none.
     private func names(ofMembersWith keys: PeerV2Keys) -> String? {
         let found = members.list.filter {
             $0.id != members.localID && peers.v2Keys(of: $0.id) == keys
@@ -135,10 +138,10 @@ package final class V2Requests: Sendable {
         return found.map { $0.isStarted ? $0.name : "\($0.id)" }.joined(separator: ", ")
     }
 
-    /// Returns the member that should replace the copies of the others; `nil` if a member has not
-    /// reported its copy, or cannot lead.
+    /// Returns the member with the best copy of the v2 keys, which should replace all other copies.
+    /// Returns `nil` if a member has not reported its copy, or if the best copy is on a learner.
     ///
-    /// - Parameter own: the status of this member.
+    /// - Parameter own: the status of this member's copy.
     private func bestCopy(_ own: V2KeysStatus) -> MemberID? {
         var best = (id: members.localID, lastChange: own.lastChange, isCurrent: own.isCurrent)
         var canLead = true

@@ -35,9 +35,9 @@ package final class VersionRequests: Sendable {
         return Array((text + "}").utf8)
     }
 
-    /// The oldest release that must be able to apply what this member proposes: that of a peer, or
-    /// of the etcd that returns to a data directory. Until the cluster version names a release, it
-    /// is the oldest one that a member has reported.
+    /// The oldest release of etcd that must be able to apply what this member proposes, either as a
+    /// peer or after a rollback. This is the cluster version; while that is undecided, it is the
+    /// oldest release that a member has reported.
     var oldestRelease: SemanticVersion {
         members.clusterRelease?.settled
             ?? members.list.compactMap { peers.release(of: $0.id) }
@@ -45,7 +45,7 @@ package final class VersionRequests: Sendable {
     }
 
     /// Returns an error if `request`, which releases before `version` do not know, must not enter
-    /// the log.
+    /// the Raft log.
     func versionError(_ request: String, needs version: SemanticVersion) -> ServerError? {
         oldestRelease < version
             ? .needsClusterVersion(request: request, version: version.majorMinor) : nil
@@ -74,8 +74,8 @@ package final class VersionRequests: Sendable {
 
     // MARK: Downgrades
 
-    /// Returns when `checkDowngrade` may be called: this member may not have applied the last
-    /// change of the cluster version.
+    /// Returns whether `checkDowngrade` may be called now, or only after a read barrier. The
+    /// barrier ensures that this member has applied the last change of the cluster version.
     package func startDowngrade(_ request: DowngradeRequest) -> Result<ReadStart, ServerError> {
         guard [.validate, .enable, .cancel].contains(request.action) else {
             return .failure(.unknownMethod)

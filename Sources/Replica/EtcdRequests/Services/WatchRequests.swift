@@ -19,9 +19,10 @@ package final class WatchRequests: Sendable {
         self.apply = apply
     }
 
-    /// - Parameters:
-    ///   - address: must stay valid until the handle is closed.
-    ///   - memory: of the client's connection.
+    /// Opens a watch stream, and returns its handle.
+    ///
+    /// - Parameter address: receives `.watchReady`; it must stay valid until the handle is closed.
+    /// - Parameter memory: the memory budget of the client's connection.
     package func openStream(address: ReplyAddress, memory: ClientMemory? = nil)
         -> Result<WatchStreamHandle, ServerError>
     {
@@ -54,7 +55,8 @@ package final class WatchStreamHandle: Sendable {
         self.views = views
     }
 
-    /// Returns false if the queue of the apply role is full. So do the methods below.
+    /// Asks the apply role to create a watcher. Like the methods below, it returns false if the
+    /// mailbox of the apply role is full.
     package func create(_ request: WatchCreateRequest) -> Bool {
         post(.create(stream: outbox.streamID, request))
     }
@@ -77,10 +79,11 @@ package final class WatchStreamHandle: Sendable {
         post(.requestProgress(stream: outbox.streamID))
     }
 
-    /// Call when the outbox is empty and `takeWantsDrainNotice` has returned true.
+    /// Tells the hub that the outbox has space again. Call it when the outbox is empty and
+    /// `takeWantsDrainNotice` has returned true.
     package func drained() -> Bool { apply.post(.watch(.drained(stream: outbox.streamID))) }
 
-    /// Idempotent; every stream must be closed.
+    /// Closes the stream. Every stream must be closed; further calls have no effect.
     package func close() {
         guard !isClosed.exchange(true, ordering: .sequentiallyConsistent) else { return }
         if !apply.post(.watch(.close(stream: outbox.streamID))) {

@@ -8,7 +8,7 @@ import Raft
 import RuntimeCore
 
 extension Applier {
-    /// Applies a request in the form that etcd before 3.6 writes and reads.
+    /// Applies a v2 request in its bare format, which etcd before 3.6 writes and reads.
     func applyBare(
         _ request: V2Request, at index: LogIndex, _ replies: inout ReplyBatches
     ) throws -> Outcome {
@@ -62,12 +62,12 @@ extension Applier {
                 "v2 keys are equal on all members, and can be changed",
                 metadata: ["size-bytes": "\(store.count)", "index": "\(index)"])
         } catch {
-            // All members reject it alike.
+            // Every member fails in the same way, so their states stay equal.
             logger.error("cannot read the v2 keys of the leader", metadata: ["error": "\(error)"])
         }
     }
 
-    /// Applies a request of a client, or one that removes expired keys.
+    /// Applies a v2 request of a client, or the leader's request to delete expired keys.
     private func apply(
         _ request: V2Request, at index: LogIndex, _ replies: inout ReplyBatches
     ) {
@@ -100,7 +100,8 @@ extension Applier {
             &replies)
     }
 
-    /// Only the member that proposed a request can have a client waiting for it.
+    /// Replies to the client that waits for the request, if any. Only the member that has proposed
+    /// the request can have such a client.
     private func reply(to request: V2Request, _ reply: Reply, _ replies: inout ReplyBatches) {
         guard request.id >> 48 == members.localID.rawValue & 0xFFFF,
             let address = registry.take(request.id)

@@ -1,4 +1,4 @@
-//  Applies committed log entries and replies to the clients that wait for them.
+//  Applies committed Raft entries and replies to the clients that wait for them.
 
 import EtcdAuth
 import EtcdMVCC
@@ -14,24 +14,26 @@ package import RuntimeCore
 package struct Applier {
     package enum Outcome {
         case none
-        /// The request that publishes this member's attributes after this start.
+        /// The entry was the request that publishes this member's attributes after this startup.
         case published
-        /// The cluster version; `isLower` if there was a higher one.
+        /// The entry has set the cluster version. `isLower` is true if the previous version was
+        /// higher.
         case clusterVersion(isLower: Bool)
         /// A downgrade was enabled or cancelled.
         case downgrade
-        /// A committed membership change, with or without effect. Consensus must be notified. The
-        /// `PeerChange` may concern the local member, too.
+        /// The entry was a membership change, with or without effect. The consensus role must be
+        /// notified. The `PeerChange` may concern the local member, too.
         case membership(ConfChangeV2, PeerChange?)
-        /// This release cannot apply the entry; continuing would make members differ.
+        /// This release cannot apply the entry. The member must stop, or its data would differ from
+        /// that of the other members.
         case failed(String)
-        /// Reply when the compaction is finished.
+        /// The entry has begun a physical compaction. Reply to the client when that is finished.
         case compacting(ReplyAddress, CompactionResponse)
         /// The database has outgrown its quota.
         case outgrewQuota
     }
 
-    /// The v3 state. Entries that its database already contained at the start are skipped.
+    /// The v3 state. Entries that its database already contained at startup are skipped.
     let v3: V3State
     let v2State: V2State
     package var now: ClockReading
@@ -42,11 +44,12 @@ package struct Applier {
     package var raft: (term: Term, committed: LogIndex) = (0, 0)
     let logger: Logger
     let maxLearners: Int
-    /// The id of the request that publishes this member's attributes after this start.
+    /// The ID of the request that publishes this member's attributes after this startup.
     package var announcementID: UInt64?
-    /// Whether the first entry follows the snapshot of a restore.
+    /// Whether the replay begins at the first snapshot of a cluster that was restored from a
+    /// backup.
     package var startsAtRestore = false
-    /// `nil` while a tool applies entries.
+    /// Measures the latency of applying each entry; `nil` when an offline tool applies entries.
     package let timer: ApplyTimer?
 
     package init(
@@ -138,7 +141,8 @@ package struct Applier {
         }
     }
 
-    /// Entries that the database already contains have no effect, and no client waits for them.
+    /// Applies a v3 request, and replies to its client. Skips an entry that the database already
+    /// contains; no client waits for such an entry.
     private func applyV3(
         _ request: InternalRaftRequest, at index: LogIndex, _ replies: inout ReplyBatches
     ) -> Outcome {
@@ -204,7 +208,8 @@ package struct Applier {
         return announced(by: request.id)
     }
 
-    /// Tells the attributes of this start from those of earlier starts, which the log replays.
+    /// Returns `.published` if `request` is the announcement of this startup, and not a replayed
+    /// one of an earlier startup.
     private func announced(by request: UInt64) -> Outcome {
         request == announcementID ? .published : .none
     }
@@ -221,9 +226,9 @@ package struct Applier {
         recordInDatabase(member.id, at: index)
     }
 
-    /// Gives a restored cluster the version of its backup, if a member publishes itself before an
-    /// entry has set one. Only etcd from 3.6 on does that. It has the version from its database,
-    /// and so never proposes it.
+    /// Sets the cluster version of a restored cluster to that of its backup, if a member publishes
+    /// its attributes before any entry has set a version. Only etcd 3.6 and later do that: they
+    /// take the version from the database, and so never propose it.
     private func inheritVersion(at index: LogIndex) throws {
         // In any other replay, the version in the database is that of a later entry.
         guard members.clusterVersion == nil, index > v3.appliedIndex || startsAtRestore,
@@ -238,7 +243,7 @@ package struct Applier {
         members.update { $0.version = version }
         try updateRecords(at: index) {
             try ClusterRecords.setVersion(version, in: v2State, now: now.wall)
-            // No entry ends a suspension in such clusters: members of 3.5 would ignore it.
+            // Below 3.6, no entry can end a suspension, because etcd 3.5 would ignore it.
             if !members.clusterRelease.hasV2KeysEntries {
                 v2State.updateStatus { $0.suspension = nil }
             }
@@ -288,7 +293,7 @@ package struct Applier {
         return .membership(ConfChangeV2(change), effect)
     }
 
-    /// Updates the member's record in the database to match the directory.
+    /// Updates the member's record in the database to match `members`.
     private func recordInDatabase(_ id: MemberID, at index: LogIndex) {
         guard index > v3.appliedIndex else { return }
         if let member = members.member(id) {
@@ -300,7 +305,7 @@ package struct Applier {
             to: members.snapshot, from: v3.backend, logger: logger)
     }
 
-    /// Applies a valid change to the store and the directory.
+    /// Applies a valid membership change to `members` and to the records in the v2 store.
     private func record(
         _ change: ConfChange, _ context: ConfChangeContext?, at index: LogIndex
     ) throws -> PeerChange? {

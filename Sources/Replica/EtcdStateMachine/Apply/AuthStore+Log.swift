@@ -7,8 +7,8 @@ import Protobuf
 import RuntimeCore
 
 extension AuthStore {
-    /// Logs a warning if users log in, and get simple tokens. Called at the start, and when auth is
-    /// enabled.
+    /// Logs a warning if authentication is enabled and uses simple tokens. Called at startup, and
+    /// when authentication is enabled.
     package func warnAboutSimpleTokens(_ logger: Logger) {
         guard isEnabled, case .simple = tokens else { return }
         logger.warning("simple token is not cryptographically signed")

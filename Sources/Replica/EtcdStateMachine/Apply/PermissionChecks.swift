@@ -1,11 +1,12 @@
-//  Checks the permissions that a request needs (Protocol/grpc-v3.md 11): before it is served or
-//  proposed, and again at apply.
+//  Checks the permissions that a request needs (Protocol/grpc-v3.md 11): before the request is
+//  served or proposed, and again when it is applied.
 
 package import EtcdAuth
 package import EtcdLease
 package import EtcdProto
 package import RuntimeCore
 
+/// Checks whether one user, `info`, has the permissions that a request needs.
 package struct PermissionChecks {
     package let auth: AuthStore
     let lessor: Lessor
@@ -17,10 +18,11 @@ package struct PermissionChecks {
         self.info = info
     }
 
-    /// More than an audit record lists. Bounds the work for puts with a lease of many keys.
+    /// The most denied operations that are collected for one transaction, which is more than an
+    /// audit record lists. The limit bounds the work for puts with a lease that has many keys.
     private static let deniedOperationsMax = 32
 
-    /// The decision of apply.
+    /// Returns the error with which the apply role rejects this request; `nil` if it is permitted.
     package func rejection(of kind: InternalRaftRequest.Kind, in release: SemanticVersion)
         -> AuthError?
     {
@@ -54,8 +56,10 @@ package struct PermissionChecks {
         return rejection(of: request, &leases)
     }
 
-    /// - Parameter leases: leases that this request may use, so that each is checked only once: a
-    ///   lease may have many keys, and a transaction many puts with the same lease.
+    /// Returns an error if the put is not permitted.
+    ///
+    /// - Parameter leases: the leases that were already found permitted. Each is checked only once,
+    ///   because a lease may have many keys, and a transaction many puts with the same lease.
     private func rejection(of request: PutRequest, _ leases: inout Set<Int64>) -> AuthError? {
         if let rejection = auth.rejection(info, .write, request.key, .empty) { return rejection }
         if request.lease != 0, !leases.contains(request.lease) {
@@ -72,7 +76,8 @@ package struct PermissionChecks {
         return request.prevKV ? auth.rejection(info, .read, request.key, request.rangeEnd) : nil
     }
 
-    /// Checks both branches, no matter which one will be executed.
+    /// Returns an error if any comparison or operation is not permitted. Both branches are checked,
+    /// no matter which one will be executed.
     package func rejection(of request: TxnRequest) -> AuthError? {
         var leases: Set<Int64> = []
         return rejection(of: request, &leases)
@@ -116,8 +121,9 @@ package struct PermissionChecks {
         }
     }
 
-    /// The end of a lease deletes its keys, so using or revoking it requires write permission for
-    /// them. As in etcd, an administrator has it at any auth revision.
+    /// Returns an error unless the caller may write all keys of the lease. Using or revoking a
+    /// lease requires that, because the end of a lease deletes its keys. As in etcd, an
+    /// administrator is permitted at any auth revision.
     package func writeError(toLease lease: Int64) -> AuthError? {
         if auth.adminPermissionError(info) == nil { return nil }
         return rejection(.write, ofKeys: lessor.unorderedKeys(of: lease))

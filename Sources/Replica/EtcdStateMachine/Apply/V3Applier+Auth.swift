@@ -1,6 +1,6 @@
 //  Permission checks of committed requests, and the requests that change users and roles.
-//  Permissions are checked at apply, where every member has the same auth revision and gets the
-//  same result.
+//  Permissions are checked when an entry is applied, because then every member has the same auth
+//  revision and gets the same result.
 
 import EtcdAuth
 import EtcdProto
@@ -19,7 +19,7 @@ extension V3Applier {
 
     // MARK: users and roles
 
-    /// Returns `nil` if this is not a request of the Auth service.
+    /// Applies a request of the Auth service, and returns its result; `nil` for any other request.
     func applyAuth(_ kind: InternalRaftRequest.Kind) -> Result<V3Result, ServerError>? {
         do throws(AuthError) {
             guard var result = try perform(kind) else { return nil }

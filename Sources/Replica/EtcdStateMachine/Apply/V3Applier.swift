@@ -11,14 +11,17 @@ import EtcdProto
 import Raft
 import RuntimeCore
 
+/// Applies one committed v3 request to the v3 state, and creates its response.
 struct V3Applier {
     enum Response {
         case now(Result<V3Result, ServerError>)
         /// Respond when the compaction in progress is finished and committed.
         case afterCompaction(CompactionResponse)
-        /// Executed, but the database has outgrown its quota: this member must raise the alarm.
+        /// The request was executed, but the database has outgrown its quota. This member must
+        /// raise the NOSPACE alarm.
         case outgrewQuota
-        /// The request is unknown or the state corrupt; continuing would make members differ.
+        /// The request is unknown or the state is corrupted. The member must stop, or its data
+        /// would differ from that of the other members.
         case failed(String)
     }
 
@@ -27,11 +30,12 @@ struct V3Applier {
     let term: Term
     let now: Instant
     let index: LogIndex
-    /// The user in the header of the log entry.
+    /// The user in the header of the Raft entry.
     let sender: AuthInfo
-    /// 0 if no client of this member waits: the response then omits keys and values.
+    /// The size limit of the response; 0 if no client of this member waits, in which case the
+    /// response omits keys and values.
     let maxResponseBytes: Int
-    /// This member has proposed the request itself, and not for a client.
+    /// Whether this member has proposed the request by itself, and not for a client.
     let isInternal: Bool
 
     func apply(_ kind: InternalRaftRequest.Kind) -> Response {
@@ -52,11 +56,11 @@ struct V3Applier {
         }
     }
 
-    /// Executes a request for keys or leases, unless an alarm forbids it. One that exceeds this
-    /// member's quota still takes effect, so that all members keep the same state. But this member
-    /// responds with an error, and raises the alarm NOSPACE.
+    /// Executes a request for keys or leases, unless an alarm forbids it. A request that exceeds
+    /// this member's quota still takes effect, so that all members keep the same state. But this
+    /// member responds with an error, and raises the NOSPACE alarm.
     ///
-    /// - Parameter cost: the bytes that it adds; `nil` if the quota does not apply.
+    /// - Parameter cost: the bytes that the request adds; `nil` if the quota does not apply.
     private func perform(cost: Int? = nil, _ body: () throws -> V3Result) -> Response {
         if v3State.alarms.isCorrupt { return .now(.failure(.corrupt)) }
         if cost ?? 0 > 0, v3State.alarms.isOutOfSpace {
@@ -109,7 +113,7 @@ struct V3Applier {
         return .deleteRange(response)
     }
 
-    /// Old servers sent reads through the log.
+    /// Executes a range request from the Raft log. Only old releases of etcd proposed reads.
     private func range(_ request: RangeRequest) throws -> V3Result {
         // No client waits here, and a read changes nothing.
         if maxResponseBytes == 0 { return .range(RangeResponse()) }
@@ -157,8 +161,8 @@ struct V3Applier {
     private func leaseCheckpoint(_ request: LeaseCheckpointRequest)
         -> Result<V3Result, ServerError>
     {
-        // From 3.6 on, all members save them. Earlier releases would restore a lease without its
-        // full time.
+        // From cluster version 3.6 on, all members persist checkpoints. Earlier releases would
+        // restore such a lease without its full TTL.
         let persists =
             (members.clusterRelease ?? .etcd35) >= .etcd36
             || v3State.settings.persistsLeaseCheckpoints
@@ -202,7 +206,8 @@ struct V3Applier {
         return .success(.downgrade(response))
     }
 
-    /// Sets the ids and the term, and the revision unless the store has set it.
+    /// Fills in a response header: the cluster ID, member ID and term, and the revision unless the
+    /// store has set it.
     func complete(_ header: inout ResponseHeader?) {
         var full = header ?? ResponseHeader()
         full.clusterID = members.clusterID

@@ -1,9 +1,10 @@
-//  Results of v3 requests that went through the log, as complete response messages that front ends
-//  only have to encode.
+//  The results of v3 requests, as complete response messages that the API handlers only have to
+//  encode.
 
 package import EtcdProto
 
-/// Indirect, so that the queues on the way to the client copy a reference and not a response.
+/// The response to a v3 request. The enum is `indirect`, so that the queues on the way to the
+/// client copy a reference and not a whole response.
 package indirect enum V3Result: Sendable {
     case range(RangeResponse)
     case put(PutResponse)
@@ -12,7 +13,7 @@ package indirect enum V3Result: Sendable {
     case compaction(CompactionResponse)
     case leaseGrant(LeaseGrantResponse)
     case leaseRevoke(LeaseRevokeResponse)
-    /// Has no response message.
+    /// A lease checkpoint was applied. It has no response message.
     case leaseCheckpoint
     case alarm(AlarmResponse)
     case hashKV(HashKVResponse)

@@ -84,7 +84,7 @@ enum AppliedOperation: Int, CaseIterable {
 
     var version: String { rawValue < AppliedOperation.v2Put.rawValue ? "v3" : "v2" }
 
-    /// `nil` for requests that etcd's metrics do not include.
+    /// Finds the operation of a v3 request; `nil` for requests that etcd's metrics do not include.
     init?(_ kind: InternalRaftRequest.Kind) {
         switch kind {
         case .range: self = .range
@@ -134,12 +134,13 @@ enum AppliedOperation: Int, CaseIterable {
 
 /// Histograms of all operations, separate for successes and failures.
 package final class ApplyMetrics: Sendable {
-    /// The failures of operation `n` are at `2 * n`, its successes after them.
+    /// The histogram for failures of operation `n` is at `2 * n`, and that for successes at `2 * n
+    /// + 1`.
     private let histograms = (0..<2 * AppliedOperation.allCases.count).map { _ in
         Histogram(first: 0.0001, count: 20)
     }
 
-    /// The entries that took longer than the limit for warnings.
+    /// The number of entries that took so long to apply that a warning was logged.
     package let slow = Counter()
 
     package init() {}
@@ -167,7 +168,8 @@ package final class ApplyMetrics: Sendable {
     }
 }
 
-/// Measures consecutive entries: each takes from the end of the previous one to its own end.
+/// Measures how long consecutive entries take to apply. Each entry is timed from the end of the
+/// previous one, so the clock is read only once per entry.
 package final class ApplyTimer {
     private let metrics: ApplyMetrics
     private let clock: any Clock
@@ -183,7 +185,7 @@ package final class ApplyTimer {
         self.logger = logger
     }
 
-    /// Call it before the first of consecutive entries.
+    /// Starts the timer. Call it before the first of consecutive entries.
     package func start() { last = clock.monotonic() }
 
     /// Records the time since the previous entry. Logs a warning if it was long or the request
@@ -204,7 +206,8 @@ package final class ApplyTimer {
             ])
     }
 
-    /// Like the method above, but does not log errors, which are common in the v2 API.
+    /// Records the time since the previous entry for a v2 request. Logs a warning if it was long,
+    /// but not if the request failed, because errors are common in the v2 API.
     func applied(
         _ operation: AppliedOperation, rejection: V2Error?, request: @autoclosure () -> String
     ) {

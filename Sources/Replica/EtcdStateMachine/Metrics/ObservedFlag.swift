@@ -20,7 +20,8 @@ package final class ObservedFlag: Sendable {
         observer?(isSet)
     }
 
-    /// - Parameter observer: replaces the previous one. Called on the thread that sets the flag.
+    /// Sets the observer, replacing the previous one. It is called on the thread that sets the
+    /// flag.
     package func observe(_ observer: @escaping @Sendable (Bool) -> Void) {
         state.withLock { $0.observer = observer }
     }

@@ -4,9 +4,9 @@ package import EtcdProto
 import RuntimeCore
 
 package enum RequestText {
-    /// Maximum of operations of a transaction that are included.
+    /// The maximum number of a transaction's operations that the text includes.
     private static let operationsMax = 10
-    /// Maximum length of a key that is included.
+    /// The maximum number of bytes of a key that the text includes.
     private static let keyMax = 256
 
     package static func range(_ request: RangeRequest) -> String {

@@ -8,7 +8,8 @@ package import EtcdProto
 package import RuntimeCore
 package import Synchronization
 
-/// Updated by the apply role and by event loops that serve reads; read by `/metrics`.
+/// The metrics of keys, leases and the database. The apply role and the event loops that serve
+/// reads update them, and `/metrics` reads them.
 package final class V3Metrics: Sendable {
     package let ranges = Counter()
     let puts = Counter()
@@ -28,7 +29,7 @@ package final class V3Metrics: Sendable {
     package let indexCompactionPause = Histogram(first: 0.5, count: 14)
     package let compactionTotal = Histogram(first: 100, count: 14)
     package let compactedKeys = Counter()
-    /// Unix seconds; 0 before the first compaction.
+    /// The time of the last compaction, in Unix seconds; 0 before the first one.
     package let lastCompaction = Atomic<Int64>(0)
     package let hashes = Histogram(first: 0.01, count: 15)
     package let keyHashes = Histogram(first: 0.01, count: 15)
@@ -92,8 +93,8 @@ package final class V3Metrics: Sendable {
         var deletes: UInt64 = 0
         var putBytes: UInt64 = 0
 
-        /// Skips nested transactions, because the caller does not know which of their branches was
-        /// executed.
+        /// Adds the operations to the counts. Skips nested transactions, because the caller does
+        /// not know which of their branches was executed.
         mutating func add(_ operations: [RequestOp]) {
             for operation in operations {
                 switch operation.request {

@@ -3,7 +3,8 @@
 package import EtcdMVCC
 import RuntimeCore
 
-/// Updated on event loops. Responses that are sent together count once.
+/// Histograms of the time that sending watch responses takes, updated on event loops. Responses
+/// that are sent together count once.
 package final class WatchSendMetrics: Sendable {
     private let events = Histogram(first: 0.001, count: 14)
     private let eventsPerEvent = Histogram(first: 0.001, count: 14)

@@ -6,12 +6,12 @@ package import EtcdV2Store
 package import Raft
 package import RuntimeCore
 
-/// The stored membership cannot be read.
+/// The error for membership records that cannot be read or changed.
 package struct ClusterRecordError: Error, Sendable, CustomStringConvertible {
     package let description: String
 }
 
-/// Paths and values under `/0`.
+/// Reads and writes the membership records, which are the keys under `/0` in the v2 store.
 package enum ClusterRecords {
     static let membersPath = "/0/members"
     static let removedPath = "/0/removed_members"
@@ -34,7 +34,7 @@ package enum ClusterRecords {
         return UInt64(id, radix: 16).map { MemberID($0) }
     }
 
-    // MARK: writing; it fails if a v2 request or a damaged snapshot has changed the records
+    // MARK: writing (fails if a v2 request or a corrupted snapshot has changed the records)
 
     static func add(_ member: Member, to v2State: V2State, now: WallTime) throws {
         try change("adding \(member.id)", v2State) { store throws(V2Error) in
@@ -92,18 +92,19 @@ package enum ClusterRecords {
 
     // MARK: complete membership
 
-    /// Returns a saved store with these records and nothing else, as etcd from 3.6 on has it in its
-    /// snapshots.
+    /// Returns a serialized v2 store that contains only the membership records, as in the snapshots
+    /// of etcd 3.6 and later.
     package static func saved(_ cluster: Cluster) -> Bytes {
         let store = V2Store()
         write(cluster, to: store)
         return Bytes(store.save())
     }
 
-    /// Makes the records those of `cluster`. Equal stores stay equal.
+    /// Updates the membership records in `store` to match `cluster`. Stores that were equal on two
+    /// members stay equal.
     ///
-    /// Keeps the names and client URLs in the store. Until a member has published its own, other
-    /// members can have different ones of it, or none.
+    /// The names and client URLs in the store are kept. Until a member has published its
+    /// attributes, other members can know different ones for it, or none.
     package static func match(_ cluster: Cluster, in store: V2Store) {
         let present = (try? self.cluster(in: store)) ?? Cluster()
         var cluster = cluster
@@ -119,7 +120,7 @@ package enum ClusterRecords {
         write(cluster, to: store)
     }
 
-    /// The paths must be free.
+    /// Creates the membership records of `cluster` in `store`, which must not contain any yet.
     private static func write(_ cluster: Cluster, to store: V2Store) {
         func create(_ path: Bytes, _ value: Bytes) {
             _ = try? store.create(
@@ -141,8 +142,9 @@ package enum ClusterRecords {
         store.hasNodes(below: Bytes("/1")) || store.hasNodes(below: Bytes("/2"))
     }
 
-    /// Whether the store was generated from the membership, with one change for each record. Others
-    /// have counted more, even if all their keys have been deleted.
+    /// Returns whether the store was generated from the membership alone, in which case its index
+    /// equals its number of records. A store that clients have used has a higher index, even if all
+    /// their keys have been deleted.
     static func isMembershipOnly(_ store: V2Store) -> Bool {
         func records(in node: V2NodeView) -> UInt64 {
             node.isDirectory ? node.nodes.reduce(0) { $0 + records(in: $1) } : 1

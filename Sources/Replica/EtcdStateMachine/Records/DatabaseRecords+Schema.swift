@@ -5,7 +5,8 @@ package import EtcdBackend
 import Raft
 package import RuntimeCore
 
-/// The database cannot be used with, or changed to, the schema of a release. The texts are etcd's.
+/// The error for a database that cannot be used with, or changed to, the schema of a release. The
+/// texts are etcd's.
 package struct SchemaError: Error, Sendable, Hashable, CustomStringConvertible {
     package let description: String
 
@@ -29,9 +30,9 @@ extension DatabaseRecords {
         return appliedTerm(in: backend) > 0 ? .etcd35 : nil
     }
 
-    /// Changes the schema to that of `target`, which has no patch number.
+    /// Changes the schema to that of `target`, a version without a patch number.
     ///
-    /// - Parameter required: the release that the log of the same member requires.
+    /// - Parameter required: the oldest release that can read this member's WAL.
     package static func migrate(
         _ backend: Backend, to target: SemanticVersion, logRequires required: SemanticVersion
     ) throws(SchemaError) {

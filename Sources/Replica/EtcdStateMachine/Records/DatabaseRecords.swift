@@ -26,8 +26,9 @@ package struct DowngradeState: Sendable, Hashable {
 }
 
 extension Cluster {
-    /// Returns the membership of a database as it was in the configuration of a snapshot. The
-    /// database of a leader that is still replaying its log can contain later changes.
+    /// Returns this membership, read from a database, restricted to the Raft configuration of a
+    /// snapshot. The database of a leader that is still replaying its WAL can contain later
+    /// changes.
     package func limited(to confState: ConfState) -> Cluster {
         let ids = confState.voters + confState.learners
         let members = ids.map { id in
@@ -40,6 +41,7 @@ extension Cluster {
     }
 }
 
+/// Reads and writes the database's records of the applied index, the membership and the versions.
 package enum DatabaseRecords {
     static let meta = StoreBuckets.meta
     static let cluster = Bucket(name: Bytes("cluster"), number: 4, isSequential: false)
@@ -73,8 +75,8 @@ package enum DatabaseRecords {
         Term(number(backend.get(meta, key: termKey)))
     }
 
-    /// Records the applied index. The term and the configuration belong to the schemas from 3.5 on:
-    /// older releases would leave them outdated.
+    /// Records the applied index, with the term and the Raft configuration. The latter two are
+    /// omitted in clusters below 3.5, because those releases would not keep them up to date.
     package static func setApplied(
         _ index: LogIndex, _ term: Term, _ confState: ConfState, in backend: Backend
     ) {
@@ -137,9 +139,9 @@ package enum DatabaseRecords {
         backend.put(removedMembers, key: Bytes("\(id)"), value: removedValue)
     }
 
-    /// Removes members that `cluster` does not contain; `cluster` must be as of the same entry.
-    /// Restores by older releases of etcd left such members behind, and from 3.6 on etcd lists them
-    /// again.
+    /// Removes the members that `cluster` does not contain from the database; both must be as of
+    /// the same entry. Restores by older releases of etcd left such members behind, and etcd 3.6
+    /// and later list them again.
     package static func removeUnknownMembers(
         to cluster: Cluster, from backend: Backend, logger: Logger
     ) {
@@ -190,7 +192,7 @@ package enum DatabaseRecords {
     }
 
     /// Returns the membership as of the last entry that the database contains. The newest snapshot
-    /// of the log, if there is one, may be much older.
+    /// in the WAL, if there is one, may be much older.
     ///
     /// - Parameter snapshot: the membership in that snapshot, used where the database has no
     ///   records.

@@ -1,4 +1,5 @@
-//  The history to which a member's state belongs, in the log and in the database (Lineage.md).
+//  The lineage of a member's state: the origin and the past of its cluster, as recorded in the Raft
+//  log and in the database (Lineage.md).
 
 import EtcdAuth
 package import EtcdBackend
@@ -10,7 +11,8 @@ package import EtcdProto
 package import Raft
 package import RuntimeCore
 
-/// The identity of a history, and the branch of it that names its backups.
+/// The identity of a cluster's origin and past, and the current backup line. It tells apart
+/// clusters that have the same cluster ID, such as a cluster and its restored copy.
 package struct Lineage: Sendable, Hashable {
     static let key = Bytes("history")
     /// The `LineageID.origin` of a cluster that began without data: the digest of an empty state.
@@ -18,23 +20,25 @@ package struct Lineage: Sendable, Hashable {
     private static let keysPerRead: Int64 = 100
 
     package var id = LineageID.unknown
-    /// The entry that has set the value of `id`.
+    /// The index of the entry that has set `id.value`.
     var idIndex = LogIndex(0)
     /// The term of the last entry; 0 if it is not known.
     var term = Term(0)
-    /// Whether all entries of that term are known, and none has had a request.
+    /// Whether this term still needs its mark in `id`: all of its entries so far were seen, and
+    /// none had a request.
     var awaitsMark = false
-    /// Its index is that of the entry that has set it.
+    /// The current backup line. Its index is that of the entry that has set it.
     package var branch = LineageBranch(0, index: 0)
 
-    /// Returns the value of an id: not 0, and small enough for a field of a request.
+    /// Derives a value for a lineage ID from `seed`. It is never 0, and fits into a signed 64-bit
+    /// field of a request.
     package static func value(from seed: Bytes) -> UInt64 {
         seed.withUnsafeBytes { FNV1a.hash($0) } >> 1 | 1
     }
 
     // MARK: Entries
 
-    /// Whether the next entry with a request gives the history its id.
+    /// Whether the next entry with a request determines the lineage ID.
     private var awaitsFirstRequest: Bool { id.origin != 0 && id.value == 0 }
 
     /// Returns whether `note` would change anything.
@@ -43,7 +47,8 @@ package struct Lineage: Sendable, Hashable {
             || (awaitsFirstRequest || awaitsMark && entry.term == term) && entry.hasRequest
     }
 
-    /// Takes each committed entry in order. One that it has had before changes nothing.
+    /// Updates the lineage for a committed entry. Pass the entries in order; a replayed entry
+    /// changes nothing.
     mutating func note(_ entry: Entry) {
         // Without the entry before it, this one may not be the first of its term.
         if entry.term > term {
@@ -57,7 +62,7 @@ package struct Lineage: Sendable, Hashable {
         awaitsMark = false
     }
 
-    /// Derives the id from the first entry with a request.
+    /// Derives the lineage ID from the first entry with a request.
     private mutating func begin(with first: Entry) {
         id.value = Self.value(of: first)
         idIndex = first.index
@@ -65,8 +70,9 @@ package struct Lineage: Sendable, Hashable {
         branch = LineageBranch(UInt32(truncatingIfNeeded: id.value), index: first.index.rawValue)
     }
 
-    /// Hashes the id of the request, which contains the time. A value that changes on its way to a
-    /// member is damage, and must not look like another history.
+    /// Returns a hash of the entry's request ID, which contains a time. The rest of the entry is
+    /// not hashed: data that changes on its way to a member is corruption, and must not look like
+    /// another lineage.
     private static func value(of entry: Entry) -> UInt64 {
         switch try? EntryPayload.decode(entry.data) {
         case .internalRequest(let request)? where request.id != 0:
@@ -76,28 +82,31 @@ package struct Lineage: Sendable, Hashable {
         }
     }
 
-    /// Sets what the request names, unless another one has done so after the entry that its sender
-    /// knew. So the first of concurrent requests wins, and a replayed one has no effect.
+    /// Sets the lineage ID or the backup line that `change` names, unless another change has set it
+    /// after the entry that the sender knew. So the first of concurrent changes wins, and a
+    /// replayed change has no effect.
     ///
-    /// - Parameter applied: the applied index of the database, which a replay is behind.
+    /// - Parameter applied: the applied index of the database, which is ahead of `entry` in a
+    ///   replay.
     mutating func apply(_ change: LineageChange, at entry: LogIndex, applied: LogIndex) {
         if change.id != 0, idIndex <= change.known {
             id.value = change.id
             idIndex = entry
         }
         guard let new = change.branch else { return }
-        // A branch with a higher index is that of another log.
+        // A branch with a still higher index comes from the Raft log of another cluster.
         if branch.index > new.index, branch.index <= max(entry, applied).rawValue { return }
         branch = LineageBranch(new.value, index: entry.rawValue)
     }
 
-    /// Completes the record of a database from its log, so that peers learn the id before a replay.
+    /// Completes the lineage that was read from the database with the entries in the WAL, so that
+    /// peers can learn the lineage ID before the replay.
     ///
     /// - Parameter committed: the committed entries after `snapshot`.
     package mutating func complete(
         from committed: ArraySlice<Entry>, after snapshot: SnapshotMetadata, _ state: V3State
     ) throws(MVCCError) {
-        // No leader has the term 1, so that such a snapshot precedes all requests.
+        // No leader ever has term 1, so a snapshot of that term precedes all requests.
         let hasBeginning = snapshot.term <= 1 && (snapshot.index > 0 || !committed.isEmpty)
         let first = committed.first(where: \.hasRequest)
         let initialEnd = first?.index ?? (committed.last?.index ?? snapshot.index).next
@@ -140,16 +149,17 @@ package struct Lineage: Sendable, Hashable {
     }
 }
 
-/// The record in the database. It is written with every commit, and names the applied index.
+/// The lineage as it is stored in the database. The record is written with every commit, and
+/// contains the applied index of that commit.
 package struct LineageRecord: Sendable {
     package var lineage = Lineage()
-    /// Whether the database has come from a peer, and no comparison has confirmed it since.
+    /// Whether the database was received from a peer, and no comparison has confirmed it since.
     var isCopy = false
-    /// Whether the record that was read has named the applied index of its database.
+    /// Whether the applied index in the record matched that of the database when it was read.
     package private(set) var isCurrent = false
 
-    /// Reads the record. Its id is unknown if the applied index has changed without it: etcd has
-    /// then used the database, and may have restored it or missed a change.
+    /// Reads the record. The lineage ID is unknown if the applied index has changed without the
+    /// record: etcd has then used the database, and may have restored it or missed a change.
     package init(in backend: Backend) {
         let text = backend.get(DatabaseRecords.meta, key: Lineage.key)?.text ?? ""
         let words = text.split(separator: " ")
@@ -182,18 +192,20 @@ package struct LineageRecord: Sendable {
         backend.put(DatabaseRecords.meta, key: Lineage.key, value: Bytes(text))
     }
 
-    /// Marks a database that has come from a peer, with its next commit.
+    /// Marks a database as received from a peer. The mark is durable with the next commit.
     package static func markCopy(_ backend: Backend) {
         LineageRecord(LineageRecord(in: backend).lineage, isCopy: true)
             .write(at: DatabaseRecords.appliedIndex(in: backend), in: backend)
     }
 }
 
-/// A request of a member about the history. Without an id and a branch, it only adds an entry.
+/// A member's request to set the lineage ID, to begin a backup line, or to compare the members'
+/// state. A request with none of these only adds an entry.
 ///
-/// In the log, it is a read without a key, which no client can send and members of etcd ignore.
+/// In the Raft log, it is encoded as a read without a key, which no client can send and which etcd
+/// ignores.
 package struct LineageChange: Hashable {
-    /// The value of the id, which some members lack; 0 for no change.
+    /// The lineage ID's value, for members that lack it; 0 for no change.
     var id: UInt64 = 0
     /// The last entry that the sender of `id` had applied.
     var known = LogIndex(0)
@@ -228,7 +240,7 @@ package struct LineageChange: Hashable {
 }
 
 extension LineageChange {
-    /// `nil` for other reads.
+    /// Decodes the change from a range request; `nil` if that is an ordinary read.
     init?(_ range: RangeRequest) {
         guard range.key.isEmpty, range.rangeEnd == Lineage.key else { return nil }
         self.init()
@@ -250,6 +262,7 @@ extension LineageChange {
 }
 
 extension Entry {
-    /// False for changes of the membership, and for the empty entry of a new leader.
+    /// Whether the entry contains a request. False for membership changes, and for the empty entry
+    /// of a new leader.
     package var hasRequest: Bool { kind == .normal && !data.isEmpty }
 }

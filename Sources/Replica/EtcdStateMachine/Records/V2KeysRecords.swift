@@ -10,30 +10,32 @@ import Protobuf
 package import Raft
 package import RuntimeCore
 
-/// The saved store with its status: a header, and chunks of equal size.
+/// Saves and loads the copy of the v2 store in the database. The copy consists of a header with its
+/// status, and chunks of equal size.
 package struct V2KeysRecords {
     static let bucket = Bucket(name: Bytes("v2_keys"), number: 10)
     private static let headerKey = Bytes("status")
-    /// Smaller than the file's pages would allow, so that free space is easily found.
+    /// The size of a chunk. It is small, so that the database easily finds enough consecutive free
+    /// pages.
     private static let chunkBytes = 1 << 16
 
     package init() {}
 
-    /// A saved store.
+    /// The size and the checksum of a saved store.
     private struct Extent: Hashable {
         var count: Int
         var checksum: UInt32
     }
 
-    /// The store in the database, by its change counter and the last request in it. Only the
-    /// statistics can differ in a store with equal ones.
+    /// What was last written to the database. If the store index and the last change are still the
+    /// same, only the statistics can differ, so the store need not be written again.
     private var written: (storeIndex: UInt64, status: V2KeysStatus, extent: Extent)?
 
     /// The size of the saved store; 0 before the first `save`.
     package var savedBytes: Int { written?.extent.count ?? 0 }
 
-    /// Adds the store to the next commit, unless the database already contains it, with its status
-    /// as of the entry at `index`, the last one applied.
+    /// Adds the v2 store and its status to the next commit. The store is skipped if the database
+    /// already contains it. `index` must be the last applied entry.
     ///
     /// - Parameter saved: the encoded store, if the caller has it.
     package mutating func save(
@@ -58,21 +60,22 @@ package struct V2KeysRecords {
         written = (storeIndex, status, extent)
     }
 
-    /// Whether the snapshots that belong to this database have no v2 keys, as from 3.6 on. The
-    /// schema counts, too: a restored cluster has the version 3.0 until all members have run.
+    /// Returns whether the database has the only copy of the v2 keys, because snapshots contain
+    /// none from version 3.6 on. The schema version is checked, too, because a restored cluster has
+    /// the cluster version 3.0 until all members have run.
     package static func areOnlyCopy(in backend: Backend) -> Bool {
         DatabaseRecords.clusterVersion(in: backend).hasV2KeysEntries
             || DatabaseRecords.schemaVersion(in: backend).hasV2KeysEntries
     }
 
-    /// Call when the database or the store has been replaced.
+    /// Forgets what was written. Call it when the database or the store has been replaced.
     package mutating func reset() { written = nil }
 
     // MARK: received databases
 
-    /// Stores the v2 keys of a member in the received database at `path`, unless that has newer
-    /// ones. It replaces the database of the member, whose keys may be the only complete copy in
-    /// the cluster. A later start uses them as a copy that is not current.
+    /// Writes this member's v2 keys into the received database at `path`, unless that has newer
+    /// ones. The received database is about to replace the member's own, whose keys may be the only
+    /// complete copy in the cluster. A later startup uses them as a copy that is not current.
     package static func keep(
         _ status: V2KeysStatus, _ store: () -> Bytes, of current: Backend, in path: String
     ) throws(BackendError) {
@@ -88,7 +91,8 @@ package struct V2KeysRecords {
         try received.commit()
     }
 
-    /// Like `keep`, with the keys in the present database.
+    /// Writes the v2 keys that are saved in the `current` database into the received database at
+    /// `path`, unless that has newer ones.
     package static func keep(of current: Backend, in path: String) throws(BackendError) {
         guard let (status, store) = try? load(from: current) else { return }
         try keep(status, { store }, of: current, in: path)
@@ -146,10 +150,11 @@ package struct V2KeysRecords {
         }
     }
 
-    /// Returns the keys of clients in the database; `nil` if it has no saved store. A directory has
-    /// a slash at its end, and the lease is 1 if the node or a directory above it has a TTL.
+    /// Returns the clients' v2 keys in the database as key-value pairs; `nil` if it has no saved
+    /// store. The key of a directory ends with a slash. The lease is 1 if the node or a directory
+    /// above it has a TTL.
     ///
-    /// - Throws: also if the keys are not those of the database's applied index.
+    /// - Throws: if the keys are corrupted, or are not those of the database's applied index.
     package static func keys(in backend: Backend) throws -> [KeyValue]? {
         guard let record = try load(from: backend) else { return nil }
         guard record.status.isCurrent,
@@ -263,7 +268,7 @@ package struct V2KeysRecords {
     }
 }
 
-/// The v2 keys in the database cannot be read.
+/// The error for v2 keys in the database that cannot be read.
 package struct V2KeysCorruption: Error, Sendable, CustomStringConvertible {
     package let description: String
 

@@ -1,4 +1,4 @@
-//  The release that a log requires of its readers (Protocol/etcd-3.7.md 2.3).
+//  The oldest release of etcd that can read a WAL (Protocol/etcd-3.7.md 2.3).
 
 import EtcdProto
 import EtcdWAL
@@ -6,13 +6,13 @@ import Raft
 package import RuntimeCore
 
 package enum WALVersion {
-    /// The field of a request that only etcd's tests write into a log. It has no effect.
+    /// The field number of a request that only etcd's tests propose. The request has no effect.
     static let testField = 9900
 
-    /// Returns the release that the entries after the newest snapshot require. Requests of 3.6 and
-    /// 3.7 require no more than 3.5, so only a test request can raise it.
+    /// Returns the oldest release that can read the entries after the newest snapshot. Requests of
+    /// 3.6 and 3.7 require no more than 3.5, so only a test request can raise it.
     ///
-    /// - Parameter log: the directory of the log.
+    /// - Parameter log: the WAL directory.
     package static func required(by log: String, in fileSystem: any FileSystem & Sendable) throws
         -> SemanticVersion
     {

@@ -2,8 +2,9 @@
 
 import RuntimeCore
 
-/// Reply addresses by request id. Event loops register them; the role that first knows the result
-/// takes them. Later results for the same id are dropped.
+/// A table from request IDs to the addresses of the clients that wait for a reply. Event loops
+/// register the addresses, and the role that first knows the result takes them. Later results for
+/// the same ID are dropped.
 package final class ProposalRegistry: Sendable {
     private let waiting = Locked<[UInt64: (address: ReplyAddress, isProposal: Bool)]>([:])
 
@@ -11,10 +12,13 @@ package final class ProposalRegistry: Sendable {
 
     package var count: Int { waiting.withLock { $0.count } }
 
-    /// The number of requests that wait for a log entry. Visits all requests.
+    /// The number of requests that wait for a Raft entry. This takes time in proportion to all
+    /// waiting requests.
     package var proposalCount: Int { waiting.withLock { $0.values.count { $0.isProposal } } }
 
-    /// - Parameter isProposal: false for a read, which adds no entry to the log.
+    /// Registers the address for the reply to `id`, which must not be registered yet.
+    ///
+    /// - Parameter isProposal: false for a read, which adds no entry to the Raft log.
     package func register(_ id: UInt64, _ address: ReplyAddress, isProposal: Bool = true) {
         waiting.withLock { waiting in
             let previous = waiting.updateValue((address, isProposal), forKey: id)

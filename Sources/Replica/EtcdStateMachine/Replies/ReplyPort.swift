@@ -39,17 +39,18 @@ package struct AddressedReply: Sendable {
     }
 }
 
-/// Large cases are indirect, so that queues copy few bytes for each reply.
+/// A reply from a role or a background thread to a waiting request. Large cases are `indirect`, so
+/// that queues copy few bytes for each reply.
 package enum Reply: Sendable {
     /// The result of a v2 write or quorum read, with raft's index and term for the headers.
     indirect case v2(Result<V2Event, V2Error>, raftIndex: UInt64, raftTerm: UInt64)
     /// An event of a v2 watch. More may follow if the watch is a stream.
     indirect case v2Watch(V2Event)
-    /// The server ended the watch (history cleared, server stopping).
+    /// The server has ended a v2 watch, for example because the store was replaced.
     case v2WatchEnded
-    /// A membership change has been applied; the resulting members, sorted by id.
+    /// A membership change has been applied. The value is the resulting members, sorted by ID.
     case members([Member])
-    /// From now on, local reads are linearizable with respect to the request.
+    /// A read barrier has completed: local reads from now on are linearizable for the request.
     case barrier
     /// The result of a v3 request.
     case v3(Result<V3Result, ServerError>)

@@ -1,9 +1,9 @@
-//  The errors of a replica. Front ends map them to their wire formats.
+//  The errors of a replica. The API handlers map them to their wire formats.
 
 package import EtcdAuth
 
-/// Texts are identical to etcd's, because clients match them (Protocol/http-v2.md,
-/// Protocol/grpc-v3.md 12).
+/// An error that a replica reports to a client. The texts are identical to etcd's, because clients
+/// match them (Protocol/http-v2.md, Protocol/grpc-v3.md 12).
 package enum ServerError: Error, Sendable, Hashable {
     case unknownMethod
     case stopped
@@ -20,7 +20,7 @@ package enum ServerError: Error, Sendable, Hashable {
     case requestTooLarge
     case noSpace
     case corrupt
-    /// A read has met damage in the database of this member.
+    /// A read has met corruption in the database of this member.
     case corrupted
     case memberIDExists
     case memberIDRemoved(UInt64)
@@ -58,10 +58,10 @@ package enum ServerError: Error, Sendable, Hashable {
     case downgradeInProgress
     case noInflightDowngrade
     case clusterVersionUnavailable
-    /// Members of the cluster's release could not apply the request.
+    /// The request needs a higher cluster version, because older members could not apply it.
     case needsClusterVersion(request: String, version: String)
     case clusterIDMismatch
-    /// Users, roles and tokens.
+    /// An error of authentication, users or roles.
     case auth(AuthError)
     /// Any other error, with the text of its source. Clients receive it unchanged.
     case other(String)
