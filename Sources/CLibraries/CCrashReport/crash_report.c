@@ -30,7 +30,7 @@ static const struct {
 };
 enum { SIGNAL_COUNT = sizeof fatal_signals / sizeof fatal_signals[0] };
 
-// What is known before the crash.
+// Facts about the program, collected in advance because the handler cannot look them up.
 static struct {
     const char *version;
     const unsigned char *build_id;
@@ -74,7 +74,8 @@ static unsigned days_of_month(unsigned year, unsigned month) {
     return month == 4 || month == 6 || month == 9 || month == 11 ? 30 : 31;
 }
 
-// In the form of RFC 3339. The C library's functions for dates take a lock.
+// Appends the time in the format of RFC 3339. The C library's date functions cannot be used in a
+// signal handler, because they take a lock.
 static void append_time(void) {
     struct timespec now = {0};
     clock_gettime(CLOCK_REALTIME, &now);
@@ -103,7 +104,8 @@ static void append_thread_name(void) {
     append(name);
 }
 
-// Appends a code address as the file of symbols has it. One in a shared library stays as it is.
+// Appends a code address, relative to the program's load address so that it matches the symbol file.
+// An address in a shared library is appended unchanged.
 static void append_address(uintptr_t address) {
     bool is_own = address >= program.base && address < program.end;
     append("0x");
@@ -125,7 +127,7 @@ static uintptr_t program_counter(const ucontext_t *context) {
 // Appends the instruction that has failed, and the calls that led to it.
 static void append_stack(uintptr_t failed) {
     append_address(failed);
-    // If the stack is damaged, the unwinder crashes too. The frames before that are kept.
+    // If the stack is corrupted, the unwinder crashes too. The frames before that are kept.
     if (sigsetjmp(damaged_stack, 0) == 0) {
         is_unwinding = true;
         backtrace(frames, FRAMES_MAX);
@@ -172,7 +174,7 @@ static void make_record(const siginfo_t *signal, const ucontext_t *context) {
     append("\"}\n");
 }
 
-// Errors are ignored: there is no other place to report them.
+// Writes the record to all destinations. Errors are ignored: there is no other place to report them.
 static void write_record(void) {
     for (int place = 0; place < file_count; place++) {
         int file = open(files[place], O_WRONLY | O_APPEND | O_NONBLOCK);
@@ -225,7 +227,7 @@ static void find_build_id(const ElfW(Phdr) *segment) {
     }
 }
 
-// The first loaded object is the program.
+// A callback of dl_iterate_phdr. It inspects only the first loaded object, which is the program.
 static int inspect_program(struct dl_phdr_info *object, size_t size, void *unused) {
     program.base = object->dlpi_addr;
     for (int place = 0; place < object->dlpi_phnum; place++) {

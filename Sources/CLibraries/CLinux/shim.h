@@ -4,14 +4,15 @@
 #define CLINUX_SHIM_H
 struct timespec;
 
-// The first argument is a `sem_t`.
+// Waits for a semaphore (a `sem_t`) until a deadline on the given clock.
 int sem_clockwait(void *semaphore, int clock, const struct timespec *deadline);
 int fallocate(int descriptor, int mode, long offset, long length);
-// SYNC_FILE_RANGE_WRITE is 2.
+// Starts to write a part of a file to the device. The flag SYNC_FILE_RANGE_WRITE is 2.
 int sync_file_range(int descriptor, long offset, long count, unsigned int flags);
 int pthread_setname_np(unsigned long thread, const char *name);
-// The last argument is a `cpu_set_t` of any size.
+// Stores the CPU affinity of a process in `mask`, a `cpu_set_t` of any size.
 int sched_getaffinity(int process, unsigned long bytes, void *mask);
-// For one database of nsswitch.conf(5), such as "hosts"; -1 if `sources` cannot be read.
+// Sets the sources of one database of nsswitch.conf(5), such as "hosts". Returns -1 if `sources`
+// cannot be parsed.
 int __nss_configure_lookup(const char *database, const char *sources);
 #endif

@@ -18,7 +18,7 @@
 
 const char *process_executed_path(void) { return (const char *)getauxval(AT_EXECFN); }
 
-// Higher descriptors count as inherited: this process opens far fewer.
+// Descriptors from this number on count as inherited, because this process opens far fewer.
 enum { descriptors_max = 1024 };
 
 static bool is_inherited[descriptors_max];
@@ -32,7 +32,8 @@ void process_note_inherited_descriptors(void) {
     }
 }
 
-// SwiftNIO opens its sockets without close-on-exec.
+// Closes the descriptors that this process has opened itself, so that the child does not inherit
+// them. SwiftNIO opens its sockets without close-on-exec.
 static void close_own_descriptors(void) {
     for (int descriptor = STDERR_FILENO + 1; descriptor < descriptors_max; descriptor++) {
         if (!is_inherited[descriptor] && descriptor != own_channel) close(descriptor);
@@ -44,7 +45,8 @@ static _Noreturn void report(int result) {
     _exit(0);
 }
 
-// As with Go, only the signals that `nohup` and job control ignore stay ignored.
+// Resets the signal handlers for the child. As with Go, only the signals that `nohup` and job
+// control ignore stay ignored.
 static void reset_signals(void) {
     for (int number = 1; number < NSIG; number++) {
         bool may_stay = number == SIGHUP || number == SIGINT || number == SIGCONT ||
@@ -106,7 +108,8 @@ static bool has_terminal(struct job job) {
     return tcgetpgrp(job.terminal) == job.group || tcgetpgrp(job.terminal) == job.program;
 }
 
-// Returns false if the signal `number` has stopped the program for a terminal that it cannot get.
+// Handles a program that the signal `number` has stopped. Returns false if the program needs the
+// terminal and cannot get it.
 static bool handle_stop(struct job job, int number) {
     if (number == SIGTTIN || number == SIGTTOU) {
         bool is_foreground = tcgetpgrp(job.terminal) == job.caller_group || has_terminal(job);
@@ -117,7 +120,8 @@ static bool handle_stop(struct job job, int number) {
     return true;
 }
 
-// Runs with `all` signals blocked; they only wake it.
+// The supervisor process: starts the program, and ends it as process.h describes. It runs with `all`
+// signals blocked; they only wake it.
 static _Noreturn void supervise(const char *path, char *const *arguments, char *const *variables,
                                 int grace_milliseconds, const sigset_t *all) {
     int pipes[2][2], result = 0, reason = 0, status;
@@ -134,7 +138,7 @@ static _Noreturn void supervise(const char *path, char *const *arguments, char *
         kill_on_close(pipes[1], getpid());
         execute(path, arguments, variables);
     }
-    // This process leaves that group for a new one, which needs the id of another process.
+    // This process leaves that group for a new one, which needs the ID of another process.
     pid_t spare = fork();
     if (spare == 0) _exit(0);
     if (spare < 0 || setpgid(spare, spare) < 0 || setpgid(0, spare) < 0) report(-errno);
@@ -170,7 +174,7 @@ static _Noreturn void supervise(const char *path, char *const *arguments, char *
         long rest = MAX(0, deadline - now_milliseconds());
         sigtimedwait(all, NULL, &(struct timespec){rest / 1000, rest % 1000 * 1000000});
     }
-    // What a program leaves at its own end keeps running.
+    // If the program has ended by itself, the processes that it has started keep running.
     for (int index = 0; index < 2 && !is_ending; index++) kill_on_close(pipes[index], 0);
     if (has_terminal(job) && tcsetpgrp(job.terminal, job.caller_group) == 0) {
         // Ctrl-C is also meant for a calling script. `kill` cannot name group 1 of a container.

@@ -15,7 +15,8 @@ package struct Bytes: Sendable {
     @usableFromInline package let start: Int
     @usableFromInline package let end: Int
 
-    /// Computed, because each access to a stored one would check its initialisation and retain it.
+    /// An empty slice. It is computed, because each access to a stored constant would check its
+    /// initialisation and retain it.
     @inlinable
     package static var empty: Bytes { Bytes(storage: [], start: 0, end: 0) }
 
@@ -63,7 +64,7 @@ package struct Bytes: Sendable {
     package func dropFirst(_ number: Int) -> Bytes { self[min(number, count)..<count] }
     package func prefix(_ number: Int) -> Bytes { self[0..<min(number, count)] }
 
-    /// The content as an array; free when this slice covers its whole storage.
+    /// The content as an array. This copies the bytes, unless the slice covers its whole storage.
     package var array: [UInt8] {
         start == 0 && end == storage.count ? storage : Array(storage[start..<end])
     }
@@ -96,7 +97,7 @@ extension Bytes: Equatable, Hashable, Comparable {
         return order != 0 ? order < 0 : left.count < right.count
     }
 
-    /// Compares the common length of both.
+    /// Compares both slices up to the length of the shorter one, with the result of `memcmp`.
     private static func compare(_ left: Bytes, _ right: Bytes) -> CInt {
         left.withUnsafeBytes { a in
             right.withUnsafeBytes { b in
@@ -128,7 +129,7 @@ extension [UInt8] {
         bytes.withUnsafeBytes { append(contentsOf: $0) }
     }
 
-    /// Appends at least `width` digits.
+    /// Appends a number in decimal, with leading zeros up to `width` digits.
     @inlinable
     package mutating func appendDecimal(_ number: UInt64, width: Int = 1) {
         let start = count

@@ -1,10 +1,11 @@
-//  The two checksums of etcd's files: CRC-32C (log, snapshots, hashes) and FNV-1a (database meta).
+//  The two checksums of etcd's files: CRC-32C (WAL, snapshots, hashes) and FNV-1a (the meta pages
+//  of the database).
 
 import CChecksum
 
-/// CRC-32C (Castagnoli), reflected, initial value and final xor all ones.
+/// The CRC-32C checksum (Castagnoli; reflected, with all ones as initial value and final xor).
 ///
-/// `extend` continues a finished checksum with more data, which is how the log chains its records.
+/// `extend` continues a finished checksum with more data, which is how the WAL chains its records.
 package enum CRC32C {
     /// Slicing-by-8 tables: table k advances a byte that stands k bytes before the end of a word.
     private static let tables: [[UInt32]] = {
@@ -68,13 +69,16 @@ package enum CRC32C {
 }
 
 #if arch(x86_64)
-    /// CRC-32C by the processor's instruction, on a register without the initial and final xor.
+    /// Computes CRC-32C with the processor's instruction. It works on the raw CRC register, without
+    /// the initial and final xor.
     private enum Instruction {
         static let isSupported = crc32c_is_supported()
-        /// Lanes within one page of memory would defeat the processor's prefetching.
+        /// The size of each of the three parts (lanes) that are processed in parallel. Smaller
+        /// lanes, within one page of memory, would defeat the processor's prefetching.
         private static let laneBytes = 8 << 10
 
-        /// For each byte of a register and each of its values, what a lane of zeros makes of it.
+        /// A table for advancing a register over one lane of zeros: the result for each byte
+        /// position of the register and each value of that byte.
         private static let laneTable: [UInt32] = {
             let zeros = [UInt8](repeating: 0, count: laneBytes)
             return (0..<4 * 256).map { place in
@@ -82,8 +86,9 @@ package enum CRC32C {
             }
         }()
 
-        /// Takes three lanes at a time. A CRC is linear, so the register after two of them is that
-        /// of the first, advanced over a lane of zeros, xor that of the second.
+        /// Advances the register over `buffer`, three lanes at a time. The lanes can be combined
+        /// because a CRC is linear: the register after two lanes is that of the first, advanced
+        /// over a lane of zeros, xor that of the second.
         static func advance(_ register: UInt32, over buffer: UnsafeRawBufferPointer) -> UInt32 {
             guard var next = buffer.baseAddress else { return register }
             var register = register
@@ -105,7 +110,7 @@ package enum CRC32C {
     }
 #endif
 
-/// FNV-1a, 64 bit.
+/// The 64-bit FNV-1a hash.
 package enum FNV1a {
     package static func hash(_ buffer: UnsafeRawBufferPointer) -> UInt64 {
         var value: UInt64 = 0xCBF2_9CE4_8422_2325

@@ -9,12 +9,14 @@ package struct CivilDate: Equatable, Sendable {
     package private(set) var minute: Int
     package private(set) var second: Int
     package private(set) var nanosecond: Int
-    /// Seconds east of UTC.
+    /// The offset of the time zone, in seconds east of UTC.
     package private(set) var offset: Int
 
     // Both directions count days in years that begin on 1 March, so that the leap day comes last;
     // 400 of them have 146 097 days. 719 468 days lie between 0000-03-01 and 1970-01-01.
 
+    /// Converts a Unix time to a date.
+    ///
     /// - Parameters:
     ///   - unixSeconds: seconds since 1970-01-01T00:00:00Z.
     ///   - offset: the result's time zone, in seconds east of UTC.
@@ -40,7 +42,7 @@ package struct CivilDate: Equatable, Sendable {
         self.init(unixSeconds: seconds, nanosecond: nanosecond, offset: offset)
     }
 
-    /// `nil` if there is no such date or time.
+    /// Creates a date from its parts. Returns `nil` if there is no such date or time.
     package init?(
         _ year: Int, _ month: Int, _ day: Int, _ hour: Int, _ minute: Int, _ second: Int,
         nanosecond: Int = 0, offset: Int = 0
@@ -66,12 +68,12 @@ package struct CivilDate: Equatable, Sendable {
         return ((days * 24 + hour) * 60 + minute) * 60 + second - offset
     }
 
-    /// Clamped to the range of nanoseconds since 1970.
+    /// This date as a `WallTime`, clamped to the range that 64 bits of nanoseconds can hold.
     package var wallTime: WallTime {
         WallTime(unixNanoseconds: Int64(nanosecond)).advanced(bySeconds: Int64(unixSeconds))
     }
 
-    /// 0 for Sunday.
+    /// The day of the week, from 0 for Sunday to 6 for Saturday.
     package var weekday: Int {
         ((unixSeconds + offset).dividedRoundingDown(by: 86_400).quotient + 4)
             .dividedRoundingDown(by: 7).remainder
@@ -81,7 +83,7 @@ package struct CivilDate: Equatable, Sendable {
 extension CivilDate {
     // MARK: RFC 3339
 
-    /// Returns the text that `write` appends.
+    /// Returns the time in the format of RFC 3339, as `write` appends it.
     package func text(decimals: Int? = nil) -> String {
         var bytes: [UInt8] = []
         write(into: &bytes, decimals: decimals)
@@ -117,7 +119,8 @@ extension CivilDate {
         bytes.appendDecimal(UInt64(minutes % 60), width: 2)
     }
 
-    /// `nil` if `text` is not a valid time. Ignores digits of the fraction after the ninth.
+    /// Parses a time in the format of RFC 3339; `nil` if it is not valid. Ignores digits of the
+    /// fraction after the ninth.
     package init?(rfc3339 text: some Sequence<UInt8>) {
         var rest = Array(text)[...]
         func take(_ mark: Unicode.Scalar) -> Bool {

@@ -3,7 +3,7 @@
 
 import Synchronization
 
-/// The memory held for one connection of a client. Thread-safe.
+/// Counts the memory that a member holds for one client connection. Thread-safe.
 package final class ClientMemory: Sendable {
     package enum Kind: String, CaseIterable, Sendable {
         /// Requests that are being executed. Incomplete ones count against the limits of their
@@ -25,17 +25,20 @@ package final class ClientMemory: Sendable {
     private let requests = Atomic<Int>(0)
     private let events = Atomic<Int>(0)
     private let waitingRequests = Atomic<Int>(0)
-    /// Only the first excess is reported, because a client at the limit causes one per request.
+    /// Whether the client has been reported for exceeding a limit. It is reported only once,
+    /// because a client at the limit exceeds it with every request.
     private let isReported = Atomic<Bool>(false)
     private let onRoomForRequests = Locked<(@Sendable () -> Void)?>(nil)
 
-    /// - Parameter client: the address to report.
+    /// Creates the counters for one connection.
+    ///
+    /// - Parameter client: the client's address, for reports.
     package init(client: String, monitor: ClientMemoryMonitor? = nil) {
         self.client = client
         self.monitor = monitor
     }
 
-    /// Adds `bytes`, or removes them if negative.
+    /// Adds `bytes` to the count of `kind`. A negative number releases memory.
     package func add(_ bytes: Int, _ kind: Kind) {
         let (before, after) =
             switch kind {
@@ -85,10 +88,10 @@ package final class ClientMemory: Sendable {
     }
 }
 
-/// The figures of all clients of a member. Thread-safe.
+/// Statistics of the memory that all client connections of a member use. Thread-safe.
 package final class ClientMemoryMonitor: Sendable {
     package struct Figures: Sendable {
-        /// The most that any connection has held since the start.
+        /// The most bytes that any connection has held since startup.
         package var largest = 0
         /// How often a connection has exceeded the limit.
         package var exceeded: UInt64 = 0
@@ -97,9 +100,11 @@ package final class ClientMemoryMonitor: Sendable {
     private let figures = Locked<[ClientMemory.Kind: Figures]>([:])
     fileprivate let report: @Sendable (_ client: String, ClientMemory.Kind) -> Void
 
-    /// Smaller amounts are normal. They are not recorded, so that most requests take no lock.
+    /// Amounts below this are normal. They are not recorded, so that most requests take no lock.
     fileprivate static let recordedBytes = 64 << 10
 
+    /// Creates a monitor.
+    ///
     /// - Parameter report: called on any thread when a connection first exceeds a limit; must not
     ///   block.
     package init(report: @escaping @Sendable (_ client: String, ClientMemory.Kind) -> Void) {
@@ -110,7 +115,7 @@ package final class ClientMemoryMonitor: Sendable {
         figures.withLock { $0[kind] ?? Figures() }
     }
 
-    /// Returns whether the client has just exceeded the limit.
+    /// Records a change of one connection's memory. Returns whether it has just exceeded the limit.
     fileprivate func note(_ kind: ClientMemory.Kind, before: Int, after: Int) -> Bool {
         let hasExceeded = before <= kind.bytesMax && after > kind.bytesMax
         figures.withLock { figures in

@@ -1,5 +1,5 @@
-//  Metrics of the memory that clients occupy. Without their addresses, which would be labels of any
-//  number; the log has those that exceed a limit.
+//  Metrics of the memory that clients occupy. They have no label for the client's address, because
+//  the number of addresses is unbounded. A log message names each client that exceeds a limit.
 
 extension ClientMemoryMonitor {
     package func write(into text: inout MetricsText) {

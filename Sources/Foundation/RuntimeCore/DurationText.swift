@@ -1,7 +1,7 @@
 //  Formats durations as Go does, for log messages and responses that match etcd's.
 
 package enum DurationText {
-    /// Such as `10m59.322358947s`, `1.5ms` or `0s`.
+    /// Formats a duration, such as `10m59.322358947s`, `1.5ms` or `0s`.
     package static func text(nanoseconds: UInt64) -> String {
         switch nanoseconds {
         case 0: return "0s"

@@ -43,7 +43,7 @@ package struct WallTime: Comparable, Hashable, Sendable {
     }
 }
 
-/// Both clocks, read once for each run of a role.
+/// A reading of both the monotonic clock and the wall clock. A role receives one for each run.
 package struct ClockReading: Sendable, Hashable {
     package let monotonic: Instant
     package let wall: WallTime
@@ -89,13 +89,13 @@ package struct RandomSource: RandomNumberGenerator, Sendable {
         return result
     }
 
-    /// A number in `0..<bound`; `bound` must be positive.
+    /// Returns a random number in `0..<bound`; `bound` must be positive.
     package mutating func below(_ bound: Int) -> Int {
         precondition(bound > 0)
         return Int(next(upperBound: UInt64(bound)))
     }
 
-    /// True once in `denominator` draws on average.
+    /// Returns true with a probability of 1 in `denominator`.
     package mutating func oneIn(_ denominator: Int) -> Bool { below(denominator) == 0 }
 
     package mutating func split() -> RandomSource { RandomSource(seed: next()) }

@@ -1,5 +1,5 @@
-//  File system protocols used by the log and the stores. The simulator implements them with torn
-//  writes, lost data and errors at the points where a real disk has them.
+//  The file system protocols that the WAL and the stores use. The simulator implements them with
+//  torn writes, lost data and errors at the points where a real disk has them.
 
 /// A file system error with the failed operation and the path.
 package struct FileError: Error, Sendable, Equatable, CustomStringConvertible {
@@ -7,7 +7,7 @@ package struct FileError: Error, Sendable, Equatable, CustomStringConvertible {
         case notFound, exists, notDirectory, isDirectory, permissionDenied, noSpace
         /// Another process holds the lock.
         case locked
-        /// The device failed. After a failed sync the content of the file is undefined.
+        /// The device has failed. After a failed fsync, the content of the file is undefined.
         case inputOutput
         case other
     }
@@ -30,13 +30,14 @@ package struct FileError: Error, Sendable, Equatable, CustomStringConvertible {
 }
 
 package enum FileOpenMode: Sendable {
-    /// Must exist.
+    /// Opens an existing file for reading.
     case read
-    /// Must exist.
+    /// Opens an existing file for reading and writing.
     case readWrite
-    /// Created if missing; keeps existing content.
+    /// Opens a file for reading and writing, and creates it if it is missing. Keeps existing
+    /// content.
     case readWriteCreate
-    /// Created if missing; truncated if it exists.
+    /// Opens an empty file for reading and writing: creates it, or truncates an existing one.
     case replace
 }
 
@@ -57,23 +58,24 @@ package struct FileInfo: Sendable, Equatable {
 package protocol File: AnyObject {
     var path: String { get }
     func size() throws(FileError) -> Int
-    /// Up to `count` bytes from `offset`; fewer only at the end of the file.
+    /// Returns up to `count` bytes from `offset`; fewer only at the end of the file.
     func read(at offset: Int, count: Int) throws(FileError) -> [UInt8]
-    /// Like `read`, but past the system's cache if the file system permits that. The system first
-    /// passes unsynced writes to the device.
+    /// Like `read`, but bypasses the page cache if the file system permits that. The system first
+    /// passes pending writes to the device.
     func readFromDevice(at offset: Int, count: Int) throws(FileError) -> [UInt8]
     /// Writes all of `bytes` or throws; what was written before a failure is undefined.
     func write(_ bytes: [UInt8], at offset: Int) throws(FileError)
-    /// Returns when content and length are durable. After a failure the caller must stop using the
-    /// file.
+    /// Makes the content and the length of the file durable (fsync). After a failure, the caller
+    /// must stop using the file.
     func sync() throws(FileError)
-    /// Lets later reads of the first `count` bytes return what the device has, or will have after
-    /// the next `sync`. When a sync fails, Linux keeps the data in its cache and considers it
-    /// written, so that even another process reads it, although no sync stores it. Has no effect on
-    /// pages that are mapped.
+    /// Drops the first `count` bytes from the page cache, so that later reads return what the
+    /// device has, or will have after the next `sync`. It has no effect on pages that are mapped.
+    ///
+    /// This is needed after a failed fsync: Linux keeps the data in its cache and considers it
+    /// written. Even another process would read it, although no later fsync stores it.
     func discardCache(count: Int)
-    /// Starts to write a part to the device, without waiting for it. This spreads the writing of a
-    /// long file over time; otherwise its sync would delay those of other files.
+    /// Starts to write a part of the file to the device, without waiting for it. This spreads the
+    /// writing of a long file over time; otherwise its fsync would delay those of other files.
     func startWriting(from offset: Int, count: Int)
     func truncate(to size: Int) throws(FileError)
     /// Extends a shorter file to `size`, and reserves space for the new bytes, which read as zero.
@@ -84,7 +86,8 @@ package protocol File: AnyObject {
     /// Takes an advisory lock until `close`, or throws `.locked` at once. The lock is shared if the
     /// file was opened read-only, otherwise exclusive.
     func lock() throws(FileError)
-    /// Idempotent. Reports no error: callers must `sync` what has to be durable.
+    /// Closes the file; further calls have no effect. It reports no error, so callers must `sync`
+    /// what has to be durable.
     func close()
 }
 
@@ -102,14 +105,14 @@ extension File {
 /// that are being overwritten are undefined, so a writer must never overwrite pages that a reader
 /// may access.
 package protocol FileMapping: AnyObject, Sendable {
-    /// Valid as long as this object lives.
+    /// The address of the file's first byte. It is valid as long as this object lives.
     var base: UnsafeRawPointer { get }
-    /// Bytes of address space; a file that outgrows it needs a new mapping.
+    /// The size of the mapping in bytes. A file that outgrows it needs a new mapping.
     var capacity: Int { get }
     /// Reads by a system call instead of the mapping, so that a long scan does not add to this
     /// process's resident memory. Returns fewer bytes only at the end of the file.
     func read(at offset: Int, into buffer: UnsafeMutableRawBufferPointer) throws(FileError) -> Int
-    /// See `File.readFromDevice`.
+    /// Reads from the device, bypassing the page cache if the file system permits that.
     func readFromDevice(at offset: Int, count: Int) throws(FileError) -> [UInt8]
     /// Starts to read a part of the file from the device, without waiting for it. Otherwise the
     /// system reads one page at a time, when it is accessed.
@@ -138,13 +141,13 @@ package protocol FileSystem {
         -> any File
     /// Creates the directory and its missing parents.
     func createDirectory(_ path: String, permissions: UInt32) throws(FileError)
-    /// Names in the directory without `.` and `..`, sorted.
+    /// Returns the names in the directory, sorted, without `.` and `..`.
     func list(_ path: String) throws(FileError) -> [String]
-    /// Replaces `destination` atomically.
+    /// Renames `source`. An existing `destination` is replaced atomically.
     func rename(_ source: String, to destination: String) throws(FileError)
     func remove(_ path: String) throws(FileError)
     func syncDirectory(_ path: String) throws(FileError)
-    /// `nil` if the path does not exist.
+    /// Returns the size, kind and permissions of a file; `nil` if the path does not exist.
     func info(_ path: String) throws(FileError) -> FileInfo?
     /// The free space on the volume of `path`; `nil` if it is not known.
     func availableBytes(at path: String) -> Int?
@@ -161,7 +164,7 @@ extension FileSystem {
     /// Replaces a file's content atomically: after a crash it has either the old or the new
     /// content.
     ///
-    /// Order: temporary file, sync, rename, directory sync.
+    /// The steps are: write a temporary file, fsync it, rename it, and fsync the directory.
     package func replaceAtomically(
         _ path: String, temporary: String, with bytes: [UInt8], permissions: UInt32
     ) throws(FileError) {

@@ -12,7 +12,8 @@ package enum GzipError: String, Error, CustomStringConvertible {
 
     package var description: String { rawValue }
 
-    /// zlib distinguishes errors in its input only by their texts.
+    /// Converts one of zlib's error texts, which are its only way to distinguish errors in the
+    /// input.
     fileprivate init(zlib text: String) {
         switch text {
         case "incorrect header check", "unknown compression method", "unknown header flags set",
@@ -25,10 +26,10 @@ package enum GzipError: String, Error, CustomStringConvertible {
 }
 
 package enum Gzip {
-    /// zlib's number for gzip with the largest window, and no other format.
+    /// The value of zlib's `windowBits` that selects the gzip format with the largest window.
     private static let format = MAX_WBITS + 16
 
-    /// Returns `input` as one member, compressed for speed.
+    /// Compresses `input` to one gzip member, at the fastest level.
     package static func compressed(_ input: Bytes) -> [UInt8] {
         let stream = UnsafeMutablePointer<z_stream>.allocate(capacity: 1)
         defer { stream.deallocate() }
@@ -53,7 +54,8 @@ package enum Gzip {
         }
     }
 
-    /// Returns the content of all members of `input`, at most `bytesMax` bytes.
+    /// Decompresses all gzip members of `input`. Throws if the result has more than `bytesMax`
+    /// bytes.
     package static func decompressed(_ input: Bytes, bytesMax: Int) throws(GzipError) -> [UInt8] {
         // On the heap, because zlib keeps its address.
         let stream = UnsafeMutablePointer<z_stream>.allocate(capacity: 1)

@@ -12,7 +12,7 @@ package final class Counter: Sendable {
 /// A histogram with fixed bounds. It has no lock, because all event loops update the same one.
 package final class Histogram: Sendable {
     package let bounds: [Double]
-    /// One for each bound, and a last one for the values above all bounds.
+    /// One counter for each bound, and a last one for the values above all bounds.
     private let buckets: [Counter]
     private let sum = Atomic<Double>(0)
 
@@ -22,7 +22,7 @@ package final class Histogram: Sendable {
             bounds: (0..<count).map { step in first * Double(UInt64(1) << UInt64(step)) })
     }
 
-    /// `bounds` must ascend.
+    /// Creates a histogram with these upper bounds, which must be in ascending order.
     package init(bounds: [Double]) {
         self.bounds = bounds
         buckets = (0...bounds.count).map { _ in Counter() }

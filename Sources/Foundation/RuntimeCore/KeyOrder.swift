@@ -1,6 +1,6 @@
-//  Compares keys eight bytes at a time: the inner loop of every search in an index, a database page
-//  or a buffer of writes. A call of `memcmp` takes half as long again, a call that is not inlined
-//  even longer.
+//  Compares keys eight bytes at a time. This is the inner loop of every search in an index, a
+//  database page or a buffer of writes. Calling `memcmp` takes 1.5 times as long, and a call that
+//  is not inlined even longer.
 
 /// The bytewise order of keys, in which a prefix precedes longer keys.
 @usableFromInline

@@ -1,70 +1,77 @@
 //  The main bounds and intervals of a member, with their reasons. Many others are constants beside
 //  the code that uses them. Sizes are in bytes, and times in milliseconds.
 
+/// The main limits and intervals of a member. Sizes are in bytes, and times in milliseconds.
 package enum Limits {
-    /// Proposals waiting in the consensus mailbox. Beyond this clients receive "too many requests",
-    /// so that memory stays bounded.
+    /// The most proposals that may wait in the mailbox of the consensus role. Beyond this, clients
+    /// receive "too many requests", so that memory stays bounded.
     package static let proposalQueueMax = 65_536
-    /// Audit records that wait to be written. Beyond this they are dropped and counted.
+    /// The most bytes of audit records that may wait to be written. Further records are dropped and
+    /// counted.
     package static let auditBytesMax = 4 << 20
-    /// Ended spans that wait for the collector of traces. Beyond this they are dropped and counted
-    /// (OpenTelemetry's value).
+    /// The most ended spans that may wait for the collector of traces. Further spans are dropped
+    /// and counted (OpenTelemetry's value).
     package static let spanQueueMax = 2_048
-    /// Spans in one request to the collector (OpenTelemetry's value).
+    /// The most spans in one request to the collector of traces (OpenTelemetry's value).
     package static let spanBatchMax = 512
-    /// Bytes of a key in a span, so that long keys cannot fill the memory.
+    /// The most bytes of a key in a span, so that long keys cannot fill the memory.
     package static let spanTextBytesMax = 1_024
-    /// Messages between the roles of one member, which their requests in flight bound. Clients'
-    /// watch requests share the queue and are rejected at this bound.
+    /// The most messages in the mailbox of a role. The roles' own messages are bounded by their
+    /// work in flight. Clients' watch requests share the mailbox, and are rejected at this limit.
     package static let roleQueueMax = 1 << 20
-    /// Committed but unapplied entries beyond which new proposals are rejected (etcd's value).
+    /// The number of committed but unapplied entries beyond which new proposals are rejected
+    /// (etcd's value).
     package static let unappliedEntriesMax = 5_000
-    /// The same for revocations of leases, which free space (etcd's value with the feature gate
-    /// PriorityRequest).
+    /// The number of committed but unapplied entries beyond which lease revocations are rejected.
+    /// It is higher because they free space (etcd's value with the feature gate PriorityRequest).
     package static let unappliedBeforeRevocationMax = 10_000
-    /// Committed entries that wait for the disk or for the apply role, and writes that wait for the
-    /// log. Beyond them a member takes no further entries, so that a stalled disk cannot fill its
-    /// memory.
+    /// The limits for the number and the size of committed entries that wait for the disk or the
+    /// apply role, and for the number of writes that wait for the WAL. Beyond them, a member
+    /// accepts no further entries, so that a stalled disk cannot fill its memory.
     package static let backlogEntriesMax = 100_000
     package static let backlogBytesMax = 256 << 20
     package static let backlogWritesMax = 16_384
-    /// Total entry bytes in one append message (etcd's value, visible on the wire).
+    /// The most bytes of entries in one append message (etcd's value, visible on the wire).
     package static let appendMessageBytesMax = 1 << 20
-    /// Append messages in flight to one follower (etcd's value).
+    /// The most append messages in flight to one follower (etcd's value).
     package static let inflightAppendsMax = 512
-    /// The bytes of the committed entries in one `Ready`, and so in one message to the apply role.
+    /// The most bytes of committed entries in one `Ready`, and so in one message to the apply role.
     /// It does not limit a run of that role, which takes all waiting messages before it replies.
     package static let applyBatchBytesMax = 4 << 20
-    /// Entries kept behind the newest snapshot for slow followers (etcd's value).
+    /// The number of applied entries that stay in memory for slow followers (etcd's value).
     package static let snapshotCatchUpEntries: UInt64 = 5_000
-    /// How long the leader keeps all entries after a snapshot that a follower has received. Ten
-    /// million keys are read in a quarter of it.
+    /// How long the leader keeps all entries after a snapshot that a follower has received.
+    /// Restoring ten million keys takes a quarter of this time.
     package static let snapshotRestoreMilliseconds: UInt64 = 60_000
-    /// Bytes of applied entries kept in memory for followers that do not respond. Beyond it they
-    /// receive a snapshot. Followers that respond get up to `snapshotCatchUpEntries`.
+    /// The most bytes of applied entries that stay in memory for followers that do not respond. A
+    /// follower that is further behind receives a snapshot. For followers that respond, up to
+    /// `snapshotCatchUpEntries` entries are kept.
     package static let catchUpBytesMax = 64 << 20
-    /// The same for a cluster of one member: enough that a second one, added early, needs no
-    /// snapshot.
+    /// The most bytes of applied entries that stay in memory in a cluster of one member. It is
+    /// enough that a second member, added early, needs no snapshot.
     package static let loneCatchUpBytesMax = 256 << 10
-    /// Size at which a log segment is finished (etcd's value).
+    /// The size at which a WAL segment is finished (etcd's value).
     package static let walSegmentBytes = 64_000_000
-    /// Entry bytes after which a snapshot is saved, however few the entries are. A start reads the
-    /// log after the last snapshot into memory.
+    /// A snapshot is saved after this many bytes of entries, however few the entries are. The
+    /// reason is that startup reads all entries after the last snapshot into memory.
     package static let snapshotLogBytes = 2 * walSegmentBytes
-    /// Entry bytes combined into one write of the log. On a full disk this bounds the cost of a
-    /// retry, and entries that still fit are written.
+    /// The most bytes of entries that are combined into one WAL write. On a full disk this bounds
+    /// the cost of a retry, and entries that still fit are written.
     package static let walGroupBytesMax = 8 << 20
-    /// Longest valid log record. A greater length means that the length field is torn.
+    /// The size of the longest valid WAL record. A greater length means that the length field is
+    /// torn.
     package static let walRecordBytesMax = 256 << 20
-    /// Longest saved v2 store that a member accepts from another one, decompressed.
+    /// The largest v2 store that a member accepts from another member, after decompression.
     package static let v2StoreBytesMax = 2_147_483_647
-    /// Its longest compressed form, which has to fit into a log record.
+    /// The largest compressed v2 store that a leader sends. It has to fit into a WAL record.
     package static let v2ContentBytesMax = 128 << 20
-    /// Events kept for watchers that start in the past (etcd's value).
+    /// The number of v2 events that are kept for watchers that start in the past (etcd's value).
     package static let v2EventHistoryMax = 1_000
-    /// Hashes of finished compactions kept for comparison with other members (etcd's value).
+    /// The number of compaction hashes that are kept for comparison with other members (etcd's
+    /// value).
     package static let compactionHashesMax = 10
-    /// Events a slow v2 stream may lag behind before its response is ended (etcd's value).
+    /// The number of events by which a slow v2 watch stream may lag before it is ended (etcd's
+    /// value).
     package static let v2StreamBacklogMax = 100
     /// Default bound of a request body on the client port (etcd's `max-request-bytes`, 1.5 MiB).
     package static let requestBytesMax = 1_572_864
@@ -72,24 +79,28 @@ package enum Limits {
     /// one response, because a small transaction can request any amount. The length fields of the
     /// wire format and of the libraries end not far beyond.
     package static let maxResponseBytes = 2_147_483_647
-    /// Longer responses are encoded in the background, and their further records stay in the
-    /// database until then. For shorter ones the thread switches would cost more than the copy.
+    /// Responses above this size are encoded in the background, and the rest of their records stays
+    /// in the database until then. For shorter responses, the thread switches would cost more than
+    /// the copy.
     package static let shortResponseBytesMax = 512 << 10
-    /// Request line and headers together on any HTTP/1.1 connection (Go's default is 1 MiB).
+    /// The most bytes of request line and headers together, on any HTTP/1.1 connection (Go's
+    /// default).
     package static let httpHeaderBytesMax = 1 << 20
-    /// Header fields in one request; legitimate clients send far fewer.
+    /// The most header fields in one request; legitimate clients send far fewer.
     package static let httpHeaderFieldsMax = 512
-    /// Pipelined HTTP/1.1 requests held for one connection before reading pauses.
+    /// The number of pipelined HTTP/1.1 requests that one connection may queue before reading
+    /// pauses.
     package static let httpPipelinedRequestsMax = 64
     /// Time a client has to finish sending a request's headers.
     package static let httpHeaderTimeoutMilliseconds: UInt64 = 30_000
-    /// TLS handshakes in progress on one listener; beyond it the oldest are closed, so that clients
-    /// which never finish theirs cannot block others. An event loop closes its own only when it
-    /// gets another connection, so that there can be about twice as many.
+    /// The most TLS handshakes in progress on one listener. Beyond this the oldest are closed, so
+    /// that clients which never finish theirs cannot block others. An event loop closes its own
+    /// only when it gets another connection, so there can be about twice as many.
     package static let tlsHandshakesMax = 2_048
     /// Time for a TLS handshake, the check of the client's certificate included.
     package static let tlsHandshakeMilliseconds: UInt64 = 15_000
-    /// Messages queued for one peer; beyond it they are dropped, which raft tolerates.
+    /// The most messages that are queued for one peer. Further ones are dropped, which Raft
+    /// tolerates.
     package static let peerQueueMax = 4_096
     /// Longest peer message; a longer one is rejected before it is read (etcd's value).
     package static let peerMessageBytesMax = 512 << 20
@@ -101,53 +112,54 @@ package enum Limits {
     package static let peerProbeMilliseconds: UInt64 = 4_000
     /// Base of the request time limit; two election timeouts are added (etcd's value).
     package static let requestTimeoutMilliseconds: UInt64 = 5_000
-    /// Period of the TTL clock entries that the leader proposes (etcd's value).
+    /// The shortest interval between the leader's proposals that expire v2 keys (etcd's value).
     package static let v2SyncMilliseconds: UInt64 = 500
     /// Period of cluster version negotiation by the leader (etcd's value).
     package static let versionNegotiationMilliseconds: UInt64 = 4_000
-    /// Period of purging old snapshot and log files (etcd's value).
+    /// The interval at which old snapshot files and WAL segments are deleted (etcd's value).
     package static let purgeMilliseconds: UInt64 = 30_000
-    /// Pause before another attempt to prepare a log segment after the disk was full.
+    /// The pause before another attempt to prepare a WAL segment after the disk was full.
     package static let segmentRetryMilliseconds: UInt64 = 10_000
-    /// Applied writes that a follower keeps in memory while the disk is too full to commit them to
-    /// the database. Beyond this the member stops, before the kernel kills it for its memory use;
-    /// its log has all of them.
+    /// The most bytes of applied writes that a follower keeps in memory while the disk is too full
+    /// to commit them to the database. Beyond this the member stops, before the kernel kills it for
+    /// its memory use. Its WAL has all of these writes.
     package static let databaseBacklogBytesMax = 512 << 20
     /// Free space in the database file that is not returned to the file system, because the next
     /// commits would need it again.
     package static let databaseFreeBytesMax = 16 << 20
-    /// Pages that one commit moves so that the database file can shrink. With the pause between
-    /// such commits, the disk writes 1 MiB more per second.
+    /// The most pages that one commit moves so that the database file can shrink, and the pause
+    /// between such commits. Together they add 1 MiB of disk writes per second.
     package static let movedPagesMax = 256
     package static let movePauseMilliseconds: UInt64 = 1_000
-    /// Queued bcrypt hashes and comparisons, each of nearly 0.1 s: as many as two processors
-    /// complete within the time limit of a request.
+    /// The most queued bcrypt hashes and comparisons. Each takes nearly 0.1 s; the limit is about
+    /// what two processors complete before the requests time out.
     package static let passwordWorkMax = 256
-    /// Requests of one watch stream in flight to the apply role. An event loop also processes at
-    /// most this many before it serves other connections.
+    /// The most requests of one watch stream that may be in flight to the apply role. An event loop
+    /// also processes at most this many before it serves other connections.
     package static let watchRequestsMax = 128
-    /// Watch requests of all clients that the apply role executes before it returns to writes.
+    /// The most watch requests, of all clients, that the apply role executes before it returns to
+    /// writes.
     package static let watchRequestsPerRun = 64
     /// Memory for the requests of one connection that are being executed. Beyond it, flow control
     /// stops the client until some have ended.
     package static let clientRequestBytesMax = 32 << 20
-    /// Watch events that wait for one connection, over all its streams. Beyond it, watchers read
-    /// their events from the store later.
+    /// The most bytes of watch events that may wait for one connection, over all its streams.
+    /// Beyond this, watchers read their events from the store later.
     package static let clientEventBytesMax = 32 << 20
-    /// Queued hashes of the whole database.
+    /// The most queued requests for a hash of the whole database.
     package static let scansMax = 16
-    /// Queued ranges and transactions that may have to scan very many keys.
+    /// The most queued ranges and transactions that may have to scan very many keys.
     package static let longReadsMax = 1_024
-    /// Queued short reads that may have to wait for the disk.
+    /// The most queued short reads that may have to wait for the disk.
     package static let coldReadsMax = 65_536
-    /// Cached passwords of the v2 API that have been verified.
+    /// The size of the cache of passwords that have been verified.
     package static let verifiedPasswordsMax = 1_024
-    /// File descriptors that client connections cannot use (etcd's value). They are for files,
-    /// mainly the log's, and for connections to and from other members.
+    /// The number of file descriptors that client connections cannot use (etcd's value). They are
+    /// reserved for files, mainly those of the WAL, and for connections to and from other members.
     package static let reservedDescriptors = 150
-    /// Minimum connection limit of all peer listeners together: six other members open about that
-    /// many. If descriptors are few, these come out of `reservedDescriptors`.
+    /// The lowest connection limit of all peer listeners together; six other members open about
+    /// that many connections. If descriptors are scarce, these come out of `reservedDescriptors`.
     package static let peerConnectionsMin = 48
-    /// The same for the metrics listeners.
+    /// The lowest connection limit of all metrics listeners together.
     package static let metricsConnectionsMin = 8
 }

@@ -28,10 +28,11 @@ package struct Locked<Value: ~Copyable>: ~Copyable, Sendable {
     }
 }
 
-/// A value that many threads may read at once, for what every request reads.
+/// A value behind a readers-writer lock: many threads may read it at once. Use it for data that
+/// every request reads.
 ///
-/// Readers cannot starve a writer: once it waits, new readers wait behind it. So a thread that has
-/// the lock must not take it again, not even to read.
+/// Readers cannot starve a writer: once a writer waits, new readers wait behind it. So a thread
+/// that has the lock must not take it again, not even to read.
 @usableFromInline
 package struct ReadWriteLocked<Value: ~Copyable>: ~Copyable, Sendable {
     @usableFromInline let storage: LockStorage<Value>
@@ -42,8 +43,8 @@ package struct ReadWriteLocked<Value: ~Copyable>: ~Copyable, Sendable {
         storage.lock.createReadWriteLock()
     }
 
-    /// Runs `body` beside other readers. It must change nothing that the value refers to, such as
-    /// a cache in an object, except by atomic operations.
+    /// Runs `body` concurrently with other readers. It must change nothing that the value refers
+    /// to, such as a cache in an object, except by atomic operations.
     @inlinable
     package borrowing func read<Result: ~Copyable, Failure: Error>(
         _ body: (borrowing Value) throws(Failure) -> sending Result

@@ -19,7 +19,7 @@ package struct MetricsText: ~Copyable {
         sample(name, "", format(value))
     }
 
-    /// A metric family with several label sets. `labels` must have the form `a="b",c="d"` and be
+    /// Appends a metric with several label sets. `labels` must have the form `a="b",c="d"` and be
     /// escaped.
     package mutating func family(
         _ name: String, _ help: String, type: String, _ samples: [(labels: String, value: Double)]
@@ -53,7 +53,7 @@ package struct MetricsText: ~Copyable {
         bytes += Array("\(name)\(braces) \(value)\n".utf8)
     }
 
-    /// Shortest text, without a fraction for whole numbers below 2^53.
+    /// Formats a value as briefly as possible, without a fraction for whole numbers below 2^53.
     private func format(_ value: Double) -> String {
         if value == value.rounded(), abs(value) < 9_007_199_254_740_992 {
             return String(Int64(value))

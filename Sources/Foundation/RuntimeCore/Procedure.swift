@@ -1,14 +1,14 @@
-//  Procedures: decisions that take several queries, such as a join, a backup or the renewal of a
-//  lease. They have no sockets, tasks or timers, so the daemon and the simulator run the same ones.
+//  Procedures: tasks that take several queries, such as a join, a backup or a lease keep-alive.
+//  They have no sockets, tasks or timers, so the server and the simulator run the same code.
 
 /// A deterministic state machine that makes one query at a time.
 ///
-/// It may read shared state and log. Everything that it has to wait for is a query, which its
-/// driver performs, or `wakeAt`.
+/// It may read shared state and write log messages, but it never blocks. To wait for something, it
+/// either returns a query, which the code that runs it (its driver) performs, or sets `wakeAt`.
 package protocol Procedure: Sendable {
     associatedtype Event: ProcedureEvent
     associatedtype Query: Sendable
-    /// `Never` if the procedure runs as long as its member.
+    /// The result of the procedure; `Never` if it runs as long as its member.
     associatedtype Outcome: Sendable
 
     /// When the procedure wants the event `.wake`; `nil` for never.
@@ -24,6 +24,7 @@ package protocol ProcedureEvent: Sendable {
     static var wake: Self { get }
 }
 
+/// What a procedure does after an event: wait, make a query, or finish.
 package enum ProcedureStep<Query: Sendable, Outcome: Sendable>: Sendable {
     /// Waits for the next event. An open query stays open.
     case wait

@@ -1,7 +1,7 @@
 //  Counts the bytes of files that long operations have processed, for reports of their progress.
 
-/// The bytes that passes over whole databases and logs have read or copied since the process
-/// started. Thread-safe. The figure is only for display: no result may depend on it.
+/// A counter of the bytes that passes over whole databases and WALs have read or copied since the
+/// process started. Thread-safe. It is only for showing progress: no result may depend on it.
 package enum ProcessedBytes {
     private static let counter = Counter()
 

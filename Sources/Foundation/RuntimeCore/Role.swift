@@ -1,12 +1,12 @@
 //  Roles, the single-threaded owners of state, and the ports that deliver messages to them.
 
-/// A single-threaded owner of state that turns inputs into outputs. Each run completes before the
-/// next.
+/// A single-threaded owner of state that turns input messages into output messages. Each run
+/// completes before the next begins.
 ///
 /// `run` receives the messages in the role's mailbox, or none if `wakeAt` has passed. It never
-/// blocks on another role. A replica has three roles: consensus, log and apply. In production each
-/// has a thread of its own, and other threads may borrow consensus; the simulator's scheduler calls
-/// it with prefixes of the mailbox.
+/// blocks on another role. A replica has three roles: consensus, WAL and apply. In production each
+/// has a thread of its own, and other threads may run the consensus role when it is idle. In the
+/// simulator, a scheduler runs each role with any number of its oldest messages.
 package protocol Role: SendableMetatype, ~Copyable {
     associatedtype Input: Sendable
     associatedtype Output: Sendable

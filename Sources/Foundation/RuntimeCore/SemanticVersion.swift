@@ -12,7 +12,7 @@ package struct SemanticVersion: Sendable, Hashable, Comparable, CustomStringConv
         self.patch = patch
     }
 
-    /// Returns `nil` if the text is not a version.
+    /// Parses a version such as `3.5.17`. Returns `nil` if the text is not a version.
     package init?(_ text: some StringProtocol) {
         let core = text.prefix { $0 != "-" && $0 != "+" }
         let parts = core.split(separator: ".", omittingEmptySubsequences: false)
@@ -33,7 +33,7 @@ package struct SemanticVersion: Sendable, Hashable, Comparable, CustomStringConv
     package var lineBelow: SemanticVersion { SemanticVersion(major: major, minor: minor - 1) }
 
     package var description: String { "\(major).\(minor).\(patch)" }
-    /// Such as `3.7`.
+    /// The version without its patch number, such as `3.7`.
     package var majorMinor: String { "\(major).\(minor)" }
 }
 

@@ -3,7 +3,7 @@
 package enum SizeText {
     private static let units = ["B", "kB", "MB", "GB", "TB", "PB", "EB"]
 
-    /// In powers of 1000, with one decimal below 10.
+    /// Formats a size in powers of 1000, with one decimal below 10, such as `2.1 GB` or `64 MB`.
     package static func text(_ bytes: Int) -> String {
         if bytes < 10 { return "\(bytes) B" }
         var unit = 0

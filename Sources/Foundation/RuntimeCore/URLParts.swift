@@ -5,17 +5,17 @@
 /// Any text can be split. What is allowed differs between settings, peer URLs and discovery tokens,
 /// so each caller checks the parts, `schemeError` and `hostError`.
 package struct URLParts {
-    /// In lower case; empty if there is none.
+    /// The scheme in lower case; empty if there is none.
     package let scheme: String
     /// Whether `//` follows the scheme. Otherwise the rest is a path, and the host is empty.
     package let hasAuthority: Bool
-    /// `name:password` or a name; `nil` without an `@`.
+    /// The part before the `@`, which is a name or `name:password`; `nil` without an `@`.
     package let user: Substring?
-    /// As written, such as `[::1]:2380`.
+    /// The host and the port as written, such as `[::1]:2380`.
     package let hostAndPort: Substring
-    /// Without query and fragment.
+    /// The path, without query and fragment.
     package let path: Substring
-    /// Go's text if the part before the first colon is not a valid scheme.
+    /// Go's error text if the part before the first colon is not a valid scheme; otherwise `nil`.
     package let schemeError: String?
 
     package init(_ text: String) {
@@ -37,7 +37,8 @@ package struct URLParts {
         path = rest[authority.endIndex...]
     }
 
-    /// Without the brackets of an IPv6 address; `nil` if they are missing or misplaced.
+    /// The host, without the brackets of an IPv6 address; `nil` if such brackets are missing or
+    /// misplaced.
     package var host: String? {
         let written = hostAndPort[..<hostEnd]
         guard written.hasPrefix("[") else { return written.contains(":") ? nil : String(written) }
@@ -45,12 +46,13 @@ package struct URLParts {
         return address.contains("]") ? nil : String(address)
     }
 
-    /// The text after the colon, which may be empty; `nil` without a colon.
+    /// The text after the colon that follows the host, which may be empty; `nil` without a colon.
     package var port: Substring? {
         hostAndPort[hostEnd...].hasPrefix(":") ? hostAndPort[hostEnd...].dropFirst() : nil
     }
 
-    /// Go's text if a bracket is not closed, or if anything but a port follows the host.
+    /// Go's error text if a bracket is not closed, or if anything but a port follows the host;
+    /// otherwise `nil`.
     package var hostError: String? {
         if hostAndPort.hasPrefix("["), !hostAndPort.contains("]") { return "missing ']' in host" }
         let suffix = hostAndPort[hostEnd...]

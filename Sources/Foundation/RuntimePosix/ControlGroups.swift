@@ -34,14 +34,14 @@ struct ControlGroups {
         }.min()
     }
 
-    /// The positive numbers of a file, which omits `max` and -1, the words for no limit.
+    /// Returns the positive numbers in a file. This skips `max` and -1, which both mean no limit.
     private func numbers(_ path: String) -> [Int] {
         (read(path) ?? "").split(whereSeparator: \.isWhitespace).compactMap { Int($0) }
             .filter { $0 > 0 }
     }
 
-    /// The directories of the process's groups and of all above them. In a container only the
-    /// root may exist, which then is the container's own group.
+    /// Returns the directories of the process's control groups and of all their ancestors. In a
+    /// container only the root may exist, which then is the container's own group.
     private func directories(of controller: Substring) -> [String] {
         (read("/proc/self/cgroup") ?? "").split(separator: "\n").flatMap { line -> [String] in
             let fields = line.split(separator: ":", maxSplits: 2, omittingEmptySubsequences: false)

@@ -4,7 +4,8 @@ import Glibc
 import SystemPackage
 
 package enum CoreDump {
-    /// ELF headers, which contain the build id, and no other memory.
+    /// The value for `/proc/self/coredump_filter` that dumps only the ELF headers, which contain
+    /// the build ID, and no other memory.
     private static let filter = "0x10"
 
     /// Allows core dumps up to the hard limit of their size.
@@ -18,9 +19,9 @@ package enum CoreDump {
             && limit.rlim_max > 1
     }
 
-    /// Disables core dumps. Even one without memory has the vector registers, which keep up to 64
-    /// bytes of the data that a thread has copied. A collector that ignores the limit receives no
-    /// memory.
+    /// Disables core dumps by their size limit, and excludes memory from them in case a collector
+    /// ignores that limit. Excluding memory alone would not suffice: a dump also has the vector
+    /// registers, which keep up to 64 bytes of the data that a thread has copied.
     ///
     /// - Returns: false if the kernel does not allow memory to be excluded from dumps.
     package static func disable() -> Bool {

@@ -1,4 +1,4 @@
-//  The record that a crash leaves in the log: signal, thread, code addresses, version and build id.
+//  The log record that a crash leaves: signal, thread, code addresses, version and build ID.
 
 import CCrashReport
 
@@ -6,7 +6,7 @@ package enum CrashReport {
     /// Reports crashes on standard error from now on. Call it once, before other threads start.
     package static func install(version: String) { crash_report_install(version) }
 
-    /// Also reports on standard output.
+    /// Writes the crash record to standard output, too.
     package static func addStandardOutput() { crash_report_add_standard_output() }
 
     /// Also appends the record to the file that has this path at the time of the crash. Not

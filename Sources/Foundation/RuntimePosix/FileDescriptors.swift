@@ -12,7 +12,7 @@ package enum FileDescriptors {
         _ = setrlimit(__rlimit_resource_t(RLIMIT_NOFILE.rawValue), &limit)
     }
 
-    /// The soft limit.
+    /// The soft limit of open file descriptors; 0 if it cannot be read.
     package static var limit: Int {
         var limit = rlimit()
         guard getrlimit(__rlimit_resource_t(RLIMIT_NOFILE.rawValue), &limit) == 0 else { return 0 }
@@ -66,7 +66,7 @@ package enum FileDescriptors {
         return offset
     }
 
-    /// Writes a text like bytes, and ignores errors.
+    /// Writes all of a text in UTF-8, and ignores errors.
     package static func write(_ text: String, to descriptor: Int32) {
         write(Array(text.utf8), to: descriptor)
     }

@@ -11,7 +11,7 @@ package struct FileStamp: Sendable, Hashable {
     private let modified: [Int]
     private let changed: [Int]
 
-    /// `nil` if the file does not exist or is not accessible.
+    /// Reads the stamp of the file at `path`; `nil` if it does not exist or is not accessible.
     package init?(_ path: String) {
         var info = stat()
         guard stat(path, &info) == 0 else { return nil }

@@ -4,12 +4,13 @@ import Glibc
 import RuntimeCore
 import SystemPackage
 
-/// Immutable, hence usable from any thread.
+/// A read-only `mmap` of a file. The object is immutable, so any thread may use it.
 final class PosixFileMapping: FileMapping {
     let capacity: Int
     private let address: UInt
     private let path: String
-    /// Duplicated, so that the mapping outlives the file object it was made from.
+    /// A duplicate of the file's descriptor, so that the mapping can outlive the file object that
+    /// it was made from.
     private let descriptor: FileDescriptor
 
     var base: UnsafeRawPointer { UnsafeRawPointer(bitPattern: address)! }

@@ -25,10 +25,10 @@ package struct PosixFileSystem: FileSystem, Sendable {
         return PosixFile(path: path, descriptor: descriptor, isReadOnly: mode == .read)
     }
 
-    /// Reads a file that an operator has named to its end. Unlike `contents(of:)`, it also reads
-    /// those that report no size: pipes, `/dev/stdin`, files below `/proc`.
+    /// Reads a file that an operator has named, up to its end. Unlike `contents(of:)`, it also
+    /// reads files that report no size: pipes, `/dev/stdin` and files below `/proc`.
     ///
-    /// - Throws: also if it has more than 16 MiB, as a device without end does.
+    /// - Throws: also if the file has more than 16 MiB, as an endless device does.
     package func readToEnd(_ path: String) throws(FileError) -> [UInt8] {
         try attempt("open", path) {
             let file = try FileDescriptor.open(FilePath(path), .readOnly, options: .closeOnExec)
@@ -80,7 +80,7 @@ package struct PosixFileSystem: FileSystem, Sendable {
         if Glibc.remove(path) != 0 { throw lastError("remove", path) }
     }
 
-    /// Removes a directory with everything in it; a missing one is no error. Removes symbolic links
+    /// Deletes a directory with everything in it; a missing one is no error. Deletes symbolic links
     /// themselves, never their targets.
     package func removeTree(_ path: String) throws(FileError) {
         var status = stat()
@@ -102,7 +102,8 @@ package struct PosixFileSystem: FileSystem, Sendable {
         if fsync(descriptor) != 0 { throw lastError("fsync", path) }
     }
 
-    /// Follows symbolic links. A link without a target is an error, not `nil`.
+    /// Returns the size, kind and permissions of a file; `nil` if it does not exist. Follows
+    /// symbolic links; a link without a target is an error.
     package func info(_ path: String) throws(FileError) -> FileInfo? {
         var status = stat()
         if lstat(path, &status) != 0 {
@@ -124,7 +125,7 @@ package struct PosixFileSystem: FileSystem, Sendable {
     }
 }
 
-/// Owned by one thread at a time.
+/// An open file of the operating system. One thread at a time may use it.
 private final class PosixFile: File {
     let path: String
     private let descriptor: FileDescriptor
@@ -197,7 +198,7 @@ private final class PosixFile: File {
     }
 
     func startWriting(from offset: Int, count: Int) {
-        // An error has no consequence: callers sync later.
+        // An error has no consequence, because callers fsync later.
         _ = sync_file_range(descriptor.rawValue, offset, count, 2)
     }
 
@@ -240,14 +241,14 @@ private final class PosixFile: File {
         isOpen = false
         // A mapping has a duplicate of the descriptor, which would keep the lock.
         _ = flock(descriptor.rawValue, LOCK_UN)
-        // An error has no consequence: callers sync what has to be durable.
+        // An error has no consequence, because callers fsync what has to be durable.
         try? descriptor.close()
     }
 }
 
 extension FileDescriptor {
-    /// Reads with `O_DIRECT`, through a second descriptor of the same file, whatever its name is
-    /// by now.
+    /// Reads with `O_DIRECT`, bypassing the page cache. It opens a second descriptor through
+    /// `/proc`, so it also works if the file has been renamed.
     ///
     /// - Returns: `nil` if that is not possible here, as in some file systems or without `/proc`.
     func readDirectly(at offset: Int, count: Int, path: String) throws(FileError) -> [UInt8]? {

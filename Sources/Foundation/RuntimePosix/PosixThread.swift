@@ -24,7 +24,8 @@ package enum PosixThread {
         return true
     }
 
-    /// Like `detach`, but returns the thread, which the caller must join; `nil` after a failure.
+    /// Runs `run` on a new thread, and returns that thread, which the caller must join; `nil` if
+    /// the host allows no further thread.
     static func start(name: String, _ run: @escaping @Sendable () -> Void) -> pthread_t? {
         let body = Unmanaged.passRetained(Body(name: name, run: run))
         var thread = pthread_t()

@@ -17,14 +17,16 @@ extension Procedure {
         }
     }
 
-    /// Like `drive`, but returns `nil` as soon as the procedure waits for its `wakeAt`.
+    /// Runs the procedure until it finishes or has to wait. Returns its outcome, or `nil` if it
+    /// waits for its `wakeAt`.
     package mutating func wake(by clock: any Clock, _ perform: (Query) async throws -> Event?)
         async throws -> Outcome?
     {
         var event = Event.wake
         while true {
             let step = run(event, now: clock.monotonic())
-            // Only now, so that the procedure has logged a change that it has completed.
+            // Check only after the step, so that the procedure has logged any change it has
+            // completed.
             try Task.checkCancellation()
             switch step {
             case .wait: return nil

@@ -4,7 +4,7 @@ import Glibc
 package import RuntimeCore
 
 package enum ProcessEnvironment {
-    /// The values by name, without the entries that have no `=`.
+    /// The environment variables by name. Entries without a `=` are omitted.
     package static var variables: [String: String] {
         var variables: [String: String] = [:]
         for entry in entries {

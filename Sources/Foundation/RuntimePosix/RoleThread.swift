@@ -4,10 +4,12 @@ import Glibc
 package import RuntimeCore
 import Synchronization
 
-/// Creates a role, runs it whenever it has messages or its `wakeAt` has passed, and destroys it.
+/// A thread that creates a role, runs it whenever it has messages or its `wakeAt` has passed, and
+/// destroys it.
 ///
-/// Other threads may borrow a role that waits for no sync (`runOnCallingThread`). Runs never
-/// overlap, and a borrower never waits for the run of another thread.
+/// If the role never waits for an fsync, other threads may borrow it: they run it themselves
+/// instead of waking this thread (`runOnCallingThread`). Runs never overlap, and a borrower never
+/// waits for the run of another thread.
 package final class RoleThread: Sendable {
     /// Runs the role if it has work. Returns the time at which it must run again even without a
     /// message, in nanoseconds of the monotonic clock: 0 for now, `UInt64.max` for never.
@@ -19,13 +21,15 @@ package final class RoleThread: Sendable {
         package init(_ run: @escaping () -> UInt64) { self.run = run }
     }
 
-    /// Who may run the role. Whoever has taken the step out is its only user until it is back.
+    /// The right to run the role. A thread that has taken `step` out is its only user until it puts
+    /// it back.
     private struct Turn {
         /// `nil` during a run, before the first one, and after the last.
         var step: Step?
-        /// Another thread has found the step taken, and left its messages to the next run.
+        /// Whether another thread has found the step taken, and has left its messages for the next
+        /// run.
         var isWanted = false
-        /// When the role's own thread runs it at the latest.
+        /// The time at which the role's own thread will run the role at the latest.
         var due = UInt64.max
     }
 
@@ -41,7 +45,9 @@ package final class RoleThread: Sendable {
     private let turn = Locked(Turn())
     private let isStopping = Atomic<Bool>(false)
 
-    /// - Parameter name: shown by `ps -L` and `perf`; cut to 15 bytes.
+    /// Creates the object; `start` starts the thread.
+    ///
+    /// - Parameter name: the thread's name, shown by `ps -L` and `perf`; cut to 15 bytes.
     package init(name: String, clock: any Clock) {
         self.name = name
         self.clock = clock
@@ -49,8 +55,8 @@ package final class RoleThread: Sendable {
 
     /// Gives the thread its role. Call it before `start`.
     ///
-    /// - Parameter build: called on the thread, so that the role need not be Sendable. Then it is
-    ///   released, because it may retain the log that was read at the start.
+    /// - Parameter build: called on the thread, so that the role need not be Sendable. It is
+    ///   released afterwards, because it may retain the WAL entries that were read at startup.
     package func host(_ build: @escaping @Sendable () -> Step) {
         content.withLock { $0.build = build }
     }
@@ -65,9 +71,9 @@ package final class RoleThread: Sendable {
     /// any thread.
     package func wake() { waker.wake() }
 
-    /// Has the same effect as `wake`, but runs an idle role at once, which saves the time that a
-    /// thread needs to wake up. The caller makes one run at most; the role's own thread takes the
-    /// messages that arrive meanwhile. Call it without holding a lock.
+    /// Has the same effect as `wake`, but runs an idle role on the calling thread at once, which
+    /// saves the time that a thread needs to wake up. The caller makes one run at most; the role's
+    /// own thread takes the messages that arrive meanwhile. Call it without holding a lock.
     package func runOnCallingThread() {
         guard let step = takeStep() else { return }
         let due = step.run()
@@ -78,7 +84,8 @@ package final class RoleThread: Sendable {
         if mustWake { waker.wake() }
     }
 
-    /// Returns `nil` if another thread has the step. A further run then follows that one's.
+    /// Takes the right to run the role. Returns `nil` if another thread has it; a further run then
+    /// follows that thread's run.
     private func takeStep() -> Step? {
         turn.withLock { turn in
             turn.isWanted = turn.step == nil
@@ -86,7 +93,8 @@ package final class RoleThread: Sendable {
         }
     }
 
-    /// The processor time that the thread has used, in nanoseconds; 0 unless it runs.
+    /// The processor time that the thread has used, in nanoseconds; 0 if it is not started or has
+    /// ended.
     package var processorNanoseconds: UInt64 {
         content.withLock { content in
             var id = clockid_t()

@@ -3,7 +3,7 @@
 import Glibc
 package import RuntimeCore
 
-/// `CLOCK_MONOTONIC` and `CLOCK_REALTIME`.
+/// The operating system's clocks, `CLOCK_MONOTONIC` and `CLOCK_REALTIME`.
 package struct SystemClock: Clock {
     package init() {}
 
@@ -25,7 +25,7 @@ package struct SystemClock: Clock {
 }
 
 extension CivilDate {
-    /// The time in the time zone of this process.
+    /// Converts a time to a date in the time zone of this process.
     package init(local time: WallTime) {
         var seconds = time_t(CivilDate(time).unixSeconds)
         var parts = tm()

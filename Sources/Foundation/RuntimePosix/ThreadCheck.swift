@@ -12,7 +12,8 @@ package enum ThreadCheck {
         return code == 0 ? nil : problem(code)
     }
 
-    /// Returns how many further threads can run at once, by starting up to `most` and ending them.
+    /// Returns how many further threads can run at once. It finds out by starting up to `most`
+    /// threads and ending them.
     static func available(upTo most: Int) -> Int { attempt(most).started }
 
     private static func attempt(_ count: Int) -> (started: Int, code: Int32) {

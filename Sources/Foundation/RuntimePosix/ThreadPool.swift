@@ -3,12 +3,12 @@
 import DequeModule
 import RuntimeCore
 
-/// Starts work in the order of its submission, on up to `threadsMax` threads. Usable from any
-/// thread.
+/// A pool that starts work in the order of its submission, on up to `threadsMax` threads. Usable
+/// from any thread.
 ///
-/// The pool begins with one thread, adds another whenever work finds all of them busy, and ends the
-/// added ones when they are idle. So a machine with many processors pays for their threads only
-/// under load, and a pool whose host allows no further thread continues with those that it has.
+/// The pool begins with one thread, adds another whenever work arrives while all are busy, and ends
+/// the added ones when they are idle. So a machine with many processors pays for their threads only
+/// under load. If the host allows no further thread, the pool continues with those that it has.
 package final class ThreadPool: BackgroundPool {
     private typealias Work = @Sendable () -> Void
 
@@ -27,8 +27,10 @@ package final class ThreadPool: BackgroundPool {
     private let idleNanoseconds: UInt64
     private let state = Locked(State())
 
+    /// Creates a pool with one thread.
+    ///
     /// - Parameters:
-    ///   - name: that of the threads, as shown by `ps -L`; at most 15 bytes.
+    ///   - name: the name of the threads, as shown by `ps -L`; at most 15 bytes.
     ///   - idleMilliseconds: the time without work after which any thread but the last ends.
     package init(name: String, threadsMax: Int, idleMilliseconds: UInt64 = 10_000) {
         self.name = name
@@ -42,7 +44,7 @@ package final class ThreadPool: BackgroundPool {
     var threadCount: Int { state.withLock { $0.threads } }
     var idleCount: Int { state.withLock { $0.idle.count } }
 
-    /// Ignores work after `shutdown`.
+    /// Queues `work`. After `shutdown`, the work is ignored.
     package func submit(_ work: @escaping @Sendable () -> Void) {
         let sleeper: ThreadWaker? = state.withLock { state in
             if state.isStopped { return nil }
@@ -67,7 +69,7 @@ package final class ThreadPool: BackgroundPool {
         }
     }
 
-    /// Does nothing if the host allows no further thread.
+    /// Starts another thread. Does nothing if the host allows no further thread.
     private func addThread(_ state: inout State) {
         if PosixThread.detach(name: name, { self.run() }) { state.threads += 1 }
     }
@@ -98,7 +100,7 @@ package final class ThreadPool: BackgroundPool {
 
     private func nextStep(for waker: ThreadWaker, mayEnd: Bool) -> Step {
         state.withLock { state in
-            // It is still listed unless `submit` has woken it.
+            // This thread is still listed as idle, unless `submit` has woken it.
             state.idle.removeAll { $0 === waker }
             if let work = state.queue.popFirst() { return .run(work) }
             guard state.isStopped || mayEnd && state.threads > 1 else {

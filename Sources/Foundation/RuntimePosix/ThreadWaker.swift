@@ -5,7 +5,7 @@ import Glibc
 import RuntimeCore
 import Synchronization
 
-/// Serves one sleeping thread and any number of wakers. `wake` makes a system call only if the
+/// Lets one thread sleep until any other thread wakes it. `wake` makes a system call only if the
 /// thread sleeps.
 final class ThreadWaker: Sendable {
     private enum State: UInt8, AtomicRepresentable {
@@ -14,7 +14,7 @@ final class ThreadWaker: Sendable {
         case woken
     }
 
-    /// Allocated, because a semaphore must not move. Any thread may use it.
+    /// The semaphore is allocated on the heap, because it must not move. Any thread may use it.
     private nonisolated(unsafe) let semaphore = UnsafeMutablePointer<sem_t>.allocate(capacity: 1)
     private let state = Atomic(State.running)
 

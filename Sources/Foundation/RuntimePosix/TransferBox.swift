@@ -2,6 +2,7 @@
 
 import RuntimeCore
 
+/// A box that passes a value that is not Sendable to another thread, exactly once.
 package final class TransferBox<Value>: Sendable {
     private let content: Locked<Value?>
 

@@ -3,9 +3,9 @@
 import Glibc
 
 package enum UnixDatagram {
-    /// Sends one message. Never blocks for long, because both receivers read continuously.
+    /// Sends one message. Never blocks for long, because systemd and its journal read continuously.
     ///
-    /// - Parameter path: of the socket; `@` at its start stands for the abstract name space.
+    /// - Parameter path: the socket's path; `@` at its start stands for the abstract name space.
     /// - Returns: 0, or the error number: `EMSGSIZE` if the message exceeds the socket's buffer.
     package static func send(_ message: [UInt8], to path: String) -> Int32 {
         var address = sockaddr_un()

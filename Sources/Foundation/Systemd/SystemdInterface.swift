@@ -6,7 +6,7 @@ package protocol SystemdInterface: Sendable {
     /// Sends lines such as `READY=1`. Failures are ignored, because the service cannot repair them.
     func notify(_ state: String)
 
-    /// The timeout of the watchdog, or `nil` if it does not watch this process.
+    /// The timeout of systemd's watchdog; `nil` if it does not watch this process.
     var watchdogMicroseconds: UInt64? { get }
 
     /// Returns the sockets that systemd has opened for this process, and keeps child processes from

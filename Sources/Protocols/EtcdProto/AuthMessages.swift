@@ -1,5 +1,5 @@
-//  The Auth service's messages for enabling, disabling and logging in (Protocol/grpc-v3.md 2 and
-//  11).
+//  The Auth service's messages for enabling and disabling authentication, and for getting a token
+//  (Protocol/grpc-v3.md 2 and 11).
 
 /// Enables authentication.
 package struct AuthEnableRequest: ProtobufMessage {
@@ -65,7 +65,7 @@ package struct AuthStatusResponse: ProtobufMessage {
     }
 }
 
-/// Requests a token.
+/// Requests a token for a user name and a password.
 package struct AuthenticateRequest: ProtobufMessage {
     package static let messageName = "etcdserverpb.AuthenticateRequest"
 
@@ -85,7 +85,7 @@ package struct AuthenticateRequest: ProtobufMessage {
     }
 }
 
-/// The form of a verified `AuthenticateRequest` in the log, without the password.
+/// The form of a verified `AuthenticateRequest` in the Raft log, without the password.
 package struct InternalAuthenticateRequest: ProtobufMessage {
     package static let messageName = "etcdserverpb.InternalAuthenticateRequest"
 
@@ -108,7 +108,7 @@ package struct InternalAuthenticateRequest: ProtobufMessage {
     }
 }
 
-/// A token.
+/// The token that the client sends with its later requests.
 package struct AuthenticateResponse: ProtobufMessage {
     package static let messageName = "etcdserverpb.AuthenticateResponse"
 
@@ -128,7 +128,7 @@ package struct AuthenticateResponse: ProtobufMessage {
     }
 }
 
-/// The id, user and auth revision of a request in a log entry.
+/// The request ID, the user and the auth revision of a request in a Raft entry.
 package struct RequestHeader: ProtobufMessage {
     package static let messageName = "etcdserverpb.RequestHeader"
 

@@ -63,7 +63,7 @@ package struct AuthRoleGetResponse: ProtobufMessage {
     }
 }
 
-/// Requests all roles.
+/// Requests the names of all roles.
 package struct AuthRoleListRequest: ProtobufMessage {
     package static let messageName = "etcdserverpb.AuthRoleListRequest"
 
@@ -72,7 +72,7 @@ package struct AuthRoleListRequest: ProtobufMessage {
     package mutating func visit<V: FieldVisitor>(_ visitor: inout V) {}
 }
 
-/// All roles.
+/// The names of all roles.
 package struct AuthRoleListResponse: ProtobufMessage {
     package static let messageName = "etcdserverpb.AuthRoleListResponse"
 

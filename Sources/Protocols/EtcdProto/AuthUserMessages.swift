@@ -7,7 +7,7 @@ package struct AuthUserAddRequest: ProtobufMessage {
     package var name = ""
     package var password = ""
     package var options: UserAddOptions?
-    /// The bcrypt hash in base64, which replaces the password in the log.
+    /// The bcrypt hash in base64, which replaces the password in the Raft log.
     package var hashedPassword = ""
 
     package init() {}
@@ -74,7 +74,7 @@ package struct AuthUserGetResponse: ProtobufMessage {
     }
 }
 
-/// Requests all users.
+/// Requests the names of all users.
 package struct AuthUserListRequest: ProtobufMessage {
     package static let messageName = "etcdserverpb.AuthUserListRequest"
 
@@ -83,7 +83,7 @@ package struct AuthUserListRequest: ProtobufMessage {
     package mutating func visit<V: FieldVisitor>(_ visitor: inout V) {}
 }
 
-/// All users.
+/// The names of all users.
 package struct AuthUserListResponse: ProtobufMessage {
     package static let messageName = "etcdserverpb.AuthUserListResponse"
 
@@ -133,7 +133,7 @@ package struct AuthUserChangePasswordRequest: ProtobufMessage {
 
     package var name = ""
     package var password = ""
-    /// As in `AuthUserAddRequest`.
+    /// The bcrypt hash of the new password in base64, which replaces the password in the Raft log.
     package var hashedPassword = ""
 
     package init() {}

@@ -52,7 +52,7 @@ package struct MemberAddRequest: ProtobufMessage {
     }
 }
 
-/// The new member, and all members.
+/// The response to adding a member: the new member, and the list of all members.
 package struct MemberAddResponse: ProtobufMessage {
     package static let messageName = "etcdserverpb.MemberAddResponse"
 
@@ -95,7 +95,7 @@ package struct MemberRemoveRequest: ProtobufMessage {
     }
 }
 
-/// The remaining members.
+/// The response to removing a member: the remaining members.
 package struct MemberRemoveResponse: ProtobufMessage {
     package static let messageName = "etcdserverpb.MemberRemoveResponse"
 
@@ -135,7 +135,7 @@ package struct MemberUpdateRequest: ProtobufMessage {
     }
 }
 
-/// All members after the change.
+/// The response to changing peer URLs: all members after the change.
 package struct MemberUpdateResponse: ProtobufMessage {
     package static let messageName = "etcdserverpb.MemberUpdateResponse"
 
@@ -155,7 +155,7 @@ package struct MemberUpdateResponse: ProtobufMessage {
     }
 }
 
-/// Requests the member list; with `linearizable`, the latest one.
+/// Requests the member list. With `linearizable`, the list includes all earlier changes.
 package struct MemberListRequest: ProtobufMessage {
     package static let messageName = "etcdserverpb.MemberListRequest"
 
@@ -172,7 +172,7 @@ package struct MemberListRequest: ProtobufMessage {
     }
 }
 
-/// All members.
+/// The list of all members.
 package struct MemberListResponse: ProtobufMessage {
     package static let messageName = "etcdserverpb.MemberListResponse"
 
@@ -209,7 +209,7 @@ package struct MemberPromoteRequest: ProtobufMessage {
     }
 }
 
-/// All members after the change.
+/// The response to a promotion: all members after the change.
 package struct MemberPromoteResponse: ProtobufMessage {
     package static let messageName = "etcdserverpb.MemberPromoteResponse"
 

@@ -1,4 +1,4 @@
-//  The codecs of membership changes in log entries (Protocol/peer-and-disk.md 3.1).
+//  The codecs of membership changes in Raft entries (Protocol/peer-and-disk.md 3.1).
 
 package import Protobuf
 package import Raft

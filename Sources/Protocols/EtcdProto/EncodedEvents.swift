@@ -2,14 +2,16 @@
 
 package import RuntimeCore
 
-/// The events of one response, encoded as field 11 of `WatchResponse`.
+/// The events of one watch response, already encoded as field 11 of `WatchResponse`. Each encoded
+/// event is called a frame.
 ///
-/// Immutable and shared: by all watchers that receive the same events of a write, and event by
-/// event between responses. A response consists of its other fields, followed by the frames in
-/// order; it may be fragmented between any two frames.
+/// The object is immutable, so all watchers that receive the same events of a write share it, and
+/// different responses can share single frames. A response consists of its other fields, followed
+/// by the frames in order; it may be fragmented between any two frames.
 package final class EncodedEvents: Sendable {
     private let first: Bytes
-    /// Separate from the first, so that the usual single event needs no array.
+    /// The frames after the first. They are kept separately, so that the usual single event needs
+    /// no array.
     private let others: [Bytes]
     /// Total size of all frames.
     package let byteCount: Int
@@ -20,7 +22,7 @@ package final class EncodedEvents: Sendable {
         byteCount = frame.count
     }
 
-    /// `frames` must not be empty.
+    /// Creates the list from encoded events. `frames` must not be empty.
     package init(_ frames: [Bytes]) {
         precondition(!frames.isEmpty)
         first = frames[0]

@@ -29,18 +29,19 @@ package struct RevisionTime: ProtobufMessage {
             .text(decimals: 3)
     }
 
-    /// Such as `revision 5 (2026-12-22T07:00:00.000Z)`.
+    /// The revision and its time for messages, such as `revision 5 (2026-12-22T07:00:00.000Z)`.
     package var text: String { "revision \(revision)" + (timeText.map { " (\($0))" } ?? "") }
 }
 
-/// The request and the response of `Times`. The member completes each entry: a revision by its
-/// time, and a time by its revision. A time up to 0 is relative to the member's present time.
+/// The request and the response of the call `Times`. Each entry of the request has either a
+/// revision or a time, and the member fills in the other. A time of 0 or less is relative to the
+/// member's current time.
 package struct RevisionTimes: ProtobufMessage {
     package static let messageName = "etcdswift.RevisionTimes"
     package static let entriesMax = 1_000
 
     package var entries: [RevisionTime] = []
-    /// The text of the member's `LineageID`, in the response to a request without entries.
+    /// The member's lineage ID as text; set in the response to a request without entries.
     package var history = ""
 
     package init() {}

@@ -1,4 +1,4 @@
-//  The content of a normal log entry: etcd's `InternalRaftRequest`, or a bare v2 request
+//  The content of a normal Raft entry: etcd's `InternalRaftRequest`, or a bare v2 request
 //  (Protocol/peer-and-disk.md 3.2).
 
 package import Protobuf
@@ -24,9 +24,11 @@ package struct MemberAttributes: ProtobufMessage {
     }
 }
 
-/// A request that all members apply alike. etcd always sets exactly one kind.
+/// A request in the Raft log, which all members apply in the same way. etcd always sets exactly one
+/// kind.
 package struct InternalRaftRequest: Sendable, Hashable {
-    /// Indirect, because a request is copied several times until it is applied.
+    /// The operation of the request. The enum is `indirect`, because a request is copied several
+    /// times before it is applied.
     package indirect enum Kind: Sendable, Hashable {
         case v2(V2Request)
         case range(RangeRequest)
@@ -58,7 +60,8 @@ package struct InternalRaftRequest: Sendable, Hashable {
         case downgradeInfoSet(DowngradeInfoSetRequest)
         case clusterVersionSet(String)
         case clusterMemberAttributesSet(id: UInt64, MemberAttributes)
-        /// Written with an empty `range` beside it, so that etcd's members apply a read.
+        /// A change of the v2 keys. It is encoded with an empty `range` beside it, so that members
+        /// that run etcd apply a harmless read.
         case v2Keys(V2KeysEntry)
         /// Any other request: its field number (0 if there is none) and encoded content.
         case other(field: Int, Bytes)
@@ -68,7 +71,8 @@ package struct InternalRaftRequest: Sendable, Hashable {
     static let v2KeysField = 5000
 
     package var header: RequestHeader?
-    /// Field 1, used only by requests of the v2 API.
+    /// The request ID in field 1, which only requests of the v2 API use. Other requests have it in
+    /// the header.
     package var ownID: UInt64 = 0
     package var kind: Kind
 
@@ -77,10 +81,10 @@ package struct InternalRaftRequest: Sendable, Hashable {
         self.kind = kind
     }
 
-    /// The request id, under which the proposer waits for the result.
+    /// The request ID, under which the proposer waits for the result.
     package var id: UInt64 { ownID != 0 ? ownID : header?.id ?? 0 }
 
-    /// Decodes the data of a log entry. Byte fields of the request are slices of `bytes`.
+    /// Decodes the data of a Raft entry. Byte fields of the request are slices of `bytes`.
     package init(decoding bytes: Bytes) throws(ProtobufError) {
         var header: RequestHeader? = nil
         var ownID: UInt64 = 0
@@ -123,7 +127,7 @@ package struct InternalRaftRequest: Sendable, Hashable {
 }
 
 extension InternalRaftRequest.Kind {
-    /// Kinds with field numbers below that of the header.
+    /// Passes the request to the visitor if its field number is below that of the header.
     fileprivate func visitKeySpace<V: FieldVisitor>(_ visitor: inout V) {
         switch self {
         case .v2(let request):
@@ -131,9 +135,10 @@ extension InternalRaftRequest.Kind {
             request.encode(into: &content)
             visitor.choice(2, "v2", Bytes(content)) { _ in }
         case .range(let request):
-            // A read without a key is a record of this program. etcd skips every entry with a read.
-            // Its robustness tests reject reads, but take this entry for an empty transaction. That
-            // comes first, because this program applies the last request of an entry.
+            // A read without a key is an internal record of etcd-swift, and etcd skips every entry
+            // with a read. etcd's robustness tests reject reads, but accept the entry if it also
+            // has an empty transaction. The transaction comes first, because etcd-swift applies the
+            // last request of an entry.
             if request.key.isEmpty { visitor.message(6, "txn", TxnRequest()) }
             visitor.message(3, "range", request)
         case .put(let request): visitor.message(4, "put", request)
@@ -152,7 +157,7 @@ extension InternalRaftRequest.Kind {
         }
     }
 
-    /// Kinds with field numbers above that of the header.
+    /// Passes the request to the visitor if its field number is above that of the header.
     fileprivate func visitOthers<V: FieldVisitor>(_ visitor: inout V) {
         switch self {
         case .authEnable(let request): visitor.message(1000, "auth_enable", request)
@@ -265,16 +270,18 @@ struct MemberAttributesSetRequest: ProtobufMessage {
     }
 }
 
-/// The content of a normal log entry.
+/// The decoded content of a normal Raft entry.
 package enum EntryPayload: Sendable, Hashable {
     /// The empty entry with which a leader begins its term.
     case empty
     case v2(V2Request)
     case internalRequest(InternalRaftRequest)
 
-    /// The first byte of a bare request. Requests of the v3 API have their id in the header.
+    /// The first byte of a bare v2 request, which is the tag of its ID. Requests of the v3 API have
+    /// their ID in the header.
     private static let idTag: UInt8 = 0x08
-    /// The first byte of a revocation, since etcd and this program write fields in their order.
+    /// The first byte of a lease revocation. It is fixed, because etcd and etcd-swift write fields
+    /// in ascending order.
     private static let revocationTag: UInt8 = 0x4A
 
     /// Decodes an `InternalRaftRequest` or a bare v2 request.
@@ -290,7 +297,7 @@ package enum EntryPayload: Sendable, Hashable {
         if method.count <= 6, V2Method(method) != .other {
             return .v2(try V2Request(decoding: data))
         }
-        // An `InternalRaftRequest` may begin alike, with an id and a v2 request in field 2. Try it
+        // An `InternalRaftRequest` may begin alike, with an ID and a v2 request in field 2. Try it
         // first: the name of a method is not a valid message.
         do throws(ProtobufError) {
             return .internalRequest(try InternalRaftRequest(decoding: data))
@@ -308,7 +315,8 @@ package enum EntryPayload: Sendable, Hashable {
         return request.id
     }
 
-    /// Bare requests begin with id and method, which are written even if they are empty.
+    /// Returns the method of `data` if it begins like a bare v2 request, with an ID and a method.
+    /// Both fields are written even if they are empty.
     private static func methodOfBareRequest(_ data: Bytes) -> Bytes? {
         var reader = ProtobufReader(data)
         guard (try? reader.next()) == 1, (try? reader.unsigned()) != nil,

@@ -80,7 +80,7 @@ package struct RangeRequest: ProtobufMessage {
 
     package var key = Bytes.empty
     package var rangeEnd = Bytes.empty
-    /// 0 for no limit.
+    /// The maximum number of keys to return; 0 for no limit.
     package var limit: Int64 = 0
     package var revision: Int64 = 0
     package var sortOrder = SortOrder.none
@@ -140,7 +140,7 @@ package struct RangeRequest: ProtobufMessage {
     }
 }
 
-/// The keys found, and their number without the limit.
+/// The keys that a range request has found, and how many there would be without its limit.
 package struct RangeResponse: ProtobufMessage {
     package static let messageName = "etcdserverpb.RangeResponse"
 
@@ -290,7 +290,8 @@ package struct DeleteRangeResponse: ProtobufMessage {
     }
 }
 
-/// Removes old revisions. With `physical`, the response follows when they are removed from disk.
+/// Compacts the history: deletes old revisions. With `physical`, the response is sent only after
+/// they are deleted from the database.
 package struct CompactionRequest: ProtobufMessage {
     package static let messageName = "etcdserverpb.CompactionRequest"
 
@@ -310,7 +311,7 @@ package struct CompactionRequest: ProtobufMessage {
     }
 }
 
-/// Says that a compaction was accepted.
+/// Confirms that a compaction was accepted.
 package struct CompactionResponse: HeaderOnlyResponse {
     package static let messageName = "etcdserverpb.CompactionResponse"
     package var header: ResponseHeader?

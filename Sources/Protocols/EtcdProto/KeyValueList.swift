@@ -5,8 +5,8 @@ package import RuntimeCore
 
 /// A list of `KeyValue` in encoded form.
 package struct KeyValueList: Sendable {
-    /// Every element with tag and length, as field 2: its number in `RangeResponse`, where most
-    /// lists are used.
+    /// The encoded elements, each with its length and the tag of field 2. That is the list's field
+    /// number in `RangeResponse`, where most lists are used.
     private var frames: [UInt8] = []
     /// The elements after those of `frames`.
     private var rest: Rest?
@@ -211,7 +211,7 @@ extension KeyValueList: Sequence, ExpressibleByArrayLiteral {
         return iterator.next()
     }
 
-    /// Decodes only the last element.
+    /// The last element. The other elements are not decoded.
     package var last: KeyValue? {
         var last: Bytes?
         if let records = rest?.records, records.count > 0 {

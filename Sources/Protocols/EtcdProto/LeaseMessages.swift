@@ -3,7 +3,7 @@
 
 package import RuntimeCore
 
-/// Creates a lease; with id 0, the server chooses one.
+/// Creates a lease. If the ID is 0, the server chooses one.
 package struct LeaseGrantRequest: ProtobufMessage {
     package static let messageName = "etcdserverpb.LeaseGrantRequest"
 
@@ -117,7 +117,7 @@ package struct LeaseCheckpointResponse: HeaderOnlyResponse {
     package init() {}
 }
 
-/// Renews a lease.
+/// A keep-alive: renews a lease for its full TTL.
 package struct LeaseKeepAliveRequest: ProtobufMessage {
     package static let messageName = "etcdserverpb.LeaseKeepAliveRequest"
 

@@ -1,7 +1,7 @@
 //  What a former leader tells its successor about leases (MVCCAndWatch.md, "Leases across
 //  leaders"). etcd has no such messages.
 
-/// Asks a member for the times of the leases at the end of a term that it has led.
+/// Asks a former leader for the remaining TTLs of the leases at the end of a term that it has led.
 package struct LeaseTimesRequest: ProtobufMessage {
     package static let messageName = "etcdswift.LeaseTimesRequest"
 
@@ -16,13 +16,14 @@ package struct LeaseTimesRequest: ProtobufMessage {
     }
 }
 
-/// The remaining times of leases. It has none if the member does not know them.
+/// The remaining TTLs of the leases. The list is empty if the member does not know them.
 package struct LeaseTimes: ProtobufMessage {
     package struct Remaining: ProtobufMessage {
         package static let messageName = "etcdswift.LeaseTimes.Remaining"
 
         package var lease: Int64 = 0
-        /// Negative if the TTL had passed, and the lease lived on a grace period.
+        /// The remaining TTL. It is negative if the TTL had ended and the lease was in a grace
+        /// period.
         package var milliseconds: Int64 = 0
 
         package init() {}
@@ -40,7 +41,8 @@ package struct LeaseTimes: ProtobufMessage {
 
     package static let messageName = "etcdswift.LeaseTimes"
 
-    /// An index that the sender had applied. A later entry may have granted one of the ids again.
+    /// An index that the sender had applied. A later entry may have granted a new lease with one of
+    /// these IDs.
     package var appliedIndex: UInt64 = 0
     package var leases: [Remaining] = []
 

@@ -195,8 +195,8 @@ package struct HashKVRequest: ProtobufMessage {
     package static let messageName = "etcdserverpb.HashKVRequest"
 
     package var revision: Int64 = 0
-    /// The log index of the comparison for which a member asks; 0 for none. Only members tell each
-    /// other that; it is not part of the message.
+    /// The Raft index of the comparison for which a peer asks; 0 for none. It is used only between
+    /// members, and is not part of the protobuf message.
     package var comparison: UInt64 = 0
 
     package init() {}
@@ -222,11 +222,11 @@ package struct HashKVResponse: ProtobufMessage {
     /// Another hash that a member with the same data may report; not part of the message. etcd's
     /// hash of a revision that deletes the last keys changes when that revision is compacted.
     package var equivalentHash: UInt32?
-    /// Whether the database has come from another member, and no comparison has confirmed it since.
-    /// Only members tell each other that; it is not part of the message.
+    /// Whether the database was received from another member, and no comparison has confirmed it
+    /// since. It is used only between members, and is not part of the protobuf message.
     package var isOfCopy = false
-    /// Hashes of the state that has no revisions, as of the entry of the requested comparison, by
-    /// the name of each part. They are not part of the message either.
+    /// The hashes of the state that has no revisions, such as leases and users, by name, as of the
+    /// requested comparison. They are not part of the protobuf message.
     package var parts: [String: UInt32] = [:]
 
     package init() {}
@@ -363,7 +363,7 @@ package struct DowngradeResponse: ProtobufMessage {
     }
 }
 
-/// The form of a downgrade request in the log.
+/// The form of a downgrade request in the Raft log.
 package struct DowngradeInfoSetRequest: ProtobufMessage {
     package static let messageName = "etcdserverpb.DowngradeInfoSetRequest"
 
@@ -383,7 +383,7 @@ package struct DowngradeInfoSetRequest: ProtobufMessage {
     }
 }
 
-/// Written to logs by test tools; clients never send it.
+/// A request that only etcd's test tools write into a WAL. Clients never send it.
 package struct DowngradeVersionTestRequest: ProtobufMessage {
     package static let messageName = "etcdserverpb.DowngradeVersionTestRequest"
 

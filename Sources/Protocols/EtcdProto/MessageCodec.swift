@@ -43,7 +43,7 @@ extension Message {
         if vote != 0 { output.appendField(13, vote) }
     }
 
-    /// Entry data, context and snapshot are slices of `bytes`.
+    /// Decodes a Raft message. Its entry data, context and snapshot are slices of `bytes`.
     package init(decoding bytes: Bytes) throws(ProtobufError) {
         var message = Message(.hup)
         var reader = ProtobufReader(bytes)

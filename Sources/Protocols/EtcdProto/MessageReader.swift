@@ -13,9 +13,9 @@ package struct MessageReader: FieldVisitor {
     enum Strictness {
         /// For messages from clients and peers.
         case strict
-        /// For data that a member has already written to its log or database, and that must be
-        /// accepted. Go's members accept any bytes as text, so invalid UTF-8 is repaired, alike on
-        /// every member.
+        /// For data that a member has already written to its WAL or database, and that must be
+        /// accepted. etcd accepts any bytes as text, so invalid UTF-8 is repaired, in the same way
+        /// on every member.
         case stored
     }
 
@@ -23,8 +23,8 @@ package struct MessageReader: FieldVisitor {
     /// limit of operations allows 128 nested transactions, higher settings up to this depth. Deeper
     /// ones could overflow the stack.
     package static let depthMax = 300
-    /// Higher, because the log adds a level to each request, and a Go member may have accepted
-    /// deeper ones.
+    /// The maximum depth in stored data. It is higher, because a Raft entry adds a level to each
+    /// request, and etcd may have accepted deeper requests.
     private static let storedDepthMax = 1_000
 
     private var reader: ProtobufReader
@@ -83,7 +83,7 @@ package struct MessageReader: FieldVisitor {
         while self.number == number { value = Self.decode(takeVarint()) }
     }
 
-    /// If the field occurs again, its content is merged into the message.
+    /// Reads a nested message. If the field occurs again, its content is merged into the message.
     package mutating func field<M: ProtobufMessage>(
         _ number: Int, _ name: StaticString, _ value: inout M?
     ) {
@@ -104,7 +104,7 @@ package struct MessageReader: FieldVisitor {
         while self.number == number { list.append(takeBytes()) }
     }
 
-    /// Packed or not.
+    /// Reads a repeated enum field, packed or not.
     package mutating func field<E: OpenEnum>(
         _ number: Int, _ name: StaticString, _ list: inout [E]
     ) {

@@ -138,7 +138,8 @@ package struct MessageWriter: FieldVisitor {
         position += 1
     }
 
-    /// Always inlined, because it writes every tag, length and number, and tags are constants.
+    /// Writes a varint. It is always inlined, because it writes every tag, length and number, and
+    /// tags are constants.
     @inline(__always)
     private mutating func varint(_ value: UInt64) {
         var rest = value
@@ -271,6 +272,6 @@ package struct MessageWriter: FieldVisitor {
 }
 
 extension OpenEnum {
-    /// Negative numbers take ten bytes, as everywhere in protobuf.
+    /// The value as a varint. Negative numbers take ten bytes, as everywhere in protobuf.
     var wireValue: UInt64 { UInt64(bitPattern: Int64(rawValue)) }
 }

@@ -3,8 +3,8 @@
 package import Protobuf
 package import RuntimeCore
 
-/// The binary form of any message, with the fields that this release does not know. Not for nested
-/// messages, and without a JSON form.
+/// A message that is kept in its binary form, so that it preserves fields that this release does
+/// not know. It cannot be nested in another message, and has no JSON form.
 package struct OpaqueMessage: ProtobufMessage {
     package static let messageName = "bytes"
 

@@ -27,7 +27,8 @@ extension ProtobufMessage {
         return message
     }
 
-    /// Not inlined, so that each message has one copy of its decoder.
+    /// Reads the fields of this message. It is not inlined, so that each message type has only one
+    /// copy of its decoder.
     @inline(never)
     package mutating func merge(_ reader: inout MessageReader) { reader.fill(&self) }
 

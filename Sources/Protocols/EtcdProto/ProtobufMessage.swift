@@ -5,7 +5,7 @@ package import JSON
 package import Protobuf
 package import RuntimeCore
 
-/// A message of etcd's API, log or database, with a protobuf and a JSON form.
+/// A message of etcd's API, Raft log or database, with a protobuf and a JSON form.
 ///
 /// The binary form is canonical: fields in ascending order, without zero values. The JSON form is
 /// that of proto3 with the original field names, as etcd's gateway writes it.
@@ -61,6 +61,8 @@ extension ProtobufMessage {
         encode(into: &output, size: measure())
     }
 
+    /// Appends the binary form, without computing its size again.
+    ///
     /// - Parameter size: the result of `measure`.
     package func encode(into output: inout [UInt8], size: Int) {
         MessageWriter.append(count: size, to: &output) { write(&$0) }

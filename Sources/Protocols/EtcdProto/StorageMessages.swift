@@ -78,7 +78,7 @@ package struct LeaseRecord: ProtobufMessage {
 
     package var id: Int64 = 0
     package var ttl: Int64 = 0
-    /// As of the last checkpoint; 0 without one.
+    /// The remaining TTL in seconds as of the last checkpoint; 0 without a checkpoint.
     package var remainingTTL: Int64 = 0
 
     package init() {}
@@ -178,7 +178,8 @@ package struct User: ProtobufMessage {
 package struct Permission: ProtobufMessage {
     package static let messageName = "authpb.Permission"
 
-    /// The proto's `Permission.Type`; Swift reserves that name.
+    /// Whether the permission allows reading, writing or both. The proto calls it
+    /// `Permission.Type`, a name that Swift reserves.
     package struct Kind: OpenEnum {
         package static let enumName = "authpb.Permission.Type"
         package static let read = Self(rawValue: 0)

@@ -1,10 +1,10 @@
-//  The records of log segments and snapshot files (Protocol/peer-and-disk.md 4).
+//  The records of WAL segments and snapshot files (Protocol/peer-and-disk.md 4).
 
 package import Protobuf
 package import Raft
 package import RuntimeCore
 
-/// A record of a log segment.
+/// A record of a WAL segment.
 package struct WALRecord: Sendable, Hashable {
     package enum Kind: UInt64, Sendable {
         case metadata = 1
@@ -34,7 +34,7 @@ package struct WALRecord: Sendable, Hashable {
         encode(followedBy: .empty, into: &output)
     }
 
-    /// Encodes the record whose data continues with `rest`.
+    /// Appends the encoding of this record, with `rest` appended to its data.
     package func encode(followedBy rest: Bytes, into output: inout [UInt8]) {
         output.appendField(1, kind.rawValue)
         output.appendField(2, UInt64(crc))
@@ -67,11 +67,12 @@ package struct WALRecord: Sendable, Hashable {
     }
 }
 
-/// Records that the snapshot file of this index and term is durable.
+/// A WAL record which says that the snapshot file of this index and term is durable.
 package struct WALSnapshot: Sendable, Hashable {
     package var index: LogIndex
     package var term: Term
-    /// Absent in logs of releases before 3.5, and in the first record of a log.
+    /// The Raft configuration. It is absent in WALs of releases before 3.5, and in the first record
+    /// of a WAL.
     package var confState: ConfState?
 
     package init(index: LogIndex, term: Term, confState: ConfState? = nil) {
@@ -104,7 +105,7 @@ package struct WALSnapshot: Sendable, Hashable {
     }
 }
 
-/// The member and cluster to which a log belongs.
+/// The member and the cluster to which a WAL belongs.
 package struct WALMetadata: Sendable, Hashable {
     package var nodeID: UInt64
     package var clusterID: UInt64

@@ -2,11 +2,11 @@
 
 package import RuntimeCore
 
-/// Encoded `KeyValue`s in the memory of an owner, such as a committed state of the database. Takes
-/// 16 bytes for each.
+/// A list of references to encoded `KeyValue`s in the memory of an owner, such as a committed state
+/// of the database. Each reference takes 16 bytes.
 package struct StoredRecords: Sendable {
     private struct Place {
-        /// In the owner's memory, or the index of a copy.
+        /// The address of the record in the owner's memory, or the index of a copied record.
         let address: UInt
         let count: UInt32
         let isCopy: Bool
@@ -18,6 +18,8 @@ package struct StoredRecords: Sendable {
     /// The size of all records with tag and length.
     package private(set) var encodedBytes = 0
 
+    /// Creates an empty list.
+    ///
     /// - Parameter owner: retained, so that its memory stays valid.
     package init(owner: any AnyObject & Sendable) { self.owner = owner }
 
@@ -54,13 +56,15 @@ package struct StoredRecords: Sendable {
 
 /// The tag and the length before an element of a list.
 struct FrameHead {
-    /// Little-endian: the first byte is the lowest one.
+    /// The encoded tag and length, packed little-endian: the first byte is the lowest one.
     private var bytes: UInt64
     private(set) var count: Int
 
+    /// Encodes a tag and a length.
+    ///
     /// - Parameters:
     ///   - field: below 16, so that the tag takes one byte.
-    ///   - count: less than 4 GiB.
+    ///   - length: less than 4 GiB.
     init(field: Int, count length: Int) {
         bytes = UInt64(field << 3 | 2)
         count = 1

@@ -207,7 +207,8 @@ extension ResponseOp.Response {
     }
 }
 
-/// Two lists of operations. All comparisons together decide which of them is executed, as a whole.
+/// A transaction. If all comparisons hold, the operations in `success` are executed, and otherwise
+/// those in `failure`, atomically.
 package struct TxnRequest: ProtobufMessage {
     package static let messageName = "etcdserverpb.TxnRequest"
 
@@ -230,7 +231,8 @@ package struct TxnRequest: ProtobufMessage {
     }
 }
 
-/// Which list was executed, with a response per operation.
+/// The result of a transaction: which branch was executed, and one response for each of its
+/// operations.
 package struct TxnResponse: ProtobufMessage {
     package static let messageName = "etcdserverpb.TxnResponse"
 

@@ -1,17 +1,17 @@
-//  The log entries of the v2 keys in clusters of version 3.6 or later (Documentation/V2Keys.md).
+//  The Raft entries for v2 keys in clusters of version 3.6 or later (Documentation/V2Keys.md).
 
 package import Protobuf
 package import Raft
 package import RuntimeCore
 
-/// The content of field 5000 of an `InternalRaftRequest`, which etcd's members ignore.
+/// A change of the v2 keys, stored in field 5000 of an `InternalRaftRequest`, which etcd ignores.
 ///
-/// Only etcd-swift writes and reads it, because no etcd from 3.6 on accepts a bare v2 request in
-/// its log.
+/// Only etcd-swift writes and reads it. It exists because etcd 3.6 and later do not accept a bare
+/// v2 request in their Raft log.
 package enum V2KeysEntry: Sendable, Hashable {
-    /// A request of a client, or the removal of expired keys.
+    /// A request of a client, or the leader's request to delete expired keys.
     case request(V2Request)
-    /// Reject requests until the next `content`. Clients receive the reason.
+    /// Reject v2 writes until the next `content` entry. Clients receive the reason.
     case suspend(reason: String)
     /// Replace the store on every member, and accept requests again. `store` is compressed. Without
     /// effect unless the entry's own term is `term`, since requests may have been applied
@@ -33,7 +33,7 @@ package enum V2KeysEntry: Sendable, Hashable {
             }
         }
         if let store { entry = .content(store: store, term: term) }
-        // An entry of a later release, which its members have applied.
+        // A later release has written this entry and applied it, so it must not be skipped.
         guard let entry else { throw .invalidValue(field: InternalRaftRequest.v2KeysField, 0) }
         self = entry
     }

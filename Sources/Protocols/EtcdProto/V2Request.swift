@@ -1,4 +1,4 @@
-//  A request of the v2 API in the log (Protocol/peer-and-disk.md 3.2, `Request`).
+//  A request of the v2 API in the Raft log (Protocol/peer-and-disk.md 3.2, `Request`).
 
 package import Protobuf
 package import RuntimeCore
@@ -10,12 +10,13 @@ package enum V2Method: String, Sendable, Hashable {
     case delete = "DELETE"
     /// A read through the Raft log.
     case quorumGet = "QGET"
-    /// Contains the leader's time. Nodes whose TTL has expired by then are removed.
+    /// The request carries the leader's time. Nodes whose TTL has expired by then are deleted.
     case expireKeys = "SYNC"
     /// Any other method; never proposed by this implementation.
     case other = ""
 }
 
+/// A request of the v2 API, as it is stored in the Raft log.
 package struct V2Request: Sendable, Hashable {
     package var id: UInt64
     package var method: V2Method
@@ -25,14 +26,14 @@ package struct V2Request: Sendable, Hashable {
     package var previousValue: Bytes
     package var previousIndex: UInt64
     package var previousExists: Bool?
-    /// Unix nanoseconds; 0 for no expiry.
+    /// When the key expires, in Unix nanoseconds; 0 for never.
     package var expiration: Int64
     package var wait: Bool
     package var since: UInt64
     package var recursive: Bool
     package var sorted: Bool
     package var quorum: Bool
-    /// Unix nanoseconds, for `.expireKeys`.
+    /// The leader's time in Unix nanoseconds; used only by `.expireKeys`.
     package var time: Int64
     package var stream: Bool
     package var refresh: Bool?

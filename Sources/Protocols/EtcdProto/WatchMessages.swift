@@ -40,7 +40,8 @@ extension WatchRequest.Request {
     }
 }
 
-/// Creates a watcher. Revision 0 starts with the next change; with id 0, the server chooses one.
+/// Creates a watcher. Revision 0 starts with the next change. If the ID is 0, the server chooses
+/// one.
 package struct WatchCreateRequest: ProtobufMessage {
     package static let messageName = "etcdserverpb.WatchCreateRequest"
 

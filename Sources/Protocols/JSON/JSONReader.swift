@@ -116,6 +116,8 @@ package struct JSONReader {
         return hasEscapes ? Self.unescaped(content) : content
     }
 
+    /// Returns `text` with its escapes resolved.
+    ///
     /// - Parameter text: the inside of a string that the scanner has accepted.
     private static func unescaped(_ text: Bytes) -> Bytes {
         var output: [UInt8] = []

@@ -16,7 +16,7 @@ package struct JSONScanner {
     }
 
     package struct Failure: Error, Equatable {
-        /// Go's text.
+        /// The error text that Go's decoder gives.
         package let text: String
 
         package init(text: String) { self.text = text }
@@ -42,7 +42,7 @@ package struct JSONScanner {
 
     package enum Literal: String, Sendable { case yes = "true", no = "false", null = "null" }
 
-    /// Go's limit.
+    /// The maximum depth of nested objects and arrays, as in Go's decoder.
     private static let depthMax = 10_000
 
     /// After a failure, the state in which the byte was rejected.
@@ -73,8 +73,8 @@ package struct JSONScanner {
         }
     }
 
-    /// Call at the end of the input. Returns true if a number ends there, and false if no value has
-    /// begun.
+    /// Ends the input. Returns true if a number ends there, and false if no value has begun. Throws
+    /// if any other value is unfinished.
     package mutating func feedEnd() throws(Failure) -> Bool {
         guard isInside else { return false }
         guard nesting.isEmpty, endNumber() else { throw .unexpectedEnd }

@@ -156,7 +156,7 @@ package enum UTF8Text {
             && text[position + 2] == 0xBD
     }
 
-    /// U+2028 or U+2029.
+    /// Returns whether the character at `position` is U+2028 or U+2029, which Go escapes in JSON.
     static func isLineSeparator(_ text: UnsafeRawBufferPointer, at position: Int) -> Bool {
         position + 2 < text.count && text[position] == 0xE2 && text[position + 1] == 0x80
             && (text[position + 2] == 0xA8 || text[position + 2] == 0xA9)

@@ -1,8 +1,9 @@
 //  JSON values, for the small documents that members exchange and store. Objects keep the order of
-//  their members; numbers keep their text, because ids do not fit a double.
+//  their members; numbers keep their text, because IDs do not fit a double.
 
 package import RuntimeCore
 
+/// A parsed JSON value.
 package indirect enum JSONValue: Sendable, Hashable {
     case null
     case bool(Bool)

@@ -10,6 +10,8 @@ package struct ProtobufJSONError: Error, Sendable, Hashable, CustomStringConvert
 
     package init(_ description: String) { self.description = description }
 
+    /// Creates the error for a value of the wrong kind.
+    ///
     /// - Parameter type: Go's name of the expected type.
     package init(_ value: JSONValue, isNo type: String) {
         description = "json: cannot unmarshal \(value.kind) into Go value of type \(type)"
@@ -100,7 +102,7 @@ package enum ProtobufJSON {
         }
     }
 
-    /// - Parameter text: a JSON number.
+    /// Converts the text of a JSON number to an integer; `nil` if it is not whole or does not fit.
     private static func wholeNumber<Number: FixedWidthInteger>(_ text: String) -> Number? {
         if let number = Number(text) { return number }
         let parts = text.lowercased().split(separator: "e")

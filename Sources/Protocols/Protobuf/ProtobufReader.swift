@@ -6,7 +6,7 @@ package import RuntimeCore
 package enum ProtobufError: Error, Sendable, Hashable, CustomStringConvertible {
     case truncated(offset: Int)
     case malformedVarint(offset: Int)
-    /// Also for group wire types and field number 0.
+    /// A field's tag is invalid. That includes the group wire types and the field number 0.
     case malformedTag(offset: Int)
     case unexpectedWireType(field: Int, offset: Int)
     /// A value that is invalid for the field, such as an unknown enum number.
@@ -54,7 +54,7 @@ package struct ProtobufReader: Sendable {
         end = bytes.count
     }
 
-    /// The number of the next field, or `nil` at the end of the message.
+    /// Advances to the next field, and returns its number; `nil` at the end of the message.
     package mutating func next() throws(ProtobufError) -> Int? {
         if offset == end { return nil }
         let start = offset
@@ -77,17 +77,18 @@ package struct ProtobufReader: Sendable {
 
     package mutating func bool() throws(ProtobufError) -> Bool { try unsigned() != 0 }
 
-    /// Returns a slice of the message.
+    /// Reads the current field as bytes. The result is a slice of the message, not a copy.
     package mutating func bytes() throws(ProtobufError) -> Bytes {
         let count = try length()
         offset += count
         return message[offset - count..<offset]
     }
 
-    /// Replaces invalid UTF-8 by U+FFFD.
+    /// Reads the current field as a string. Invalid UTF-8 is replaced by U+FFFD.
     package mutating func text() throws(ProtobufError) -> String { try bytes().text }
 
-    /// Calls `body` with the number of the field, or with each of its numbers if they are packed.
+    /// Calls `body` with the integer value of the current field, or with each value if the field is
+    /// a packed list.
     package mutating func forEachUnsigned(_ body: (UInt64) -> Void) throws(ProtobufError) {
         guard wireType == .lengthDelimited else { return body(try unsigned()) }
         let outerEnd = try enter()
@@ -135,7 +136,8 @@ package struct ProtobufReader: Sendable {
         return Int(length)
     }
 
-    /// Always inlined, because every field begins with one or two varints, mostly of one byte.
+    /// Reads a varint. It is always inlined, because every field begins with one or two varints,
+    /// mostly of one byte.
     @inline(__always)
     private mutating func rawVarint() throws(ProtobufError) -> UInt64 {
         guard offset < end, case let byte = message[offset], byte < 0x80 else {

@@ -3,8 +3,8 @@
 
 package import RuntimeCore
 
-/// Sizes in the wire format. That of a varint is always inlined, because `EtcdProto` needs it for
-/// every field, mostly of a constant tag.
+/// Computes sizes in protobuf's wire format. `varint` is always inlined, because `EtcdProto` calls
+/// it for every field, mostly with a constant tag.
 @usableFromInline
 package enum ProtobufSize {
     @inlinable @inline(__always)

@@ -96,7 +96,7 @@ extension ConfState {
         }
     }
 
-    /// The same configuration with sorted lists without duplicates, which the rest of the core
+    /// This configuration with each list sorted and free of duplicates, as the rest of the core
     /// requires.
     var normalised: ConfState {
         let noMembers: [MemberID] = []

@@ -5,11 +5,11 @@ import RuntimeCore
 extension Core {
     // MARK: Membership
 
-    /// Returns whether the leader may append this change now.
+    /// Returns whether the leader may append this membership change now.
     ///
-    /// Only one change may be pending. The majorities of two configurations that differ by one
-    /// voter always overlap; after two changes they need not (thesis 4.1). In a joint
-    /// configuration, only the change that leaves it is valid.
+    /// Only one change may be pending. The quorums of two configurations that differ by one voter
+    /// always overlap; after two changes they need not (thesis 4.1). In a joint configuration, only
+    /// the change that leaves it is valid.
     func admitsConfChange(_ entry: Entry) -> Bool {
         guard pendingConfIndex <= log.applied else { return false }
         return entry.leavesJoint == tracker.configuration.isJoint
@@ -23,7 +23,7 @@ extension Core {
         log.confChangeApplied()
         var previous = tracker.configuration
         // To force a new cluster from a backup, etcd 3.3 removes all members before it adds its own
-        // new id. Only a member outside the configuration can apply such a history.
+        // new ID. Only a member outside the configuration can apply such entries.
         if previous.voters.count == 1, previous.learners.isEmpty, !previous.isVoter(id),
             !previous.isJoint, !change.entersJoint,
             change.changes.contains(where: { $0.kind == .removeNode && previous.isVoter($0.node) })
@@ -121,9 +121,9 @@ extension Core {
         if !continueTransfer(member) { sendAppend(member, evenIfEmpty: true) }
     }
 
-    /// Voters that could lead instead of this member: active, with more of its log on their disks
-    /// than it has applied, sorted by match index, highest first. Empty unless they form a quorum,
-    /// because none of them could be elected otherwise.
+    /// The voters that could lead instead of this member, sorted by match index, highest first.
+    /// They are active, and have stored more of the log than this member has applied. The list is
+    /// empty unless they form a quorum, because none of them could be elected otherwise.
     var transferCandidates: [MemberID] {
         guard raftState == .leader else { return [] }
         let own = id
@@ -154,7 +154,7 @@ extension Core {
 }
 
 extension Entry {
-    /// An empty `confChangeV2` leaves a joint configuration. It is the only change that the core
-    /// itself recognises.
+    /// Whether this entry leaves a joint configuration, which an empty `confChangeV2` does. It is
+    /// the only membership change that the core recognises without the state machine.
     fileprivate var leavesJoint: Bool { kind == .confChangeV2 && data.isEmpty }
 }

@@ -3,27 +3,31 @@
 
 import RuntimeCore
 
-/// A follower's belief that its leader's process has ended. A firewall can cause it, too, so the
-/// follower keeps its leader, and only asks the others whether they have seen the same.
+/// A follower's suspicion that its leader's process has ended, after the leader has refused a
+/// connection. A firewall can cause that, too. So the follower keeps its leader, and only asks the
+/// other voters, by pre-vote, whether they suspect the same.
 struct LeaderSuspicion: Sendable {
     /// The ticks until this member sends its next pre-vote requests.
     var waitTicks: Int
-    /// The members that have granted its pre-vote, itself included; empty while it does not ask.
+    /// The members that have granted this member's pre-vote, itself included; empty while it is not
+    /// asking.
     var supporters: [MemberID] = []
 }
 
 extension Core {
-    /// Marks the pre-vote and vote requests of an early election. Members of etcd do not know it,
-    /// and ignore the requests while they have a leader.
+    /// The context that marks the pre-vote and vote requests of an early election. Members that run
+    /// etcd do not know it, and ignore the requests while they have a leader.
     static var earlyContext: Bytes { Bytes("CampaignEarly") }
 
-    /// After granting a pre-vote, a member leaves so many ticks to that candidate.
+    /// After granting a pre-vote, a member waits this many ticks before it asks for pre-votes
+    /// itself.
     private static let yieldTicks = 2
 
     // MARK: Campaigning
 
-    /// Suspects the leader, if it is `member`. The voters begin to ask for pre-votes in the order
-    /// of their ids, one tick apart, so that they do not split the vote.
+    /// Records a connection that `member` has refused, and suspects the leader if it is that
+    /// member. The voters begin to ask for pre-votes in the order of their IDs, one tick apart, so
+    /// that they do not split the vote.
     mutating func reportRefused(_ member: MemberID) {
         guard raftState == .follower, leader != .none, member == leader, suspicion == nil else {
             return
@@ -35,11 +39,12 @@ extension Core {
         if place == 0 { requestEarlyPreVotes() }
     }
 
-    /// Repeats the pre-vote requests with every tick: a voter ignores them until it has been
-    /// refused itself. On a leader, begins a transfer that has waited.
+    /// Advances an early election by one tick. A follower retries its pre-vote requests, because a
+    /// voter ignores them until the leader has refused that voter, too. A leader begins a deferred
+    /// transfer when it is due.
     ///
-    /// A candidate repeats its vote requests, too. If the leader is alive, the voters may have
-    /// ignored them, and the candidate's term deposes that leader, which can then vote.
+    /// A candidate retries its vote requests. If the old leader is alive, the voters may have
+    /// ignored them; the candidate's term deposes that leader, which can then vote.
     mutating func tickEarlyElection() {
         if oldLeaderTicks > 0 { oldLeaderTicks -= 1 }
         if oldLeaderTicks == 0, deferredTransferee != .none {
@@ -58,8 +63,8 @@ extension Core {
         countSupporter(id)
     }
 
-    /// Handles the response to an early pre-vote request. A rejection needs no action, because the
-    /// member has given up nothing.
+    /// Handles the response to an early pre-vote request. A rejection needs no action, because this
+    /// member still has its term and its leader.
     mutating func handleEarlyPreVote(_ response: Message) {
         guard isAskingEarly, !response.reject, response.term == term.next else { return }
         countSupporter(response.from)
@@ -78,23 +83,26 @@ extension Core {
 
     // MARK: Voting
 
-    /// Whether a candidate may be heard although the leader has not timed out. It must know that
-    /// it is early, and this member must have been refused by the leader itself.
+    /// Returns whether a vote request may be considered although the leader has not timed out. The
+    /// request must be marked as early, and this member must suspect the leader itself.
     func admitsEarly(_ request: Message) -> Bool {
         request.context == Self.earlyContext && suspicion != nil
     }
 
-    /// Whether a request must be ignored because its candidate would be elected early without
-    /// knowing it. A transfer is safe: a leader that was elected early defers it.
+    /// Returns whether a vote request must be ignored, because the old leader's timeout has not
+    /// passed and the request is not marked as early. Its candidate would win early without knowing
+    /// it, and extend leases too little. A leadership transfer is safe, because a leader that was
+    /// elected early defers it.
     func isPremature(_ request: Message) -> Bool {
         oldLeaderTicks > 0 && (request.kind == .vote || request.kind == .preVote)
             && request.context != Self.earlyContext && request.context != Self.transferContext
     }
 
-    /// Decides between this member and another early pre-candidate whose log is up to date, so that
-    /// requests that cross do not make both of them candidates.
+    /// Breaks the tie when this member and another one, whose log is up to date, both ask for early
+    /// pre-votes, so that they do not both become candidates. With equal logs, the lower ID goes
+    /// first.
     ///
-    /// - Returns: false if this member goes first; otherwise it stops asking for a while.
+    /// - Returns: false if this member goes first; otherwise true, and it stops asking for a while.
     mutating func yields(to request: Message) -> Bool {
         guard request.kind == .preVote, admitsEarly(request) else { return true }
         let hasSameLog = log.last == LogPosition(index: request.index, term: request.logTerm)
@@ -104,8 +112,8 @@ extension Core {
         return true
     }
 
-    /// Ends the suspicion when this member gives up its leader. Until that leader would have timed
-    /// out, it may still be renewing leases.
+    /// Ends the suspicion when this member gives up its leader, and records in `oldLeaderTicks`
+    /// when that leader would have timed out. Until then, it may still be renewing leases.
     mutating func endSuspicion() {
         guard suspicion != nil else { return }
         suspicion = nil

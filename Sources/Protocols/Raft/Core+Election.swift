@@ -18,12 +18,13 @@ extension Core {
 
     // MARK: Campaigning
 
-    /// Whether this member may begin a campaign now.
+    /// Whether this member may begin a campaign now. It may not while a committed membership change
+    /// is unapplied.
     ///
     /// As in etcd, and unlike in the thesis, a membership change takes effect when it is applied,
     /// not when it is appended. A member that lags in applying could be several changes behind, and
-    /// a majority of its old configuration need not overlap with one of the current configuration.
-    /// Two leaders could then be elected in one term.
+    /// a quorum of its old configuration need not overlap with a quorum of the current one. Two
+    /// leaders could then be elected in one term.
     var canCampaign: Bool {
         raftState != .leader && isPromotable && canKeepVote && !log.hasUnappliedConfChange
     }
@@ -39,7 +40,7 @@ extension Core {
         if settings.preVote && reason == .normal {
             becomePreCandidate()
             requestVotes(.preVote, term: term.next, context: .empty)
-            // A pre-vote changes no durable state, so the own one counts at once.
+            // A pre-vote changes no durable state, so this member's own pre-vote counts at once.
             tracker.recordVote(of: id, granted: true)
             concludeElection()
         } else {
@@ -55,7 +56,7 @@ extension Core {
             case .transfer: Self.transferContext
             case .early: Self.earlyContext
             }
-        // The own vote counts once it is durable: see `countDurableVote`.
+        // This member's own vote counts once it is durable: see `countDurableVote`.
         requestVotes(.vote, term: term, context: context)
     }
 
@@ -69,7 +70,7 @@ extension Core {
         }
     }
 
-    /// Counts the own vote. Called when a hard state became durable.
+    /// Counts this candidate's vote for itself. Called when a hard state has become durable.
     ///
     /// If the vote counted earlier, this member could lead, crash, forget the vote, and help to
     /// elect a second leader in the same term.
@@ -79,7 +80,8 @@ extension Core {
         concludeElection()
     }
 
-    /// Acts on the votes so far. While they decide nothing, the election timeout keeps running.
+    /// Acts on the votes received so far. While the result is open, the election timeout keeps
+    /// running.
     mutating func concludeElection() {
         switch tracker.voteResult {
         case .pending:
@@ -96,8 +98,8 @@ extension Core {
         }
     }
 
-    /// Adopts the commit index of a rejected vote. If the own log has the same entry there, all
-    /// entries up to it are identical and committed.
+    /// Adopts the commit index in a vote rejection, if this member's log has the same entry at that
+    /// index. All entries up to it are then identical and committed.
     mutating func learnCommit(from rejection: Message) {
         guard rejection.reject, rejection.commit > log.committed, rejection.logTerm > 0,
             log.contains(LogPosition(index: rejection.commit, term: rejection.logTerm))
@@ -110,8 +112,8 @@ extension Core {
     /// Grants or rejects a vote or a pre-vote.
     ///
     /// A member votes for at most one candidate in a term, so a term has at most one leader (paper
-    /// 5.2). It votes only for a log that is at least as up to date as its own. Every committed
-    /// entry is on a majority, so the winner has all of them (paper 5.4.1).
+    /// 5.2). It votes only for a candidate whose log is at least as up to date as its own. A quorum
+    /// has every committed entry, so the winner has all of them (paper 5.4.1).
     mutating func respondToVoteRequest(_ request: Message) {
         // Learners vote, too: this member may have been promoted by an entry that it has not
         // received yet, and the candidate may need its vote to win.
@@ -176,7 +178,8 @@ extension Core {
         }
     }
 
-    /// A pre-candidate keeps its term and vote, so a failed pre-vote leaves no trace.
+    /// Makes this member a pre-candidate. It keeps its term and vote, so a failed pre-vote leaves
+    /// no trace.
     private mutating func becomePreCandidate() {
         if leader != .none { events.append(.leaderLost(leader, term: term)) }
         endSuspicion()

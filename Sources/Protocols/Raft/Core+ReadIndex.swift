@@ -16,12 +16,13 @@ struct PendingRead: Sendable {
 
 /// The pending reads of a leader, oldest first.
 ///
-/// The leader numbers the heartbeat rounds of its term itself. The context of a request cannot name
-/// a round, because requests are repeated: late responses to the first round of a request would
-/// confirm its repetition, and with it all reads that have arrived in between.
+/// The leader numbers the heartbeat rounds of its term itself. It cannot use the context of a
+/// request for that, because requests are retried: late responses to the first round of a request
+/// would confirm its retry, and with it all reads that have arrived in between.
 struct ReadIndexQueue: Sendable {
-    /// Further requests are dropped, and clients retry them as after a lost message. A heartbeat
-    /// round confirms all pending reads, so only an isolated leader reaches this limit.
+    /// The most reads that may be pending. Further requests are dropped, and their senders retry as
+    /// after a lost message. One heartbeat round confirms all pending reads, so only an isolated
+    /// leader reaches this limit.
     static let waitingMax = 4_096
 
     /// Requests that arrived before an entry of this term was committed.
@@ -69,8 +70,8 @@ extension Core {
             return
         }
         // A new leader may not know the latest commit index until it has committed an entry of its
-        // term. This applies to a single voter, too: the commit index is written without a sync, so
-        // after a crash it may be lower than the index of reads served before.
+        // term. This applies to a single voter, too: the commit index is written without an fsync,
+        // so after a crash it may be lower than the index of reads served before.
         guard hasCommittedInTerm else {
             if reads.postponed.count < ReadIndexQueue.waitingMax {
                 reads.postponed.append(request)

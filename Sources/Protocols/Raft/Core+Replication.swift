@@ -6,7 +6,8 @@ import RuntimeCore
 extension Core {
     // MARK: Proposing
 
-    /// Appends entries on the leader, or forwards them to it. `from` is the proposing member.
+    /// Appends entries if this member leads, and otherwise forwards them to the leader. `proposer`
+    /// is the member that made the proposal.
     mutating func propose(_ entries: [Entry], from proposer: MemberID) throws(ProposalError) {
         guard !entries.isEmpty else { return }
         switch raftState {
@@ -47,7 +48,8 @@ extension Core {
         broadcastAppend()
     }
 
-    /// Appends an entry of the leader itself, without a limit.
+    /// Appends an entry that the leader creates itself. The limit of uncommitted bytes does not
+    /// apply.
     mutating func appendOwn(_ entry: Entry) {
         precondition(raftState == .leader && entry.term == term)
         log.append(entry)
@@ -96,8 +98,8 @@ extension Core {
         return true
     }
 
-    /// Requests a snapshot from the driver for a member whose next entries are compacted. Once per
-    /// snapshot, and only for an active member.
+    /// Requests a snapshot from the driver for a member whose next entries are compacted. Does
+    /// nothing if the member is not active, or if a request is already open.
     private mutating func wantSnapshot(_ member: Int) {
         guard tracker.members[member].recentActive, !tracker.members[member].snapshotWanted else {
             return
@@ -106,7 +108,8 @@ extension Core {
         snapshotsWanted.append(tracker.members[member].id)
     }
 
-    /// Returns true if the snapshot is queued for the receiver.
+    /// Sends the snapshot that the driver has made for `receiver`. Returns false if it is no longer
+    /// needed.
     mutating func provideSnapshot(_ snapshot: Snapshot, to receiver: MemberID) -> Bool {
         guard raftState == .leader, let member = tracker.position(of: receiver),
             tracker.members[member].snapshotWanted
@@ -147,10 +150,10 @@ extension Core {
     /// Advances the commit index to what a quorum has, but only to an entry of the current term.
     /// Returns true if it advanced.
     ///
-    /// An entry of an earlier term is not safe merely because a majority has it. A member whose log
+    /// An entry of an earlier term is not safe merely because a quorum has it. A member whose log
     /// ends with another entry of a later term could still be elected, and would overwrite it
-    /// (paper 5.4.2, figure 8). Once a majority has an entry of the current term, no such member
-    /// can win, so that entry commits all entries before it.
+    /// (paper 5.4.2, figure 8). Once a quorum has an entry of the current term, no such member can
+    /// win, so that entry commits all entries before it.
     mutating func advanceCommit() -> Bool {
         // For a configuration without voters `committedIndex` is the largest possible index.
         let index = min(tracker.committedIndex, log.lastIndex)
@@ -280,12 +283,12 @@ extension Core {
 
     // MARK: Follower
 
-    /// Returns whether this message of the leader, or an earlier one, contradicts a committed
-    /// entry.
+    /// Returns whether this message of the leader, or an earlier one in its term, contradicts an
+    /// entry that this member has committed.
     ///
     /// Every leader has all committed entries (paper 5.4), unless the disks of its voters were
-    /// emptied or put back. This member may then have the only copy, which a snapshot would
-    /// replace.
+    /// emptied or reset to older copies. This member may then have the only copy of the entries,
+    /// which a snapshot would destroy.
     mutating func conflicts(_ message: Message) -> Bool {
         if conflictingTerm == term { return true }
         let known: LogPosition

@@ -36,7 +36,8 @@ struct Core: ~Copyable {
     var electionElapsed = 0
     /// Leader only: the ticks since the last periodic heartbeat.
     var heartbeatElapsed = 0
-    /// Randomised at every change of term or state, to resolve split votes (paper 5.2).
+    /// The current election timeout in ticks. It is drawn at random at every change of term or
+    /// state, to resolve split votes (paper 5.2).
     var electionTimeout = 0
     /// Leader only: the target of a leadership transfer, or `.none`.
     var leadTransferee = MemberID.none
@@ -46,35 +47,37 @@ struct Core: ~Copyable {
     /// Leader only: payload of this term's entries that are not yet returned as committed.
     var uncommittedBytes = 0
     var reads = ReadIndexQueue()
-    /// This member may have forgotten votes or acknowledged entries. It takes entries from a
-    /// leader, but neither votes nor campaigns.
+    /// Whether this member neither votes nor campaigns, because it may have lost a vote or entries
+    /// that it had acknowledged. It still accepts entries from a leader.
     var abstains = false
-    /// False while the log may end at a time when this member was the only voter.
+    /// Whether this member may campaign as the only voter. False while its log may be an old copy,
+    /// from a time when it was the only voter.
     var mayLeadAlone = true
-    /// The index of the last append that did not match, until one does; otherwise 0.
+    /// The index of the last append that this member has rejected; 0 once an append has matched.
     var rejectedIndex = LogIndex(0)
-    /// The leader counts on entries that this member no longer has, and does not send them again in
-    /// its term. The member does not respond to it, so that it steps down if it has no other
-    /// quorum.
+    /// Whether this member has lost entries that it had acknowledged to the current leader, which
+    /// does not send them again in its term. The member then stops responding to that leader, so
+    /// that the leader steps down if it has no quorum without it.
     var hasLostEntries = false
     /// The last term whose leader has contradicted committed entries of this member.
     var conflictingTerm = Term(0)
-    /// Set from such a conflict until the log of a leader has matched this one. A snapshot shows no
-    /// earlier entries, and is refused meanwhile.
+    /// Whether snapshots are refused. Set from a conflict with a leader's log until the log of a
+    /// leader has matched this one, because a snapshot cannot be checked against earlier entries.
     var refusesSnapshots = false
-    /// Whether the disk of the log is full; see `canKeepVote`.
+    /// Whether the disk of the WAL is full; see `canKeepVote`.
     var isStorageFull = false
     /// Follower only: set from a refused connection to the leader until its next message, its
     /// replacement or the election timeout.
     var suspicion: LeaderSuspicion?
-    /// The ticks for which a leader that was replaced early may still consider itself one.
+    /// The remaining ticks during which the old leader, replaced in an early election, may still
+    /// consider itself the leader.
     var oldLeaderTicks = 0
     /// The last term in which this member has campaigned early.
     var earlyTerm = Term(0)
     /// Leader only: the target of a transfer that waits for the end of `oldLeaderTicks`, or
     /// `.none`.
     var deferredTransferee = MemberID.none
-    /// The hard state of the last `Ready` that became durable.
+    /// The term and the vote of the last `Ready` that became durable.
     var durableTerm: Term
     var durableVote: MemberID
 
@@ -115,8 +118,9 @@ struct Core: ~Copyable {
             && (mayLeadAlone || !isOnlyVoter)
     }
 
-    /// Whether a vote for itself would become durable. If not, campaigning would only separate this
-    /// member from the elected leader. The only voter campaigns in any case.
+    /// Whether this member's vote for itself could become durable, which it cannot on a full disk.
+    /// Campaigning would then only separate the member from the elected leader. The only voter
+    /// campaigns in any case.
     var canKeepVote: Bool { !isStorageFull || tracker.configuration.allVoters == [id] }
 
     // MARK: Time
@@ -185,8 +189,8 @@ struct Core: ~Copyable {
         if abstains && (message.kind == .vote || message.kind == .preVote) { return }
         // A response from outside the configuration is outdated.
         if message.kind.isResponse && !tracker.contains(message.from) { return }
-        // No other member can have added one that the only voter does not know. A pre-vote changes
-        // no state, and a joining member tests its connections with one.
+        // The only voter knows every membership change, so it ignores unknown senders. It allows
+        // pre-votes: they change no state, and a joining member tests its connections with one.
         let isForeign = raftState == .leader && isOnlyVoter && !tracker.contains(message.from)
         if isForeign && message.kind != .preVote { return }
         if isPremature(message) { return }
@@ -212,8 +216,8 @@ struct Core: ~Copyable {
         }
     }
 
-    /// Handles the term of a message with a later one than the member's own. Returns false if the
-    /// message must be ignored.
+    /// Handles a message whose term is later than this member's, usually by becoming a follower in
+    /// that term. Returns false if the message must be ignored.
     private mutating func entersHigherTerm(_ message: Message) -> Bool {
         switch message.kind {
         case .vote, .preVote:

@@ -1,6 +1,6 @@
-//  Distinct types for member ids, terms and log indexes.
+//  Distinct types for member IDs, terms and log indexes.
 
-/// The id of a Raft member. 0 means none.
+/// The ID of a Raft member. 0 means none.
 package struct MemberID: Hashable, Comparable, Sendable, CustomStringConvertible,
     ExpressibleByIntegerLiteral
 {

@@ -14,7 +14,7 @@ package struct Entry: Sendable, Hashable {
     package var term: Term
     package var index: LogIndex
     package var kind: Kind
-    /// Empty for the first entry of a leader's term.
+    /// The payload, which Raft does not interpret. Empty for the first entry of a leader's term.
     package var data: Bytes
 
     package init(term: Term, index: LogIndex, kind: Kind = .normal, data: Bytes = .empty) {
@@ -62,6 +62,7 @@ package struct ConfState: Sendable, Hashable {
     }
 }
 
+/// The last entry that a snapshot contains, and the configuration as of that entry.
 package struct SnapshotMetadata: Sendable, Hashable {
     package var confState: ConfState
     package var index: LogIndex
@@ -74,8 +75,9 @@ package struct SnapshotMetadata: Sendable, Hashable {
     }
 }
 
-/// The state machine up to `metadata.index`; `data` is opaque to this module. A class, because
-/// every message and every `Ready` has room for one, and is copied with it.
+/// The state of the state machine after applying the entries up to `metadata.index`; `data` is
+/// opaque to this module. It is a class so that `Message` and `Ready`, which both have a field for
+/// it, stay small.
 package final class Snapshot: Sendable, Hashable {
     package let metadata: SnapshotMetadata
     package let data: Bytes
@@ -124,7 +126,8 @@ package struct Message: Sendable, Hashable {
     package var kind: Kind
     package var to: MemberID
     package var from: MemberID
-    /// 0 only for proposals and ReadIndex requests, which are forwarded without a term.
+    /// The sender's term. It is 0 only in proposals and ReadIndex requests, which are forwarded
+    /// without a term.
     package var term: Term
     /// The term of the entry at `index`. In a rejected append, that of the entry at `rejectHint`;
     /// in a rejected vote, that of the entry at `commit`.
@@ -143,7 +146,7 @@ package struct Message: Sendable, Hashable {
     /// In a rejected append, the last index at which the logs may still match.
     package var rejectHint: LogIndex
     /// In a heartbeat and its response, the ReadIndex round. In a vote request, the mark of a
-    /// leadership transfer.
+    /// leadership transfer or of an early election.
     package var context: Bytes
 
     package init(
@@ -177,7 +180,7 @@ package struct ConfChange: Sendable, Hashable {
         case addLearnerNode = 3
     }
 
-    /// The request id, by which the proposer recognises its own change.
+    /// The request ID, by which the proposer recognises its own change.
     package var id: UInt64
     package var kind: Kind
     package var node: MemberID

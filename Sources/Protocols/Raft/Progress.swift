@@ -60,16 +60,16 @@ struct Progress: Sendable {
     private(set) var state: MemberProgress.State = .probe
     /// In snapshot state: the index of the snapshot in flight.
     private(set) var pendingSnapshot: LogIndex = 0
-    /// A snapshot was requested from the driver and not provided yet.
+    /// Whether a snapshot for this member has been requested from the driver and not provided yet.
     var snapshotWanted = false
     /// Whether the member has responded since the last quorum check.
     var recentActive = false
-    /// Whether it had responded between the last two quorum checks.
+    /// Whether the member had responded between the last two quorum checks.
     private var wasActive = false
     /// The leader's ticks since the last response of the member, or since the start of the term.
     var silentTicks = 0
-    /// Send nothing before the next heartbeat response (or, in replicate state, before an
-    /// acknowledgement frees a slot of the window).
+    /// Whether appends are paused until the next heartbeat response or, in replicate state, until
+    /// an acknowledgement frees a slot of the window.
     var flowPaused = false
     /// In probe state: whether the entries from `next` on have been sent. The probe is then
     /// repeated without them, because on a slow link each heartbeat would queue another copy.
@@ -86,8 +86,8 @@ struct Progress: Sendable {
         inflights = Inflights(capacity: inflightMax)
     }
 
-    /// False if only an empty append may be sent. The response of a member that has lost messages
-    /// restarts the replication.
+    /// Whether the next append may carry entries. If not, only an empty append may be sent; its
+    /// response restarts the replication to a member that has lost messages.
     var takesEntries: Bool { state == .replicate ? !inflights.isFull : !hasProbed }
 
     /// True if an append must not be sent now.
@@ -105,7 +105,8 @@ struct Progress: Sendable {
         snapshotWanted = false
     }
 
-    /// False if the member has not responded for at least an election timeout.
+    /// Whether the member has responded recently. False after at least an election timeout without
+    /// a response.
     var isActive: Bool { recentActive || wasActive }
 
     mutating func responded() {
@@ -140,7 +141,8 @@ struct Progress: Sendable {
         snapshotWanted = false
     }
 
-    /// The snapshot transfer failed; probe from the last match index.
+    /// Records that the snapshot transfer has failed. The leader probes again from the last match
+    /// index.
     mutating func snapshotFailed() {
         pendingSnapshot = 0
         resetState(to: .probe)
@@ -229,7 +231,7 @@ struct Progress: Sendable {
 /// The progress of all members of the current configuration.
 struct ProgressTracker: Sendable {
     private(set) var configuration: ConfState
-    /// Sorted by id; exactly the members of `configuration`.
+    /// Sorted by ID; exactly the members of `configuration`.
     var members: [Progress] = []
     /// The votes received in the current campaign.
     private var votes: [(id: MemberID, granted: Bool)] = []

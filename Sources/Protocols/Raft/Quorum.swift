@@ -59,14 +59,15 @@ extension ConfState {
     /// majority of the old voters and one of the new voters, so that neither set can decide alone.
     var isJoint: Bool { !votersOutgoing.isEmpty }
 
-    /// An index is committed when both sets of voters have reached it.
+    /// Returns the highest index that a majority of each set of voters has reached.
     func committedIndex(matching match: (MemberID) -> LogIndex) -> LogIndex {
         min(
             Majority.committedIndex(of: voters, matching: match),
             Majority.committedIndex(of: votersOutgoing, matching: match))
     }
 
-    /// Won if both sets are won, lost as soon as one is lost.
+    /// Counts votes. The election is won if it is won in both sets of voters, and lost as soon as
+    /// it is lost in one.
     func tally(votes: (MemberID) -> Bool?) -> VoteResult {
         let incoming = Majority.tally(of: voters, votes: votes)
         let outgoing = Majority.tally(of: votersOutgoing, votes: votes)
@@ -99,7 +100,7 @@ extension [MemberID] {
         if place == endIndex || self[place] != id { insert(id, at: place) }
     }
 
-    /// Returns true if the list contained the member.
+    /// Removes a member. Returns true if the list contained it.
     @discardableResult
     mutating func removeMember(_ id: MemberID) -> Bool {
         guard let place = firstIndex(of: id) else { return false }

@@ -2,24 +2,25 @@
 
 import RuntimeCore
 
-/// Timing in ticks, safety options and limits.
+/// The settings of one Raft member: timing in ticks, safety options and limits.
 package struct RaftConfiguration: Sendable {
     package var id: MemberID
-    /// The base E of the election timeout; the actual one is random in `E...2E-1`.
+    /// The minimum election timeout E, in ticks. The actual timeout is random in `E...2E-1`.
     package var electionTicks: Int
     package var heartbeatTicks: Int
-    /// Hold a pre-vote before increasing the term (thesis 9.6).
+    /// Whether a member holds a pre-vote before it increases its term (thesis 9.6).
     package var preVote: Bool
-    /// A leader without responses from a quorum for one election timeout steps down, and a voter
-    /// with an active leader ignores candidates (thesis 6.2 and 4.2.3).
+    /// If true, a leader steps down when no quorum has responded for one election timeout, and a
+    /// voter with an active leader ignores candidates (thesis 6.2 and 4.2.3).
     package var checkQuorum: Bool
-    /// The limit for the entries of one append. A single larger entry is sent all the same.
+    /// The size limit for the entries of one append. A single larger entry is still sent.
     package var maxMessageBytes: Int
-    /// The number of unacknowledged appends to one follower from which the leader waits.
+    /// The maximum number of unacknowledged appends to one follower.
     package var maxInflightMessages: Int
-    /// The limit for `Ready.committed`. Further entries come with the next `Ready`.
+    /// The size limit for `Ready.committed`. Further entries come with the next `Ready`.
     package var maxCommittedBytesPerReady: Int
-    /// The payload of uncommitted entries from which the leader rejects proposals.
+    /// The size limit for the payload of uncommitted entries. Beyond it, the leader rejects
+    /// proposals.
     package var maxUncommittedBytes: Int
 
     package init(

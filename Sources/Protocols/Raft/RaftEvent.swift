@@ -1,6 +1,6 @@
-//  Events of the core for the operator's log.
+//  Events of the Raft core, which the driver turns into log messages.
 
-/// An event in `Ready.events`, in the order of occurrence.
+/// Something that has happened in the Raft core. `Ready.events` lists the events in their order.
 package enum RaftEvent: Sendable, Hashable {
     case becameFollower(term: Term)
     case becamePreCandidate(term: Term)
@@ -19,15 +19,15 @@ package enum RaftEvent: Sendable, Hashable {
     case quorumLost(term: Term)
     case startedTransfer(to: MemberID)
     case abortedTransfer(to: MemberID)
-    /// A committed change that would result in an invalid configuration; ignored.
+    /// A committed membership change was ignored, because it would give an invalid configuration.
     case ignoredConfChange(ConfChangeError)
-    /// A message that no correct member sends; dropped.
+    /// A message was dropped, because no correct member would send it.
     case droppedInvalidMessage(from: MemberID, Message.Kind)
     /// The leader reports entries as committed that this member acknowledged but no longer has: its
     /// disk lost data or was replaced by an older copy. The member abstains from here on, and can
     /// catch up in a later term.
     case lostEntries(committed: LogIndex, lastIndex: LogIndex)
-    /// The log of the leader contradicts entries that this member has committed, so the two have
-    /// different histories. The core takes nothing from the leader of this term.
+    /// The log of the leader contradicts entries that this member has committed, so the two belong
+    /// to different lineages. The core accepts nothing from the leader of this term.
     case conflictingLeader(MemberID, term: Term)
 }

@@ -18,9 +18,10 @@ struct LogPosition: Sendable, Hashable {
 struct OutstandingWrite: Sendable {
     let number: UInt64
     let hardState: HardState
-    /// The log up to here is durable when this write completes. Only decreases.
+    /// The index up to which the log is durable when this write completes. A truncation of the log
+    /// lowers it.
     var mark: LogIndex
-    /// The snapshot in it, if any.
+    /// The index of the snapshot in this write, if there is one.
     let snapshot: LogIndex?
 }
 
@@ -81,7 +82,7 @@ struct RaftLog {
             precondition(entry.index == expected.next, "gap in the log before \(entry.index)")
             expected = entry.index
         }
-        // The commit index is written without a sync, so after a crash it may be lower than the
+        // The commit index is written without an fsync, so after a crash it may be lower than the
         // applied index.
         committed = max(commit, applied, snapshot.index)
         precondition(committed <= expected, "log ends at \(expected), committed \(committed)")
@@ -102,7 +103,8 @@ struct RaftLog {
             ? base : LogPosition(index: lastIndex, term: storage[storage.count - 1].term)
     }
 
-    /// Returns `nil` if the entry is compacted or does not exist yet.
+    /// Returns the term of the entry at `index`; `nil` if the entry is compacted or does not exist
+    /// yet.
     func term(at index: LogIndex) -> Term? {
         if index > base.index {
             return index <= lastIndex ? storage[slot(index)].term : nil
@@ -194,7 +196,7 @@ struct RaftLog {
         }
     }
 
-    /// Returns true if the commit index advanced.
+    /// Raises the commit index to `index`. Returns false if it was already that high.
     @discardableResult
     mutating func commit(to index: LogIndex) -> Bool {
         guard index > committed else { return false }
@@ -303,8 +305,8 @@ struct RaftLog {
         return storage[slot(index.next)...slot(last)].reduce(0) { $0 + $1.sizeEstimateBytes }
     }
 
-    /// Removes the oldest applied entries, but none after `end`, until the others have at most
-    /// `bytesMax` bytes.
+    /// Drops the oldest applied entries, but none after `end`, until the remaining applied entries
+    /// have at most `bytesMax` bytes.
     mutating func compact(toBytes bytesMax: Int, upTo end: LogIndex) {
         while appliedBytes > bytesMax, base.index < end { compact(upTo: firstIndex) }
     }

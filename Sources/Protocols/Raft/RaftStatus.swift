@@ -13,7 +13,7 @@ package struct RaftStatus: Sendable, Hashable {
     package var raftState: RaftState
     package var leadTransferee: MemberID
     package var confState: ConfState
-    /// Only on a leader, sorted by id; otherwise empty.
+    /// The replication progress of all members, sorted by ID; empty unless this member leads.
     package var progress: [MemberProgress]
 }
 

@@ -13,7 +13,7 @@ package struct RawNode: ~Copyable {
     private var lastSoftState: SoftState
     private var lastHardState: HardState
 
-    /// Starts or restarts a member from the data that the log role has read from the disk.
+    /// Starts or restarts a member from the data that was read from the WAL.
     ///
     /// `entries` follow `snapshot.index` without a gap (older ones are ignored) and count as
     /// durable. `applied` is the applied index of the state machine, at least `snapshot.index`; the
@@ -100,12 +100,13 @@ package struct RawNode: ~Copyable {
     /// That begins with a pre-vote even if other elections do not.
     package mutating func reportRefused(_ id: MemberID) { core.reportRefused(id) }
 
-    /// Reports that the leader lacks entries which this member has committed. The member takes
-    /// nothing from it for the rest of the term.
+    /// Reports that the leader lacks entries which this member has committed. The member accepts
+    /// nothing from that leader for the rest of the term.
     package mutating func reportConflict() { core.reportConflict() }
 
-    /// Whether this member neither votes nor campaigns, because it may have forgotten what it has
-    /// promised. The core sets it with `hasLostEntries`; only the driver clears it.
+    /// Whether this member neither votes nor campaigns, because it may have lost a vote or entries
+    /// that it had acknowledged. The core sets it together with `hasLostEntries`; only the driver
+    /// clears it.
     package var abstains: Bool {
         get { core.abstains }
         set { core.abstains = newValue }
@@ -117,11 +118,11 @@ package struct RawNode: ~Copyable {
         set { core.mayLeadAlone = newValue }
     }
 
-    /// Refuses snapshots until the log of a leader has matched this one, as after a conflict.
+    /// Refuses snapshots until the log of a leader has matched this member's log.
     package mutating func refuseSnapshots() { core.refusesSnapshots = true }
 
-    /// Reports that this member has had `term` before, so that it follows no leader of an earlier
-    /// one.
+    /// Reports that this member has had `term` before it lost data, so that it follows no leader of
+    /// an earlier term.
     package mutating func recall(_ term: Term) {
         if term > core.term { core.becomeFollower(term: term, leader: .none) }
     }
@@ -160,8 +161,8 @@ package struct RawNode: ~Copyable {
     /// Removes entries up to `index` from memory. `index` must be applied.
     package mutating func compactLog(upTo index: LogIndex) { core.log.compact(upTo: index) }
 
-    /// Removes the oldest applied entries from memory until at most `entriesMax` are left, and as
-    /// long as they have more than `bytesMax` bytes, also those that no active follower lacks.
+    /// Drops the oldest applied entries from memory until at most `entriesMax` are left. While the
+    /// rest is larger than `bytesMax` bytes, it also drops entries that all active followers have.
     package mutating func compactLog(keeping entriesMax: UInt64, bytesMax: Int) {
         let applied = core.log.applied.rawValue
         if applied > entriesMax { core.log.compact(upTo: LogIndex(applied - entriesMax)) }
@@ -196,7 +197,7 @@ package struct RawNode: ~Copyable {
         return state
     }
 
-    /// Takes all pending directives. The caller must execute them.
+    /// Takes all pending work. The caller must carry it out, as `Ready` describes.
     package mutating func ready() -> Ready {
         lastNumber += 1
         var ready = Ready(number: lastNumber)
@@ -243,7 +244,7 @@ package struct RawNode: ~Copyable {
     package var leader: MemberID { core.leader }
     package var term: Term { core.term }
     package var commit: LogIndex { core.log.committed }
-    /// Whether the present leader counts on entries that this member no longer has.
+    /// Whether this member has lost entries that it had acknowledged to the current leader.
     package var hasLostEntries: Bool { core.hasLostEntries }
     package var appliedIndex: LogIndex { core.log.applied }
     /// The size of the entries that are committed but not applied.
@@ -259,13 +260,14 @@ package struct RawNode: ~Copyable {
         let recent = core.tracker.members.filter { $0.id == core.id || $0.silentTicks <= ticks }
         return isLeader && core.tracker.isQuorum(recent.map(\.id))
     }
-    /// False without a leader, while the leader is suspected, and while this member transfers its
-    /// leadership.
+    /// Whether a proposal can be accepted now. False without a leader, while the leader is
+    /// suspected to have stopped, and while this member transfers its leadership.
     package var takesProposals: Bool {
         core.leader != .none && core.suspicion == nil && core.leadTransferee == .none
     }
-    /// Whether this leader would drop a membership change now only because it is new, or has yet to
-    /// apply the previous change, which is committed and may have been acknowledged to its client.
+    /// Whether a membership change should wait briefly instead of being dropped. That is the case
+    /// if this leader has not committed an entry of its term yet, or has yet to apply the previous
+    /// change, which is committed and may have been acknowledged to its client.
     package var admitsConfChangeSoon: Bool {
         guard isLeader, core.pendingConfIndex > core.log.applied else { return false }
         return core.pendingConfIndex <= commit || core.log.term(at: commit) != term

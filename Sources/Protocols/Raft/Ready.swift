@@ -1,12 +1,14 @@
-//  Directives of the core for its driver, and their order.
+//  The outputs of the Raft core, and the order in which its driver must handle them.
 
 package import RuntimeCore
 
+/// The part that a member currently plays in Raft.
 package enum RaftState: Sendable, Hashable {
     case follower, preCandidate, candidate, leader
 }
 
-/// Volatile state: not needed after a crash.
+/// The leader and this member's role in Raft. This state is not stored, and not needed after a
+/// crash.
 package struct SoftState: Sendable, Hashable {
     package var leader: MemberID
     package var raftState: RaftState
@@ -29,7 +31,7 @@ package struct ReadState: Sendable, Hashable {
     }
 }
 
-/// One batch of directives. The driver must
+/// One batch of work from the Raft core. The driver (the code that runs the core) must
 /// 1. send `messages` at once (a leader's appends travel in parallel with its own write),
 /// 2. make `snapshot`, then `entries`, then `hardState` durable, in this order,
 /// 3. then call `RawNode.persisted(number)` and send `messagesAfterPersist`, which depend on the
@@ -40,13 +42,13 @@ package struct ReadState: Sendable, Hashable {
 /// may take the next `Ready` before the previous one is durable.
 package struct Ready: Sendable {
     package var number: UInt64
-    /// `nil` if unchanged.
+    /// The new leader and Raft state; `nil` if they are unchanged.
     package var softState: SoftState?
-    /// `nil` if unchanged since the last `Ready`.
+    /// The new term, vote and commit index; `nil` if they are unchanged since the last `Ready`.
     package var hardState: HardState?
     package var entries: [Entry]
     package var snapshot: Snapshot?
-    /// False if only the commit index changed: then no sync is needed.
+    /// Whether the write needs an fsync. False if only the commit index has changed.
     package var mustSync: Bool
     package var messages: [Message]
     package var messagesAfterPersist: [Message]
@@ -55,7 +57,7 @@ package struct Ready: Sendable {
     package var readStates: [ReadState]
     /// Followers that need a snapshot; respond with `RawNode.provideSnapshot`.
     package var snapshotsWanted: [MemberID]
-    /// Events since the last `Ready`, for the log.
+    /// The events since the last `Ready`, for log messages.
     package var events: [RaftEvent] = []
 
     package init(number: UInt64) {

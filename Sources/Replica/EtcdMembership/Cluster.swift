@@ -61,7 +61,7 @@ package struct Cluster: Sendable, Hashable {
         }
     }
 
-    /// Adds a member. Its id must be neither in use nor removed, which `validate` checks.
+    /// Adds a member. Its ID must be neither in use nor removed, which `validate` checks.
     package mutating func add(_ member: Member) {
         precondition(self.member(member.id) == nil && !isRemoved(member.id))
         let position = members.firstIndex { $0.id > member.id } ?? members.endIndex
@@ -70,7 +70,7 @@ package struct Cluster: Sendable, Hashable {
 
     package mutating func promote(_ id: MemberID) { edit(id) { $0.isLearner = false } }
 
-    /// Removes a member, and records its id so that it is never added again.
+    /// Removes a member, and records its ID so that it is never added again.
     package mutating func remove(_ id: MemberID) {
         members.removeAll { $0.id == id }
         if !isRemoved(id) {

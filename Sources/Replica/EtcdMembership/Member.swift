@@ -25,7 +25,7 @@ package struct Member: Sendable, Hashable {
     /// Whether the member has started, which it shows by publishing its name.
     package var isStarted: Bool { !name.isEmpty }
 
-    /// The name and id, for messages.
+    /// The name and ID, for messages.
     package var title: String { isStarted ? "\(name) (\(id))" : "\(id)" }
 
     package func hasAny(of urls: [String]) -> Bool { peerURLs.contains(where: urls.contains) }

@@ -1,15 +1,15 @@
-//  Computes ids from addresses and names, with the same result on every member.
+//  Computes IDs from addresses and names, with the same result on every member.
 
 import Crypto
 package import Raft
 package import RuntimeCore
 
 extension Member {
-    /// Creates a member with the id that etcd computes (Protocol/peer-and-disk.md 1).
+    /// Creates a member with the ID that etcd computes (Protocol/peer-and-disk.md 1).
     ///
     /// - Parameters:
     ///   - token: the cluster token, for members of the initial cluster; empty for later ones.
-    ///   - addedAt: the time when a member was added to a running cluster; it makes the id unique
+    ///   - addedAt: the time when a member was added to a running cluster; it makes the ID unique
     ///     if the same address is added again.
     package init(
         name: String, peerURLs: [String], token: String, addedAt: WallTime?, isLearner: Bool = false
@@ -25,7 +25,7 @@ extension Member {
     }
 }
 
-/// Returns the id of a cluster, which is determined by its initial members and never changes.
+/// Returns the ID of a cluster, which is determined by its initial members and never changes.
 package func clusterID(of members: [MemberID]) -> UInt64 {
     var bytes: [UInt8] = []
     for member in members.sorted() {

@@ -59,7 +59,7 @@ extension Member {
         if id == .none { throw MemberFormatError(description: "member has no id") }
     }
 
-    /// Reads `raftAttributes` into a member of which only the id is known.
+    /// Reads `raftAttributes` into a member of which only the ID is known.
     package mutating func readRaftAttributes(_ json: Bytes) throws(MemberFormatError) {
         let read = Member(value: try parse(json), missingID: id)
         peerURLs = read.peerURLs

@@ -1,5 +1,5 @@
 //  One replica: the objects that its roles share, and the creation of the roles. Starts no threads
-//  and opens no sockets; the daemon and the simulator each do that in their own way.
+//  and opens no sockets; the server and the simulator each do that in their own way.
 
 package import EtcdMembership
 import EtcdProto
@@ -109,11 +109,11 @@ package final class Replica: Sendable {
 
     /// Creates the shared objects of a replica from its restored state.
     ///
-    /// - Parameter v3: the readable part of the state that is passed to `makeApplyRole`.
-    /// - Parameter v2State: the v2 store, restored from the newest snapshot
-    ///   (`Bootstrap.restoreState`).
-    /// - Parameter cluster: the membership in that snapshot; for a joining member, the members
-    ///   known so far.
+    /// - Parameters:
+    ///   - v3: the readable part of the state that is passed to `makeApplyRole`.
+    ///   - v2State: the v2 store, restored from the newest snapshot (`Bootstrap.restoreState`).
+    ///   - cluster: the membership in that snapshot; for a joining member, the members known so
+    ///     far.
     package init(
         configuration: ReplicaConfiguration, localID: MemberID, clusterID: UInt64,
         snapshot: SnapshotMetadata, v2State: V2State, v3: V3ReadState, cluster: Cluster,

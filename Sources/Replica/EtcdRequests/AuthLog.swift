@@ -28,10 +28,11 @@ package struct AuthLog: Sendable {
 
     /// Logs the error of a v3 call if it concerns the caller's credentials or permissions.
     ///
-    /// - Parameter message: the text of the error that the client receives.
-    /// - Parameter user: the name of the caller, or the name in its Authenticate request.
-    /// - Parameter write: the method and the keys of the request; `nil` for a read. As in etcd, a
-    ///   denied read is not logged, because health checks and proxies send such reads all the time.
+    /// - Parameters:
+    ///   - message: the text of the error that the client receives.
+    ///   - user: the name of the caller, or the name in its Authenticate request.
+    ///   - write: the method and the keys of the request; `nil` for a read. As in etcd, a denied
+    ///     read is not logged, because health checks and proxies send such reads all the time.
     package func callFailed(
         _ message: String, from remote: String, user: @autoclosure () -> String,
         write: @autoclosure () -> String?

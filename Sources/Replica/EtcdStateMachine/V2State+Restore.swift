@@ -74,9 +74,10 @@ extension V2State {
     /// Replaces the keys in memory, which are those of the newest snapshot, with those in the
     /// database if these are newer, as they usually are.
     ///
-    /// - Parameter record: the copy in the database.
-    /// - Parameter databaseIndex: the applied index of the database.
-    /// - Parameter membership: the membership as of the snapshot.
+    /// - Parameters:
+    ///   - record: the copy in the database.
+    ///   - databaseIndex: the applied index of the database.
+    ///   - membership: the membership as of the snapshot.
     /// - Returns: the addresses of the watches that this has ended.
     @discardableResult
     package func restore(

@@ -11,7 +11,8 @@ struct MessageJSONReader: FieldVisitor {
     /// The first error. Nothing is read after it.
     private(set) var failure: ProtobufJSONError?
 
-    /// `nil` for `null`, which stands for a message with defaults.
+    /// Creates a reader for one JSON object. Returns `nil` for `null`, which stands for a message
+    /// with defaults.
     @inline(never)
     init?(_ json: JSONValue) throws(ProtobufJSONError) {
         switch json {
@@ -21,8 +22,8 @@ struct MessageJSONReader: FieldVisitor {
         }
     }
 
-    /// The lowerCamelCase form takes precedence over the proto's name, and a later value over an
-    /// earlier one.
+    /// Finds the JSON value of a field. Its lowerCamelCase name takes precedence over the proto's
+    /// name, and a later value over an earlier one.
     @inline(never)
     private func value(_ name: StaticString) -> JSONValue? {
         var plain: JSONValue?
@@ -48,7 +49,7 @@ struct MessageJSONReader: FieldVisitor {
         }
     }
 
-    /// A `null` element stands for the default, as in Go.
+    /// Reads a repeated field from a JSON array. A `null` element stands for the default, as in Go.
     private mutating func readList<Element>(
         _ name: StaticString, or empty: Element, into list: inout [Element],
         _ convert: Convert<Element>
@@ -86,7 +87,7 @@ struct MessageJSONReader: FieldVisitor {
         return bytes.text
     }
 
-    /// Accepts base64 and, like Go, an array of numbers.
+    /// Converts a JSON value to bytes. Accepts base64 and, like Go, an array of numbers.
     private static func bytes(_ value: JSONValue) throws(ProtobufJSONError) -> Bytes {
         switch value {
         case .string(let text):

@@ -89,6 +89,8 @@ struct ProtoJSONReader: FieldVisitor {
 
     // MARK: conversions
 
+    /// Converts a JSON value to a scalar, or throws the error that Go's library would give.
+    ///
     /// - Parameter convert: returns `nil` for invalid values.
     private static func scalar<Value>(
         _ json: JSONValue, _ name: StaticString, _ type: String, _ convert: (JSONValue) -> Value?
@@ -125,7 +127,8 @@ struct ProtoJSONReader: FieldVisitor {
         json.bytes.flatMap(ProtobufJSON.readProtoBase64)
     }
 
-    /// Returns no value for an unknown name, and `nil` for an invalid value.
+    /// Converts a JSON value to an enum value. Returns an array with that value, an empty array for
+    /// an unknown name, and `nil` for an invalid value.
     private static func number<E: OpenEnum>(_ json: JSONValue) -> [E]? {
         guard case .string(let bytes) = json else {
             return ProtobufJSON.wholeNumber(json).map { [E(rawValue: $0)] }
@@ -286,14 +289,15 @@ package struct ProtoJSONFlaw: Error, Sendable {
 
     init(_ reason: Reason) { self.reason = reason }
 
-    /// The error as seen from the object or array around the value.
+    /// Returns this error with its path extended by the enclosing object or array, in which the
+    /// value is at `step`.
     func inside(_ step: Int) -> ProtoJSONFlaw {
         var flaw = self
         flaw.path.prepend(step)
         return flaw
     }
 
-    /// The text of protobuf's Go library.
+    /// Returns the error text that protobuf's Go library would give for `document`.
     func text(for document: Bytes) -> String {
         let (position, token) = path.locate(in: document)
         return switch reason {

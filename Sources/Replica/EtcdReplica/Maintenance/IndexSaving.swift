@@ -1,5 +1,5 @@
-//  Saves the key index of the v3 store from time to time, so that the next start need not read all
-//  records.
+//  Saves the key index of the v3 store from time to time, so that the next startup need not read
+//  all records.
 
 import EtcdMVCC
 import EtcdStateMachine

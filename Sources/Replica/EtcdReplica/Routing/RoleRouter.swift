@@ -1,4 +1,4 @@
-//  Where the outputs of the roles go. The daemon and the simulator both use this code.
+//  Where the outputs of the roles go. The server and the simulator both use this code.
 
 import DequeModule
 import EtcdBackend

@@ -122,10 +122,10 @@ package final class KVRequests: Sendable {
 
     /// Serves a range request on the calling thread. Call it at the time that `range` has returned.
     ///
-    /// - Parameter bytesMax: the size limit of keys and values; beyond it, the error is
-    ///   `responseTooLarge`.
-    /// - Parameter countsAll: whether the response counts all keys in the range, even beyond the
-    ///   request's limit.
+    /// - Parameters:
+    ///   - bytesMax: the size limit of keys and values; beyond it, the error is `responseTooLarge`.
+    ///   - countsAll: whether the response counts all keys in the range, even beyond the request's
+    ///     limit.
     package func readRange(
         _ request: RangeRequest, context: CallContext, bytesMax: Int = Limits.maxResponseBytes,
         countsAll: Bool = true

@@ -21,8 +21,9 @@ package final class WatchRequests: Sendable {
 
     /// Opens a watch stream, and returns its handle.
     ///
-    /// - Parameter address: receives `.watchReady`; it must stay valid until the handle is closed.
-    /// - Parameter memory: the memory budget of the client's connection.
+    /// - Parameters:
+    ///   - address: receives `.watchReady`; it must stay valid until the handle is closed.
+    ///   - memory: the memory budget of the client's connection.
     package func openStream(address: ReplyAddress, memory: ClientMemory? = nil)
         -> Result<WatchStreamHandle, ServerError>
     {

@@ -176,7 +176,7 @@ package enum ClusterRecords {
                     throw ClusterRecordError(description: "\(attribute.key.text): \(error)")
                 }
             }
-            // Attributes published after a removal leave a directory without raft attributes.
+            // Attributes published after a removal leave a directory without Raft attributes.
             if hasRaftAttributes { members.append(member) }
         }
         var removed: [MemberID] = []

@@ -42,7 +42,7 @@ package struct AddressedReply: Sendable {
 /// A reply from a role or a background thread to a waiting request. Large cases are `indirect`, so
 /// that queues copy few bytes for each reply.
 package enum Reply: Sendable {
-    /// The result of a v2 write or quorum read, with raft's index and term for the headers.
+    /// The result of a v2 write or quorum read, with Raft's index and term for the headers.
     indirect case v2(Result<V2Event, V2Error>, raftIndex: UInt64, raftTerm: UInt64)
     /// An event of a v2 watch. More may follow if the watch is a stream.
     indirect case v2Watch(V2Event)
