@@ -56,7 +56,7 @@ extension Member {
 
     package init(json: Bytes) throws(MemberFormatError) {
         self.init(value: try parse(json), missingID: nil)
-        if id == .none { throw MemberFormatError(description: "member has no id") }
+        if id == .none { throw MemberFormatError(description: "member has no ID") }
     }
 
     /// Reads `raftAttributes` into a member of which only the ID is known.

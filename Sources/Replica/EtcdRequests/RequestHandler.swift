@@ -74,7 +74,7 @@ package final class RequestHandler: Sendable {
         let health = status.health(
             at: clock.monotonic(), stallMilliseconds: requestTimeoutMilliseconds)
         if health.contains(.corrupted), let corruption = status.corruption {
-            return "the \(corruption.part.rawValue) is damaged"
+            return "the \(corruption.part == .log ? "WAL" : "database") is corrupted"
         }
         if health.contains(.full) { return "the disk is full" }
         // The time since the last tick does not count: the process may just have been paused.

@@ -128,7 +128,7 @@ def test_lost_snapshot_file_is_saved_again(start):
     def is_missed():
         for file in folder.glob("*.snap"):
             file.unlink(missing_ok=True)
-        return "snapshot file is damaged" in member.log()
+        return "snapshot file is corrupted" in member.log()
     harness.eventually(is_missed, 120, "the finding")
     harness.eventually(lambda: member.put("/key", "value").status == 200 and list(folder.glob("*.snap")),
                        60, "a new file")

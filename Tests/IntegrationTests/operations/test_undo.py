@@ -128,7 +128,7 @@ def test_follower_has_no_times_while_it_is_paused():
                 timed_put(other, client, "filler", "during")
             follower.resume()
             timed_put(follower, client, "k", "after")
-            assert "ask another one" in undo(follower, "k", "--to", time, "--yes", code=1).stderr
+            assert "ask another member" in undo(follower, "k", "--to", time, "--yes", code=1).stderr
             assert client.value("k") == b"after"
         assert f"Back to revision {revision} " in undo(other, "k", "--to", time, "--dry-run").stdout
         both = types.SimpleNamespace(client=f"{follower.client},{other.client}")

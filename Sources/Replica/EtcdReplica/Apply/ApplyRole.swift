@@ -211,7 +211,7 @@ package struct ApplyRole: Role {
     /// incomplete data; otherwise `nil`. The next commit would fail as well, but an idle member
     /// does not commit, so `check` polls this property.
     private var databaseCorruption: String? {
-        v3.backend.views.corruption.map { "the database is damaged: \($0)" }
+        v3.backend.views.corruption.map { "the database is corrupted: \($0)" }
     }
 
     /// Runs the maintenance of the v3 state that is due: compaction, watches and database commits.

@@ -91,7 +91,7 @@ struct DatabaseCommits {
             status.publish(databaseFull: isFull)
             if isFull {
                 logger.error(
-                    "disk is full: the database lags behind the log until there is room again",
+                    "disk is full: the database lags behind the WAL until there is room again",
                     metadata: rejection.map { ["error": "\($0.error)"] })
             } else if rejection == nil {
                 logger.warning("disk space is available again; resuming database writes")

@@ -135,14 +135,14 @@ struct Scrubbing {
         if let corruption = result.snapshotCorruption {
             // The state in memory is intact, so the member needs no repair.
             logger.warning(
-                "snapshot file is damaged; saving a new one",
+                "snapshot file is corrupted; saving a new one",
                 metadata: ["reason": "\(corruption)"])
             snapshots.force()
             needsEntry = true
         }
         if let corruption = result.corruption {
             logger.error(
-                "scrub found damage",
+                "scrub found corruption",
                 metadata: ["part": "\(corruption.part)", "reason": "\(corruption)"])
             guard corruption.part == .log, let segment = result.log?.segment else {
                 return status.report(corruption)

@@ -183,8 +183,8 @@ package final class Timeline: Sendable {
         let oldest = state.withLock { $0.marks.first } ?? before
         throw Unknown(
             reason: "this member was stopped, cut off or behind between \(before.text) and "
-                + "\(after?.text ?? "now"), so ask another one; the oldest time that it knows is "
-                + "that of \(oldest.text)")
+                + "\(after?.text ?? "now"), so ask another member; the oldest time that it knows "
+                + "is that of \(oldest.text)")
     }
 
     /// Returns the last mark that does not meet the condition, and the first one that does.

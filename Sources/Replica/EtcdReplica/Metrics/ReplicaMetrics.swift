@@ -105,7 +105,7 @@ package final class ReplicaMetrics: Sendable {
         }
         text.gauge(
             "etcd_swift_slow_disk_seconds",
-            "How long writes of the log take while they stay slow or one hangs, otherwise 0.",
+            "The latency of WAL writes while the disk stays slow or a write hangs, otherwise 0.",
             Double(status.slowDiskMilliseconds) / 1_000)
         text.histogram(
             "etcd_disk_wal_fsync_duration_seconds",
@@ -150,7 +150,7 @@ package final class ReplicaMetrics: Sendable {
     package func write(into text: inout MetricsText, _ v2State: V2State) {
         text.gauge(
             "etcd_swift_v2_keys_writable",
-            "1 if the v2 keys can be changed, 0 while a member cannot store them.",
+            "1 if the v2 keys are writable, 0 while a member of the cluster cannot store them.",
             v2State.isWritable && !v2State.rejectsBareRequests ? 1 : 0)
         let store = v2State.statistics
         let prefix = "etcd_debugging_store_"

@@ -106,7 +106,7 @@ package struct WALRole: Role {
                 onWritten(writtenCommit)
                 nextPreparation = now.monotonic
                 status.publish(storageFull: false)
-                logger.warning("disk space is available again; resuming log writes")
+                logger.warning("disk space is available again; resuming WAL writes")
                 outputs.append(.storageFull(nil))
             }
         } catch {
@@ -274,7 +274,7 @@ package struct WALRole: Role {
         guard error.isNoSpace else {
             isStopped = true
             waiting.removeAll()
-            logger.critical("the log cannot be written; stopping", metadata: ["error": "\(error)"])
+            logger.critical("the WAL cannot be written; stopping", metadata: ["error": "\(error)"])
             outputs.append(.failed("\(error)"))
             if mustClose { close() }
             return
@@ -282,7 +282,7 @@ package struct WALRole: Role {
         if mustClose {
             // None of these entries has been acknowledged.
             logger.warning(
-                "disk is full: closing the log without unacknowledged writes",
+                "disk is full: closing the WAL without unacknowledged writes",
                 metadata: ["error": "\(error)"])
             close()
             return
@@ -362,7 +362,7 @@ package struct WALRole: Role {
             // database may need the remaining space more.
             nextPreparation = now.advanced(byMilliseconds: Limits.segmentRetryMilliseconds)
             logger.warning(
-                "cannot prepare the next log segment", metadata: ["error": "\(error)"])
+                "cannot prepare the next WAL segment", metadata: ["error": "\(error)"])
         }
     }
 }

@@ -59,14 +59,14 @@ package struct InitialCorruptionCheck: CoordinatedProcedure {
         switch comparison.result {
         case .equal: break
         case .differ(let wrong) where wrong.contains(localID):
-            return "a majority has another hash at revision \(revision). Move the data directory "
-                + "and any --wal-dir aside, and start with --join and --replace with this member's "
-                + "name: it then receives the keys of the majority"
+            return "a majority has another hash at revision \(revision). To replace this member's "
+                + "keys with those of the majority, move its data directory and any --wal-dir "
+                + "away, and start it with --join and --replace with this member's name"
         case .differ(let wrong): round.logOutvotedPeers(wrong)
         case .undecided:
             return "the hashes at revision \(revision) differ, and no majority shows which is "
-                + "right. Keep all data directories, and start this member again when the others "
-                + "run"
+                + "right. Keep all data directories, and start this member again when the other "
+                + "members are running"
         }
         if comparison.count > 1 || (round.peers.isEmpty && !known.isEmpty) {
             logger.info(

@@ -31,11 +31,10 @@ package struct KeyComparison: CoordinatedProcedure {
     }
 
     private static let choices: Logger.MetadataValue = """
-        nothing is repaired, because the majority may be wrong. Read the keys from each member \
-        with --consistency=s. To keep those of the majority, stop each other member, and run \
-        `etcd-swift recover --from peers --data-dir DIRECTORY` on it. To keep those of one member, \
-        stop all, run `etcd-swift recover --data-dir DIRECTORY` on that one, and the first command \
-        on the rest
+        nothing is repaired automatically, because the majority may be wrong. Read the keys from \
+        each member with --consistency=s. If the majority is right, stop each member that \
+        differs, and run `etcd-swift recover --from peers --data-dir DIRECTORY` on it to replace \
+        its keys; otherwise see troubleshooting.md#corruption-and-data-inconsistency
         """
 
     package private(set) var wakeAt: Instant?

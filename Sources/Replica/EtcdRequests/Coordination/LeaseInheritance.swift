@@ -55,7 +55,7 @@ package struct LeaseInheritance: CoordinatedProcedure {
             return end()
         case .response(.failed(let error)) where attempts == Self.attemptsMax:
             logger.info(
-                "the former leader did not hand the times of leases over; their TTLs restart",
+                "the former leader did not send the remaining TTLs of leases; they restart",
                 metadata: ["error": "\(error.text)"])
             return end()
         case .response:

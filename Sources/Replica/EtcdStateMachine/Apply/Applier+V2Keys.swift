@@ -33,7 +33,7 @@ extension Applier {
         let isObsolete = !members.clusterRelease.hasV2KeysEntries
         switch change {
         case .request(let request) where isObsolete:
-            let error = ServerError.other("etcdserver: cluster version changed; repeat the request")
+            let error = ServerError.other("etcdserver: cluster version changed; retry the request")
             reply(to: request, .failed(error), &replies)
         case .request(let request):
             apply(request, at: entry.index, &replies)
@@ -42,7 +42,7 @@ extension Applier {
             if isObsolete || entry.index <= status.index || status.suspension != nil { break }
             v2State.updateStatus { $0.suspension = reason }
             logger.warning(
-                "v2 keys can only be read from now on", metadata: ["reason": "\(reason)"])
+                "v2 keys are read-only from now on", metadata: ["reason": "\(reason)"])
         case .content(let store, let term):
             // In another term, requests may have been applied since the store was saved.
             if isObsolete || entry.index <= v2State.status.index || entry.term != term { break }
@@ -59,7 +59,7 @@ extension Applier {
             let ended = try v2State.replace(by: store, at: index, membership: members.snapshot)
             for watch in ended { replies.add(watch, .v2WatchEnded) }
             logger.info(
-                "v2 keys are equal on all members, and can be changed",
+                "v2 keys are equal on all members, and writable again",
                 metadata: ["size-bytes": "\(store.count)", "index": "\(index)"])
         } catch {
             // Every member fails in the same way, so their states stay equal.

@@ -73,21 +73,21 @@ package struct Applier {
             do {
                 return try applyNormal(entry, &replies)
             } catch {
-                return .failed("log entry \(entry.index): \(error)")
+                return .failed("Raft log entry \(entry.index): \(error)")
             }
         case .confChange:
             do {
                 let change = try ConfChange(decoding: entry.data)
                 return try applyMembership(change, at: entry.index, &replies)
             } catch {
-                return .failed("log entry \(entry.index): bad membership change: \(error)")
+                return .failed("Raft log entry \(entry.index): bad membership change: \(error)")
             }
         case .confChangeV2:
             do {
                 let change = try ConfChangeV2(decoding: entry.data)
                 return .membership(change, nil)
             } catch {
-                return .failed("log entry \(entry.index): bad membership change: \(error)")
+                return .failed("Raft log entry \(entry.index): bad membership change: \(error)")
             }
         }
     }
@@ -97,7 +97,7 @@ package struct Applier {
         do {
             payload = try EntryPayload.decode(entry.data)
         } catch {
-            return .failed("log entry \(entry.index): cannot be read: \(error)")
+            return .failed("Raft log entry \(entry.index): cannot be read: \(error)")
         }
         switch payload {
         case .empty:
@@ -133,8 +133,8 @@ package struct Applier {
                 return .none
             case .other(let field, _):
                 return .failed(
-                    "log entry \(entry.index): request kind \(field) cannot be applied by this "
-                        + "release")
+                    "Raft log entry \(entry.index): request kind \(field) cannot be applied by "
+                        + "this release")
             default:
                 return applyV3(request, at: entry.index, &replies)
             }
@@ -176,7 +176,7 @@ package struct Applier {
             return address.map { .compacting($0, response) } ?? .none
         case .failed(let reason):
             if let address { replies.add(address, .failed(.stopped)) }
-            return .failed("log entry \(index): \(reason)")
+            return .failed("Raft log entry \(index): \(reason)")
         }
     }
 

@@ -261,7 +261,7 @@ extension V3ReadState {
             metrics.movedPages.total)
         text.counter(
             "etcd_swift_scrub_passes_total",
-            "The number of complete passes over log and database that found no damage.",
+            "The number of complete passes over the WAL and the database that found no corruption.",
             metrics.scrubPasses.total)
         text.counter(
             "etcd_swift_scrub_bytes_total", "The number of bytes that the scrub has verified.",

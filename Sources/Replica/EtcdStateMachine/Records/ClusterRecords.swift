@@ -197,7 +197,7 @@ package enum ClusterRecords {
     private static func id(of node: V2NodeView) throws(ClusterRecordError) -> MemberID {
         let name = node.key.text.split(separator: "/").last ?? ""
         guard let id = UInt64(name, radix: 16) else {
-            throw ClusterRecordError(description: "\(node.key.text): not a member id")
+            throw ClusterRecordError(description: "\(node.key.text): not a member ID")
         }
         return MemberID(id)
     }

@@ -243,7 +243,7 @@ package struct V2KeysRecords {
             return try status(from: fields)
         } catch {
             throw V2KeysCorruption(
-                description: "the status of the saved v2 keys is damaged: \(error)")
+                description: "the status of the saved v2 keys is corrupted: \(error)")
         }
     }
 

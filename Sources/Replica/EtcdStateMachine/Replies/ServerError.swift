@@ -86,7 +86,7 @@ package enum ServerError: Error, Sendable, Hashable {
         case .requestTooLarge: "etcdserver: request is too large"
         case .noSpace: "etcdserver: no space"
         case .corrupt: "etcdserver: corrupt cluster"
-        case .corrupted: "etcdserver: the database of this member is damaged; use another member"
+        case .corrupted: "etcdserver: the database of this member is corrupted; use another member"
         case .memberIDExists: "membership: ID exists"
         case .memberIDRemoved: "membership: ID removed"
         case .memberNotFound: "membership: ID not found"
