@@ -13,6 +13,7 @@ import threading
 
 import pytest
 
+import documents
 import harness
 import rawhttp
 import tls_certs
@@ -63,6 +64,8 @@ def test_healthy(cluster):
     assert (result.returncode, result.stderr) == (0, "")
     assert re.fullmatch(r"the cluster is healthy: 3 members\n|(warning: .* (is slow|slowly)\n(  .*\n)+\n?)+",
                         result.stdout)
+    if not result.stdout.startswith("warning"):
+        documents.assert_shows("diagnose-healthy", result.stdout)
 
 
 # Faults of the cluster
@@ -155,14 +158,17 @@ def test_member_that_waits_to_form_a_cluster(closing, state):
     member = closing(harness.Cluster(3)).members[0]
     member.state = state
     member.start()
+    flags = ["--endpoints", member.client.replace("http://127.0.0.1", "localhost"), "--command-timeout", "1s"]
 
     def waiting():
-        found = diagnose("--endpoints", member.client.replace("127.0.0.1", "localhost"), "--command-timeout", "1s")
+        found = diagnose(*flags)
         return found if "no-majority" in found.get("member-waits", {}).get("evidence", "") else None
     found = harness.eventually(waiting, 60, "the wait")
     assert list(found) == ["member-waits"]
     assert found["member-waits"]["summary"].endswith("waits to bootstrap the cluster")
     assert found["member-waits"]["step"].startswith("start the other members")
+    shown = harness.run([harness.OURS, "diagnose", *flags])
+    documents.assert_shows("diagnose-member-waits", shown.stdout)
 
 
 class Relay(socketserver.ThreadingTCPServer):

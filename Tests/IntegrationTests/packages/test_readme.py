@@ -68,7 +68,8 @@ def test_first_five_minutes(terminal, tmp_path):
         assert plain(second.run(COMMANDS[name])) == plain(OUTPUT[name]), name
     for url in re.findall(r"<(http://[^>]+)>", README):
         assert "<!doctype html>" in second.run(f"curl {url}").lower(), url
-    assert "infra3 does not respond" in second.run("etcd-swift diagnose")
+    # A busy machine adds warnings after the first finding.
+    documents.assert_shows("diagnose-member-down", second.run("etcd-swift diagnose").split("\n\n")[0])
 
 
 @pytest.fixture
@@ -92,7 +93,10 @@ def example(terminal, tmp_path):
 
 def test_examples_about_monitoring(example):
     assert "etcd_server_has_leader 1" in example("monitor")
+    example("fsync-latency")
     example("diagnose")
+    documents.assert_shows("log-line", example.shell.run("grep 'ready to serve client requests' log"))
+    example("log-level")
 
 
 def test_examples_about_security(example):
