@@ -3,7 +3,8 @@
 import Raft
 import RuntimeCore
 
-/// Decides when the leader must keep all entries in memory (Ordering.md, *log kept for snapshots*).
+/// Decides when the leader must keep all entries in memory (Ordering.md, *entries kept for
+/// snapshots*).
 struct SnapshotRecipients {
     /// Followers to which a snapshot is being sent.
     private var inFlight: Set<MemberID> = []

@@ -200,7 +200,7 @@ package struct LeaseQuery: CoordinatedProcedure {
         // Ticks and leases are timed by the member's clock, which need not be the driver's.
         let time = handler.clock.monotonic()
         let knowsAll = isConfirmed || status.leadsUndisputed
-        // Ordering.md, *revocations before renewals*.
+        // Ordering.md, *revocations before keep-alives*.
         let isOutdated = !knowsAll && status.lacksRevocation(of: request.lease)
         // The lease is extended even if the response has to wait.
         let finding = lookUp(term: status.term, at: time)
