@@ -2,7 +2,7 @@
 //  torn writes, lost data and errors at the points where a real disk has them.
 
 /// A file system error with the failed operation and the path.
-package struct FileError: Error, Sendable, Equatable, CustomStringConvertible {
+package struct FileError: AdvisableError, Sendable, Equatable, CustomStringConvertible {
     package enum Kind: Sendable, Equatable {
         case notFound, exists, notDirectory, isDirectory, permissionDenied, noSpace
         /// Another process holds the lock.
@@ -18,12 +18,17 @@ package struct FileError: Error, Sendable, Equatable, CustomStringConvertible {
     package let path: String
     /// The operating system's error text.
     package let reason: String
+    package let adviceTopic: AdviceTopic?
 
-    package init(kind: Kind, operation: String, path: String, reason: String) {
+    package init(
+        kind: Kind, operation: String, path: String, reason: String,
+        adviceTopic: AdviceTopic? = nil
+    ) {
         self.kind = kind
         self.operation = operation
         self.path = path
         self.reason = reason
+        self.adviceTopic = adviceTopic
     }
 
     package var description: String { "\(operation) \(path): \(reason)" }

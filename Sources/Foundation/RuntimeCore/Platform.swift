@@ -1,5 +1,7 @@
-//  Where the program runs, for advice that can be followed there.
+//  Where the program runs, so that messages can give advice that works there.
 
+/// The environment of the process. It decides which commands an operator can use, for example to
+/// make a directory writable.
 package enum Platform: Sendable, Hashable {
     /// Anywhere but in our image. Advice assumes the packaged systemd unit.
     case host
@@ -8,11 +10,8 @@ package enum Platform: Sendable, Hashable {
     /// Our image under Kubernetes. Advice assumes the Helm chart.
     case pod(name: String)
 
-    /// The variable that our image sets.
+    /// The environment variable that our container image sets.
     package static let imageVariable = "ETCD_SWIFT_IMAGE"
-
-    /// The commands that work only on the files of a stopped member.
-    private static let offlineTools = ["etcd-swift recover", "etcd-swift check"]
 
     package init(environment: [String: String]) {
         if environment[Self.imageVariable, default: ""].isEmpty {
@@ -24,57 +23,55 @@ package enum Platform: Sendable, Hashable {
         }
     }
 
-    /// Returns what an operator must know on this platform to act on a message: how to get access
-    /// to a file, or how to run a tool that it names. Returns `nil` if there is nothing to add.
-    package func advice(for message: String) -> String? {
-        let text = message.lowercased()
-        if text.contains("read-only file system") { return readOnlyAdvice }
-        if Self.offlineTools.contains(where: text.contains) { return toolAdvice }
-        // Without the capital letter, it is an error of etcd's API.
-        return message.contains("Permission denied") ? permissionAdvice : nil
+    /// Returns what an operator must do about `topic` on this platform. Returns `nil` if `topic` is
+    /// `nil`, or if there is nothing to add to the message.
+    package func advice(for topic: AdviceTopic?) -> String? {
+        switch topic {
+        case .readOnlyFileSystem: readOnlyAdvice
+        case .permissionDenied: permissionAdvice
+        case .offlineTool: toolAdvice
+        case nil: nil
+        }
     }
 
-    /// How to run a tool while the member is stopped; `nil` if that is obvious.
+    /// How to run a tool on the files of a stopped member; `nil` on a host, where that is obvious.
     package var toolAdvice: String? {
         switch self {
         case .host: return nil
         case .container:
-            return "to run a tool on a member's files: docker stop CONTAINER; docker run --rm "
-                + "--volumes-from CONTAINER IMAGE etcd-swift COMMAND; docker start CONTAINER"
+            return "to run a tool on a member's files, stop its container and use docker run "
+                + "--volumes-from; see containers.md#run-a-tool-on-the-data"
         case .pod(let name):
             let hold = "\(name[..<(name.lastIndex(of: "-") ?? name.endIndex)])-hold"
-            return "to run a tool on the files of POD: kubectl create configmap \(hold) "
-                + "--from-literal=pods=POD; kubectl delete pod POD; kubectl exec POD -c prepare -- "
-                + "etcd-swift COMMAND; kubectl delete configmap/\(hold) pod/POD. The manual's "
-                + "page \"Run it on Kubernetes\" has the steps for lost volumes"
+            return "to run a tool on a member's files, hold its pod with the configmap \(hold); "
+                + "see troubleshooting.md#run-a-tool-in-a-container-or-a-pod"
         }
     }
 
-    /// How a member that has been removed joins again.
+    /// How a member that was removed from its cluster joins it again.
     package var rejoinAdvice: String {
         if case .pod(let name) = self {
-            return "if it is to be a member again, run kubectl delete pod \(name)"
+            return "to add this member to the cluster again, run kubectl delete pod \(name)"
         }
-        return "if it is to be a member again, run etcd-swift recover --from peers on its data "
-            + "directory" + (toolAdvice.map { "; \($0)" } ?? "")
+        return "to add this member to the cluster again, run etcd-swift recover --from peers on "
+            + "its data directory" + (toolAdvice.map { "; \($0)" } ?? "")
     }
 
     private var readOnlyAdvice: String {
         switch self {
         case .host:
-            "under systemd, create the directory for the user of the service, and allow it with "
-                + "`systemctl edit etcd-swift`: [Service] ReadWritePaths=DIRECTORY"
-        case .container, .pod: "mount a volume there, without the option for read-only access"
+            "under systemd, add the directory to ReadWritePaths= of the unit; see "
+                + "troubleshooting.md#a-directory-is-read-only"
+        case .container, .pod: "mount a volume with write access at this path"
         }
     }
 
     private var permissionAdvice: String {
         switch self {
         case .host:
-            "give the user of the member access to this path; the systemd unit hides /home and "
-                + "/root in any case"
-        case .container:
-            "run the container as the owner of these files (--user), or give its user access"
+            "give the member's user access to this path; see "
+                + "troubleshooting.md#permission-denied-at-startup"
+        case .container: "run the container as the owner of these files (--user)"
         case .pod: "set runAsUser or fsGroup of the pod to the owner of these files"
         }
     }

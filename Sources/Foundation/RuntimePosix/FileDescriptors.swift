@@ -36,9 +36,7 @@ package enum FileDescriptors {
         // A named pipe that has no reader yet: only this mode does not wait for one.
         if descriptor < 0, errno == ENXIO { descriptor = Glibc.open(path, flags | O_RDWR, 0o600) }
         guard descriptor >= 0 else {
-            throw FileError(
-                kind: .other, operation: "open", path: path,
-                reason: String(cString: strerror(errno)))
+            throw lastError("open", path)
         }
         return descriptor
     }

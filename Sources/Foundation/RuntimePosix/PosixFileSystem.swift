@@ -313,5 +313,7 @@ func fileError(_ code: Errno, _ operation: String, _ path: String) -> FileError 
         case .ioError: .inputOutput
         default: .other
         }
-    return FileError(kind: kind, operation: operation, path: path, reason: code.description)
+    return FileError(
+        kind: kind, operation: operation, path: path, reason: code.description,
+        adviceTopic: AdviceTopic(errno: code.rawValue))
 }

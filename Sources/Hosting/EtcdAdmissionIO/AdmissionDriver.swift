@@ -140,7 +140,10 @@ package struct AdmissionDriver: Sendable {
             return .done
         } catch {
             let situation = (error as? GRPCStatus).map { JoinFailure($0).situation }
-            return .failed(BootstrapError(description: "\(error)", situation: situation))
+            return .failed(
+                BootstrapError(
+                    description: "\(error)", situation: situation,
+                    adviceTopic: AdviceTopic(of: error)))
         }
     }
 

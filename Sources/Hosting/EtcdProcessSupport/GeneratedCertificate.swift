@@ -9,6 +9,11 @@ import RuntimeCore
 import RuntimePosix
 
 package struct GeneratedCertificate {
+    private struct Failure: AdvisableError, CustomStringConvertible {
+        let description: String
+        let adviceTopic: AdviceTopic?
+    }
+
     private let dataDirectory: String
     private let years: UInt64
     private let files = PosixFileSystem()
@@ -35,7 +40,9 @@ package struct GeneratedCertificate {
             if try files.info(certificate) != nil, try files.info(key) != nil { return }
             try make(hosts, certificate, key)
         } catch {
-            throw TLSError("failed to get \(side) self-signed certs: \(error)")
+            throw Failure(
+                description: "failed to get \(side) self-signed certs: \(error)",
+                adviceTopic: AdviceTopic(of: error))
         }
     }
 

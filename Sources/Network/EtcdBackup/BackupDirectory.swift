@@ -119,7 +119,7 @@ struct BackupDirectory: BackupStore {
             return try await NIOThreadPool.singleton.runIfActive { try body(PosixFileSystem()) }
         } catch {
             let failure = BackupError(url, error)
-            guard let advice = Platform.current.advice(for: failure.description) else {
+            guard let advice = Platform.current.advice(for: AdviceTopic(of: error)) else {
                 throw failure
             }
             throw BackupError("\(failure); \(advice)", kind: failure.kind)

@@ -59,7 +59,7 @@ package enum Daemon {
         do {
             sink = try LogSink(config, clock: clock)
         } catch {
-            let advice = Platform.current.advice(for: "\(error)").map { "; \($0)" } ?? ""
+            let advice = Platform.current.advice(for: error.adviceTopic).map { "; \($0)" } ?? ""
             QueuedLog.reportFailure("etcd-swift: \(error)\(advice)\n")
             return 1
         }
@@ -128,8 +128,9 @@ package enum Daemon {
     /// Reports why the start has failed, and returns the exit code.
     private static func fail(_ error: any Error, systemd: ServiceManager, logger: Logger) -> Int32 {
         var metadata = Platform.current.logFields(
-            for: "\(error)", (error as? BootstrapError)?.situation)
+            for: error)
         metadata["error"] = "\(error)"
+        metadata["see"] = metadata["see"] ?? "troubleshooting.md#a-member-does-not-start"
         logger.critical("cannot start", metadata: metadata)
         systemd.status("cannot start: \(error)")
         return (error as? BootstrapError)?.exitCode ?? 1

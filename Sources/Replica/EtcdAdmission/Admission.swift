@@ -159,7 +159,9 @@ package struct Admission: Procedure {
             openQuery = (missing.query, now)
             return .ask(missing.query)
         } catch {
-            let failure = error as? BootstrapError ?? BootstrapError(description: "\(error)")
+            let failure =
+                error as? BootstrapError
+                ?? BootstrapError(description: "\(error)", adviceTopic: AdviceTopic(of: error))
             return stop(.failed(failure))
         }
     }
@@ -235,7 +237,8 @@ package struct Admission: Procedure {
         guard let notice, round.isDue(notice.subject) else { return .wait }
         local.recordConflict(notice)
         round.reminders[notice.subject] = now.advanced(byMilliseconds: Self.reminderMilliseconds)
-        var metadata = local.settings.platform.logFields(for: notice.reason, notice.situation)
+        var metadata = local.settings.platform.logFields(
+            for: notice.situation, topic: notice.adviceTopic)
         metadata.merge(notice.metadata) { $1 }
         metadata["reason"] = "\(notice.reason)"
         local.logger.log(level: notice.level, notice.message, metadata: metadata)
@@ -257,14 +260,18 @@ struct Notice: Sendable {
     let reason: String
     /// Equal for notices that differ only in details, such as the revision of a peer.
     var subject: String
+    var adviceTopic: AdviceTopic?
     var level = Logger.Level.warning
     var metadata: Logger.Metadata = [:]
 
-    init(_ situation: Situation, _ message: Logger.Message, reason: String) {
+    init(
+        _ situation: Situation, _ message: Logger.Message, reason: String, topic: AdviceTopic? = nil
+    ) {
         self.situation = situation
         self.message = message
         self.reason = reason
         subject = reason
+        adviceTopic = topic
     }
 
     static func otherData(against peers: [PeerReport], reason: String) -> Notice {
@@ -323,14 +330,24 @@ package enum StopReason: Sendable {
 }
 
 extension Platform {
-    /// Returns the fields of the log that lead from the reason for a wait or an exit to the next
-    /// step.
-    package func logFields(for reason: String, _ situation: Situation?) -> Logger.Metadata {
+    /// Returns the log fields that tell an operator what to do about a wait or an exit:
+    /// `situation`, the section of the manual in `see`, and advice for this platform in
+    /// `recommended`.
+    ///
+    /// - Parameter topic: the topic of the error, which takes precedence over that of `situation`.
+    package func logFields(for situation: Situation?, topic: AdviceTopic? = nil) -> Logger.Metadata
+    {
+        let text =
+            situation == .removed ? rejoinAdvice : advice(for: topic ?? situation?.adviceTopic)
         var fields = Logger.Metadata()
         fields["situation"] = situation.map { "\($0.rawValue)" }
-        fields["recommended"] = (situation == .removed ? rejoinAdvice : advice(for: reason)).map {
-            "\($0)"
-        }
+        fields["see"] = situation.map { "\($0.section)" }
+        fields["recommended"] = text.map { "\($0)" }
         return fields
+    }
+
+    /// Returns the log fields for an error that ends the process.
+    package func logFields(for error: any Error) -> Logger.Metadata {
+        logFields(for: (error as? BootstrapError)?.situation, topic: AdviceTopic(of: error))
     }
 }

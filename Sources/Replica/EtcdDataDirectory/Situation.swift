@@ -1,5 +1,7 @@
 //  The reasons for which a member waits or exits until its operator acts.
 
+package import RuntimeCore
+
 /// A row of the second table in start.md, in its order. The raw value is the field `situation` in
 /// the log.
 package enum Situation: String, Sendable, CaseIterable {
@@ -29,4 +31,17 @@ package enum Situation: String, Sendable, CaseIterable {
     case corrupted = "damaged"
     /// The member needs others that do not run, or have no leader.
     case noMajority = "no-majority"
+
+    /// The section of the manual that explains the situation and has all steps for it.
+    package var section: String { "troubleshooting.md#\(rawValue)" }
+
+    /// `offlineTool` if the steps for the situation include `check` or `recover`. That is not so
+    /// for `noMajority`, which every ordinary bootstrap passes through.
+    package var adviceTopic: AdviceTopic? {
+        switch self {
+        case .missingFiles, .copy, .otherData, .peersDiffer, .lostQuorum, .corrupted, .removed:
+            .offlineTool
+        case .noLogin, .wrongSettings, .emptied, .moved, .behind, .noMajority: nil
+        }
+    }
 }

@@ -44,6 +44,7 @@ package final class ReplicaStatus: Sendable {
     private let recalledTermValue = Atomic<UInt64>(0)
     private let differingValue = Locked<[MemberID]>([])
     private let damageValue = Locked<StorageCorruption?>(nil)
+    private let failureTopicValue = Locked<AdviceTopic?>(nil)
     private let healedLogValue = Locked<WALHealing.Finding?>(nil)
     private let acknowledgements = Locked<[MemberID: Acknowledgement]>([:])
     private let predecessorValue = Locked<Predecessor?>(nil)
@@ -195,6 +196,13 @@ package final class ReplicaStatus: Sendable {
 
     /// The corruption that this member has found in its data directory; `nil` if there is none.
     package var corruption: StorageCorruption? { damageValue.withLock { $0 } }
+
+    /// The topic of the file error that has stopped a role, for the advice in the last log message.
+    /// The role sets it before it reports its failure.
+    package internal(set) var failureTopic: AdviceTopic? {
+        get { failureTopicValue.withLock { $0 } }
+        set { failureTopicValue.withLock { $0 = newValue } }
+    }
 
     /// Records corruption, from any thread. Keeps the first report, except that corruption of the
     /// WAL replaces corruption of the database.

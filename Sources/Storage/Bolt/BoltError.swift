@@ -3,7 +3,7 @@
 package import RuntimeCore
 
 /// Why an operation on a database file failed.
-package enum BoltError: Error, Sendable, Equatable, CustomStringConvertible {
+package enum BoltError: AdvisableError, Sendable, Equatable, CustomStringConvertible {
     /// An error of the file system. After a failed write (a full disk) the committed state is
     /// unchanged.
     case file(FileError)
@@ -13,6 +13,10 @@ package enum BoltError: Error, Sendable, Equatable, CustomStringConvertible {
     case corrupted(path: String, page: UInt64, reason: String)
     /// An earlier fsync has failed. The content of the disk is unknown, so nothing more is written.
     case abandoned(path: String)
+
+    package var adviceTopic: AdviceTopic? {
+        if case .file(let error) = self { error.adviceTopic } else { nil }
+    }
 
     package var description: String {
         switch self {

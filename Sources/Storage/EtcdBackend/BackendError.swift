@@ -4,7 +4,7 @@ import Bolt
 package import RuntimeCore
 
 /// An error of the database of a member.
-package enum BackendError: Error, Sendable, Equatable, CustomStringConvertible {
+package enum BackendError: AdvisableError, Sendable, Equatable, CustomStringConvertible {
     /// An error of the file system, such as a full disk.
     case file(FileError)
     /// The file is corrupted, or is no database. The text names the file and the page.
@@ -17,6 +17,10 @@ package enum BackendError: Error, Sendable, Equatable, CustomStringConvertible {
     /// Whether the disk is full. The operation can then be retried when there is space.
     package var isNoSpace: Bool {
         if case .file(let error) = self { error.kind == .noSpace } else { false }
+    }
+
+    package var adviceTopic: AdviceTopic? {
+        if case .file(let error) = self { error.adviceTopic } else { nil }
     }
 
     package var description: String {

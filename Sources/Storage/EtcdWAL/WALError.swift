@@ -3,7 +3,7 @@
 package import RuntimeCore
 
 /// An error of the WAL or of a snapshot file.
-package struct WALError: Error, Sendable, Equatable, CustomStringConvertible {
+package struct WALError: AdvisableError, Sendable, Equatable, CustomStringConvertible {
     package enum Kind: Sendable, Equatable {
         /// The disk is full. The WAL is unchanged, and the call can be retried.
         case noSpace
@@ -30,6 +30,7 @@ package struct WALError: Error, Sendable, Equatable, CustomStringConvertible {
     package let description: String
     /// Whether the device has failed to read a file.
     package private(set) var isUnreadable = false
+    package private(set) var adviceTopic: AdviceTopic?
 
     package init(_ kind: Kind, _ description: String) {
         self.kind = kind
@@ -50,6 +51,7 @@ package struct WALError: Error, Sendable, Equatable, CustomStringConvertible {
     ///   has been renamed since it was opened.
     init(_ error: FileError, path: String? = nil) {
         isUnreadable = error.isUnreadable
+        adviceTopic = error.adviceTopic
         switch error.kind {
         case .noSpace: kind = .noSpace
         case .locked: kind = .locked

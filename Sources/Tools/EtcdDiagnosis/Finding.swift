@@ -32,7 +32,7 @@ struct Finding: Sendable, Hashable {
         /// A shell command that can run on any machine.
         case shell(String)
         /// A shell command that must run on the machine of a member.
-        case host(String, member: String)
+        case host(String, member: String, topic: AdviceTopic? = nil)
         /// A command of this program that must run with the settings and the network of a member.
         case memberProgram(String, member: String)
         /// Shows whether the process of a member runs; with `nil`, that of every member.
@@ -57,9 +57,9 @@ struct Finding: Sendable, Hashable {
             case .client(let words): return "\(program) ctl \(words)"
             case .program(let words): return "\(program) \(words)"
             case .shell(let line): return line
-            case .host(let line, let member):
+            case .host(let line, let member, let topic):
                 return "\(line)  # on \(platform == .host ? "" : "the machine of ")\(member)"
-                    + (platform.advice(for: line).map { "; \($0)" } ?? "")
+                    + (platform.advice(for: topic).map { "; \($0)" } ?? "")
             case .memberProgram(let words, let member):
                 return line(
                     member, host: "etcd-swift \(words)",

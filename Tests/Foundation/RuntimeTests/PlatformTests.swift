@@ -1,6 +1,8 @@
 //  Advice for the place where the program runs.
 
+import Glibc
 import RuntimeCore
+import RuntimePosix
 import Testing
 
 struct PlatformTests {
@@ -17,14 +19,24 @@ struct PlatformTests {
     @Test(
         "adds the step that can be taken there",
         arguments: [
-            (Platform.host, "mkdir /a: Read-only file system", "ReadWritePaths="),
-            (.container, "mkdir /a: Read-only file system", "mount a volume"),
-            (.container, "open /a: Permission denied", "--user"),
-            (.container, "see etcd-swift recover --help", "--volumes-from"),
-            (.pod(name: "shop-etcd-1"), "run etcd-swift check", "configmap shop-etcd-hold"),
+            (Platform.host, AdviceTopic.readOnlyFileSystem, "ReadWritePaths="),
+            (.container, .readOnlyFileSystem, "mount a volume"),
+            (.container, .permissionDenied, "--user"),
+            (.container, .offlineTool, "--volumes-from"),
+            (.pod(name: "shop-etcd-1"), .offlineTool, "configmap shop-etcd-hold"),
         ])
-    func advice(platform: Platform, message: String, expected: String) {
-        #expect(platform.advice(for: message)?.contains(expected) == true)
-        #expect(platform.advice(for: "etcdserver: permission denied") == nil)
+    func advice(platform: Platform, topic: AdviceTopic, expected: String) {
+        #expect(platform.advice(for: topic)?.contains(expected) == true)
+        #expect(platform.advice(for: nil) == nil)
+    }
+
+    @Test("takes the topic from the error number, and not from the text of an error")
+    func topics() {
+        #expect(AdviceTopic(errno: EROFS) == .readOnlyFileSystem)
+        #expect(AdviceTopic(errno: EACCES) == .permissionDenied)
+        #expect(AdviceTopic(errno: ENOENT) == nil)
+        let error = FileError(
+            kind: .other, operation: "open", path: "/Permission denied", reason: "Is a directory")
+        #expect(AdviceTopic(of: error) == nil)
     }
 }

@@ -35,8 +35,7 @@ package enum DirectoryAccess {
             try files.open(probe, .replace, permissions: 0o600).close()
             try files.remove(probe)
         } catch {
-            throw BootstrapError(
-                description: "cannot access data directory \(directory.root): \(error)")
+            throw BootstrapError("cannot access data directory \(directory.root)", cause: error)
         }
     }
 }

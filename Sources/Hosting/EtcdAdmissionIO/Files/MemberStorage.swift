@@ -128,7 +128,7 @@ package struct MemberStorage: Sendable {
                             algorithm, publicKey: publicKey, privateKey: privateKey),
                         ttlSeconds: ttlSeconds))
             } catch {
-                throw BootstrapError(description: "--auth-token: \(error)")
+                throw BootstrapError("--auth-token", cause: error)
             }
         }
     }
@@ -139,7 +139,8 @@ package struct MemberStorage: Sendable {
             return Bytes(try fileSystem.readToEnd(path))
         } catch {
             throw BootstrapError(
-                description: "--auth-token: auth: invalid auth options (\(option): \(error))")
+                description: "--auth-token: auth: invalid auth options (\(option): \(error))",
+                adviceTopic: error.adviceTopic)
         }
     }
 

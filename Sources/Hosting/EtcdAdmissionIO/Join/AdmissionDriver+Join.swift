@@ -38,7 +38,7 @@ extension AdmissionDriver {
 
     /// Throws unless this member could change the membership through one of these client URLs.
     func checkLogin(at urls: [String]) async throws {
-        var problem = "no member has a client URL"
+        var problem = BootstrapError(description: "no member has a client URL")
         for url in urls {
             do {
                 var join = config.joining
@@ -51,10 +51,10 @@ extension AdmissionDriver {
                     _ = try await $0.members(linearizable: true)
                 }
             } catch {
-                problem = "\(url): \(error)"
+                problem = BootstrapError(url, cause: error)
             }
         }
-        throw BootstrapError(description: problem)
+        throw problem
     }
 
     private func perform(

@@ -71,7 +71,7 @@ struct JoinClient: Sendable {
             while text.last?.isNewline == true { text.removeLast() }
             return text
         } catch {
-            throw BootstrapError(description: "--join-password-file: \(error)", situation: .noLogin)
+            throw BootstrapError("--join-password-file", cause: error, situation: .noLogin)
         }
     }
 

@@ -69,11 +69,14 @@ package struct TLSRejection: Sendable {
 }
 
 /// Why listening on an address failed.
-package struct ListenError: Error, Sendable, CustomStringConvertible {
+package struct ListenError: AdvisableError, Sendable, CustomStringConvertible {
     /// The error as Go writes it: `listen tcp 127.0.0.1:2379: bind: address already in use`.
     package let description: String
+    /// Set if the path of a Unix socket is on a read-only file system.
+    package let adviceTopic: AdviceTopic?
 
     init(_ error: any Error, of address: ListenAddress) {
+        adviceTopic = (error as? IOError)?.errnoCode == EROFS ? .readOnlyFileSystem : nil
         var reason = "\(error)"
         if let error = error as? IOError {
             reason = "bind: " + String(cString: strerror(error.errnoCode)).lowercased()

@@ -191,7 +191,8 @@ final class MemberService: Sendable {
             case .removed:
                 stop.yield(.removed("a membership change removed it"))
             case .failed(let reason):
-                stop.yield(.failed(BootstrapError(description: reason)))
+                let topic = parts.replica.status.failureTopic
+                stop.yield(.failed(BootstrapError(description: reason, adviceTopic: topic)))
             }
         }
     }
@@ -204,7 +205,9 @@ final class MemberService: Sendable {
         do {
             try await listeners.open()
         } catch {
-            stop.yield(.failed(BootstrapError(description: "\(error)")))
+            stop.yield(
+                .failed(
+                    BootstrapError(description: "\(error)", adviceTopic: AdviceTopic(of: error))))
             return
         }
         logger.info(
@@ -262,7 +265,7 @@ final class MemberService: Sendable {
         case .signal(let name):
             logger.info("received signal; shutting down", metadata: ["signal": "\(name)"])
         case .removed(let how):
-            var metadata = Platform.current.logFields(for: how, .removed)
+            var metadata = Platform.current.logFields(for: Situation.removed)
             metadata["reason"] = "\(how)"
             logger.error(
                 """
@@ -275,7 +278,7 @@ final class MemberService: Sendable {
         case .otherLineage:
             logger.error("no longer serving clients, because the others have another history")
         case .failed(let error):
-            var metadata = Platform.current.logFields(for: error.description, error.situation)
+            var metadata = Platform.current.logFields(for: error)
             metadata["reason"] = "\(error)"
             logger.critical("member failed; shutting down", metadata: metadata)
         }

@@ -3,6 +3,7 @@
 import EtcdAuth
 package import EtcdDataDirectory
 package import EtcdStateMachine
+import RuntimeCore
 
 /// The error of a request of a newcomer.
 package struct JoinFailure: Sendable, CustomStringConvertible {
@@ -17,6 +18,8 @@ package struct JoinFailure: Sendable, CustomStringConvertible {
     let isTemporary: Bool
     let isUnhealthyCluster: Bool
     package let situation: Situation
+    /// `offlineTool` if the cluster has no leader, because the next step may be `recover`.
+    let adviceTopic: AdviceTopic?
 
     /// - Parameters:
     ///   - isUnavailable: whether the member is unavailable, or has not responded in time.
@@ -32,6 +35,7 @@ package struct JoinFailure: Sendable, CustomStringConvertible {
         ]
         isTemporary = temporary.contains(where: reports) || isUnavailable
         isUnhealthyCluster = reports(.unhealthyCluster)
+        adviceTopic = Self.quorumErrors.contains(where: reports) ? .offlineTool : nil
         let needsOthers = isUnavailable || reports(.notEnoughStartedMembers)
         situation =
             Self.loginErrors.contains(where: reports)
@@ -40,6 +44,10 @@ package struct JoinFailure: Sendable, CustomStringConvertible {
 
     private static let loginErrors: [ServerError] = [
         .auth(.userEmpty), .auth(.permissionDenied), .auth(.authFailed), .auth(.invalidToken),
+    ]
+
+    private static let quorumErrors: [ServerError] = [
+        .noLeader, .timeout, .timeoutDueToLeaderFailure, .timeoutDueToConnectionLost,
     ]
 
     private static let advice: [(errors: [ServerError], text: String)] = [
@@ -62,7 +70,7 @@ package struct JoinFailure: Sendable, CustomStringConvertible {
                 + "role root"
         ),
         (
-            [.noLeader, .timeout, .timeoutDueToLeaderFailure, .timeoutDueToConnectionLost],
+            quorumErrors,
             "this endpoint is cut off, or the cluster has no majority. If all endpoints fail, "
                 + "start its members. Only if they are lost, see etcd-swift recover --help: it "
                 + "loses the writes that the remaining member has not received"

@@ -51,7 +51,7 @@ package struct JoinProcedure: Procedure {
         case preparingRemoval(Member, RunningCluster)
         case preparingAddition(isLearner: Bool)
         case removing(Member)
-        case readingLeaderless(after: String, Situation)
+        case readingLeaderless(after: String, JoinFailure)
     }
 
     /// At one a second, enough for an election, for the five seconds for which etcd requires
@@ -99,7 +99,9 @@ package struct JoinProcedure: Procedure {
             failure.situation = failure.situation ?? .wrongSettings
             return .finish(.failure(failure))
         } catch {
-            return .finish(.failure(BootstrapError(description: "\(error)")))
+            return .finish(
+                .failure(
+                    BootstrapError(description: "\(error)", adviceTopic: AdviceTopic(of: error))))
         }
     }
 
@@ -139,11 +141,13 @@ package struct JoinProcedure: Procedure {
             }
             let text = "--join \(newcomer.endpoints.joined(separator: ",")): \(failure)"
             guard failure.isTemporary else {
-                throw BootstrapError(description: text, situation: failure.situation)
+                throw BootstrapError(
+                    description: text, situation: failure.situation,
+                    adviceTopic: failure.adviceTopic)
             }
-            phase = .readingLeaderless(after: text, failure.situation)
+            phase = .readingLeaderless(after: text, failure)
             return .ask(.readLeaderless(attempt: failures))
-        case (.readingLeaderless(let text, let situation), .leaderless(let cluster)):
+        case (.readingLeaderless(let text, let failure), .leaderless(let cluster)):
             var reason = text
             if let cluster, let member = awaitedVoter(in: cluster) {
                 if !mayBeLost(member) {
@@ -155,7 +159,9 @@ package struct JoinProcedure: Procedure {
                     + "added for this one and has never run, omit --replace"
             }
             failures += 1
-            return try pause(.disconnected, situation, because: reason, at: now)
+            return try pause(
+                .disconnected, failure.situation, because: reason, topic: failure.adviceTopic,
+                at: now)
         default:
             preconditionFailure("\(event) is no response in the phase \(phase)")
         }
@@ -241,14 +247,15 @@ package struct JoinProcedure: Procedure {
     ///
     /// - Parameter obstacle: `nil` while the wait may be an ordinary part of the join.
     private mutating func pause(
-        _ next: Phase, _ situation: Situation?, because reason: String, at now: Instant
+        _ next: Phase, _ situation: Situation?, because reason: String, topic: AdviceTopic? = nil,
+        at now: Instant
     )
         throws(BootstrapError) -> Step
     {
         pauses += 1
         // The check that a member is lost takes longer with a long election timeout.
         if pauses > Self.pausesMax + Int(clamping: newcomer.electionMilliseconds / 1_000) {
-            throw BootstrapError(description: reason, situation: situation)
+            throw BootstrapError(description: reason, situation: situation, adviceTopic: topic)
         }
         local.status.withLock { status in
             // An ordinary pause does not replace the reason of an obstacle.
@@ -258,7 +265,7 @@ package struct JoinProcedure: Procedure {
             }
         }
         if reason != lastReason {
-            var metadata = local.settings.platform.logFields(for: reason, situation)
+            var metadata = local.settings.platform.logFields(for: situation, topic: topic)
             metadata["error"] = "\(reason)"
             local.logger.warning("cannot join yet", metadata: metadata)
         }

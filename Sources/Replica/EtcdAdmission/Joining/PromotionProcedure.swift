@@ -197,8 +197,8 @@ package struct PromotionProcedure: Procedure {
     private func warn(_ reason: String, _ situation: Situation, unless reported: String) {
         member.status.withLock { $0.promotionObstacle = situation }
         if reason == reported { return }
-        logger.warning(
-            "cannot become a voter yet",
-            metadata: ["error": "\(reason)", "situation": "\(situation.rawValue)"])
+        var metadata = member.settings.platform.logFields(for: situation)
+        metadata["error"] = "\(reason)"
+        logger.warning("cannot become a voter yet", metadata: metadata)
     }
 }

@@ -216,7 +216,8 @@ struct FirstStart: AdmissionState {
                 return .wait(
                     milliseconds: Self.pauseAfterJoinMilliseconds,
                     Notice(
-                        failure.situation ?? .wrongSettings, message, reason: failure.description)
+                        failure.situation ?? .wrongSettings, message, reason: failure.description,
+                        topic: failure.adviceTopic)
                 )
             }
             return try join(as: newcomer, round)

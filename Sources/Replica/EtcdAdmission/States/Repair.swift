@@ -178,10 +178,11 @@ struct Repair: AdmissionState {
             return try replaceDatabase(from: sources, peers, round)
         case .rejoin(let rejoin):
             try checkStopped(rejoin.formerID, of: rejoin.clusterID, round)
-            if let (situation, reason) = try situation(to: rejoin, peers, round) {
+            if let error = try failureOfReturn(rejoin, peers, round) {
                 return wait(
-                    Self.loginMilliseconds, situation,
-                    "it could not return under a new id, so its files stay in place: \(reason)")
+                    Self.loginMilliseconds, error.situation ?? .wrongSettings,
+                    "it could not return under a new id, so its files stay in place: \(error)",
+                    topic: error.adviceTopic)
             }
             try local.change {
                 try $0.setAllAside(for: corruption, as: rejoin, at: local.unixSeconds)
@@ -194,27 +195,29 @@ struct Repair: AdmissionState {
         return .wait(milliseconds: Self.exitMilliseconds)
     }
 
-    private func wait(_ milliseconds: UInt64, _ situation: Situation, _ reason: String)
+    private func wait(
+        _ milliseconds: UInt64, _ situation: Situation, _ reason: String, topic: AdviceTopic? = nil
+    )
         -> Admission.Transition
     {
-        var notice = Notice(situation, "cannot repair the member yet", reason: reason)
+        var notice = Notice(situation, "cannot repair the member yet", reason: reason, topic: topic)
         notice.metadata = ["without-repair": "\(failure)"]
         return .wait(milliseconds: milliseconds, notice)
     }
 
     /// Returns why a return under a new id would not finish; `nil` if it would.
-    private func situation(to rejoin: Rejoin, _ peers: [PeerReport], _ round: Round) throws
-        -> (Situation, String)?
+    private func failureOfReturn(_ rejoin: Rejoin, _ peers: [PeerReport], _ round: Round) throws
+        -> BootstrapError?
     {
         var newcomer = round.settings.newcomer
         newcomer.endpoints = running(in: peers).map(\.member).voters.flatMap(\.clientURLs)
         if let problem = try round.failure(of: .checkLogin(newcomer.endpoints)) {
-            return (
-                .noLogin,
-                "with users, set --join-user and --join-password-file; if the others demand "
+            return BootstrapError(
+                description:
+                    "with users, set --join-user and --join-password-file; if the others demand "
                     + "certificates, its own must permit client authentication, or "
-                    + "--client-cert-file must name one that does. \(problem)"
-            )
+                    + "--client-cert-file must name one that does. \(problem)", situation: .noLogin,
+                adviceTopic: problem.adviceTopic)
         }
         newcomer.clusterID = rejoin.clusterID
         // A learner at this address gives way without being named.
@@ -222,9 +225,7 @@ struct Repair: AdmissionState {
         newcomer.replaces = isVoter ? "\(rejoin.formerID)" : newcomer.name
         newcomer.promotes = !rejoin.isLearner
         newcomer.isDryRun = true
-        return try round.failure(of: .join(newcomer)).map {
-            ($0.situation ?? .wrongSettings, $0.description)
-        }
+        return try round.failure(of: .join(newcomer))
     }
 
     /// Throws if another process runs as the member. It may be using these very files.
@@ -345,7 +346,7 @@ struct Repair: AdmissionState {
             min(Self.surveyMilliseconds << min(failedFetches, 8), Self.fetchMillisecondsMax),
             (problem as? BootstrapError)?.situation ?? .noMajority,
             "cannot fetch a database; start all other members, and set --join-user if they run "
-                + "etcd with users: \(source.title): \(problem)")
+                + "etcd with users: \(source.title): \(problem)", topic: AdviceTopic(of: problem))
     }
 
     private mutating func needNewID(_ local: LocalMember) -> Admission.Transition {

@@ -60,7 +60,7 @@ extension Bootstrap {
                     description: "failed to find database snapshot file (snap: snapshot file "
                         + "doesn't exist): \(directory.database) holds entries up to \(applied), "
                         + "the newest snapshot is at \(snapshot.index). `etcd-swift check` names "
-                        + "the step that loses least")
+                        + "the step that loses least", adviceTopic: .offlineTool)
             }
             let v3State = try V3State(
                 backend: backend, confState: snapshot.confState, settings: settings,
@@ -86,7 +86,7 @@ extension Bootstrap {
             throw BootstrapError(
                 description: "cannot open the database \(directory.database): "
                     + explanation(of: error, in: directory, fileSystem),
-                corruption: StorageCorruption(found: error))
+                corruption: StorageCorruption(found: error), adviceTopic: AdviceTopic(of: error))
         }
     }
 
@@ -119,7 +119,8 @@ extension Bootstrap {
         } catch {
             throw BootstrapError(
                 description: "cannot open the database \(directory.database): "
-                    + explanation(of: error, in: directory, fileSystem), situation: .missingFiles)
+                    + explanation(of: error, in: directory, fileSystem), situation: .missingFiles,
+                adviceTopic: AdviceTopic(of: error))
         }
         guard applied > 0 else { return }
         throw BootstrapError(

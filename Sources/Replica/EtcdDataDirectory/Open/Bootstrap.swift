@@ -29,22 +29,32 @@ package struct DataDirectory: Sendable, Hashable {
 }
 
 /// The replica cannot start from its data directory. The text names the file and the remedy.
-package struct BootstrapError: Error, Sendable, CustomStringConvertible {
+package struct BootstrapError: AdvisableError, Sendable, CustomStringConvertible {
     package let description: String
     package let exitCode: Int32
     /// The row of start.md that has the next step; `nil` for an error of the machine.
     package var situation: Situation?
     /// The damage that is the cause, if any.
     package let corruption: StorageCorruption?
+    package let adviceTopic: AdviceTopic?
 
     package init(
         description: String, exitCode: Int32 = 1, situation: Situation? = nil,
-        corruption: StorageCorruption? = nil
+        corruption: StorageCorruption? = nil, adviceTopic: AdviceTopic? = nil
     ) {
         self.description = description
         self.exitCode = exitCode
         self.corruption = corruption
         self.situation = situation ?? corruption.map { _ in .corrupted }
+        self.adviceTopic = adviceTopic
+    }
+
+    /// Creates an error whose text is `prefix`, a colon and the text of `cause`. It has the
+    /// `AdviceTopic` of `cause`.
+    package init(_ prefix: String, cause: any Error, situation: Situation? = nil) {
+        self.init(
+            description: "\(prefix): \(cause)", situation: situation,
+            adviceTopic: AdviceTopic(of: cause))
     }
 
     /// The cluster has removed this member. The systemd unit does not restart after its exit code.
@@ -89,7 +99,7 @@ package enum Bootstrap {
         do throws(WALError) {
             return try WAL.exists(fileSystem: fileSystem, directory: directory.log)
         } catch {
-            throw BootstrapError(description: "cannot look for the log: \(error)")
+            throw BootstrapError("cannot look for the log", cause: error)
         }
     }
 
@@ -137,7 +147,7 @@ package enum Bootstrap {
                 localID: localID, clusterID: clusterID, hardState: hardState ?? .initial,
                 entries: entries, snapshot: nil)
         } catch {
-            throw BootstrapError(description: "cannot create the data directory: \(error)")
+            throw BootstrapError("cannot create the data directory", cause: error)
         }
     }
 
@@ -182,7 +192,7 @@ package enum Bootstrap {
             throw BootstrapError(
                 description: "cannot open the data directory, and nothing was changed: "
                     + explanation(of: error, in: directory, fileSystem),
-                corruption: StorageCorruption(found: error))
+                corruption: StorageCorruption(found: error), adviceTopic: AdviceTopic(of: error))
         }
         guard let examined else { preconditionFailure("a plan without a log") }
         do {
@@ -211,7 +221,7 @@ package enum Bootstrap {
                 entries: plan.contents.entries, snapshot: plan.snapshot, tear: tear,
                 isBehindDatabase: plan.isBehindDatabase)
         } catch {
-            throw BootstrapError(description: "cannot open the data directory: \(error)")
+            throw BootstrapError("cannot open the data directory", cause: error)
         }
     }
 
@@ -234,8 +244,7 @@ package enum Bootstrap {
         switch v2State.restore(snapshot) {
         case .success(let cluster): return cluster
         case .failure(let error):
-            throw BootstrapError(
-                description: "snapshot at index \(snapshot.metadata.index): \(error)")
+            throw BootstrapError("snapshot at index \(snapshot.metadata.index)", cause: error)
         }
     }
 }

@@ -25,7 +25,8 @@ extension Bootstrap {
         guard StartPlan.hasShortLog(directory, in: fileSystem) else {
             throw BootstrapError(
                 description: "the log in \(directory.log) is not an intact one that ends before "
-                    + "its database. `etcd-swift check` names the step that loses least")
+                    + "its database. `etcd-swift check` names the step that loses least",
+                adviceTopic: .offlineTool)
         }
         let snapshotter = Snapshotter(fileSystem: fileSystem, directory: directory.snapshots)
         let newest = try snapshotter.loadNewest(recordedIn: directory.log).record

@@ -46,7 +46,7 @@ extension Bootstrap {
             copied.close()
         } catch {
             throw error as? BootstrapError
-                ?? BootstrapError(description: "cannot copy \(source.root): \(error)")
+                ?? BootstrapError("cannot copy \(source.root)", cause: error)
         }
     }
 

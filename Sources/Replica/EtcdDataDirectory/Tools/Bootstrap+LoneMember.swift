@@ -47,7 +47,8 @@ extension Bootstrap {
             throw BootstrapError(
                 description: "cannot force a new cluster: the database holds entries up to "
                     + "\(applied), but the log ends at \(end): its end is lost, or the two do not "
-                    + "belong together. `etcd-swift check` names the step that loses least")
+                    + "belong together. `etcd-swift check` names the step that loses least",
+                adviceTopic: .offlineTool)
         }
         let known = max(opened.hardState.commit, applied, opened.snapshotMetadata.index)
         let local = opened.localID
@@ -108,7 +109,7 @@ extension Bootstrap {
             try opened.wal.append(
                 entries: appended, hardState: opened.hardState, mustSync: true)
         } catch {
-            throw BootstrapError(description: "cannot force a new cluster: \(error)")
+            throw BootstrapError("cannot force a new cluster", cause: error)
         }
         return result
     }

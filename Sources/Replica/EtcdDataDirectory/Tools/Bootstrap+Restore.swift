@@ -61,7 +61,7 @@ extension Bootstrap {
         } catch let error as BootstrapError {
             throw error
         } catch {
-            throw BootstrapError(description: "\(error)")
+            throw BootstrapError(description: "\(error)", adviceTopic: AdviceTopic(of: error))
         }
     }
 

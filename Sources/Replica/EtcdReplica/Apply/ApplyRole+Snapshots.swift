@@ -145,7 +145,9 @@ extension ApplyRole {
             try keepV2Keys(in: received)
             try v3.restore(from: received, metadata: snapshot.metadata)
         } catch {
-            fail("database of snapshot \(snapshot.metadata.index): \(error)", &outputs)
+            fail(
+                "database of snapshot \(snapshot.metadata.index): \(error)",
+                topic: AdviceTopic(of: error), &outputs)
             return
         }
         var complete = snapshot

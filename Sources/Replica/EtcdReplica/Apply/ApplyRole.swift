@@ -428,8 +428,10 @@ package struct ApplyRole: Role {
         replies.add(address, reply)
     }
 
-    mutating func fail(_ reason: String, _ outputs: inout [ApplyOutput]) {
+    mutating func fail(_ reason: String, topic: AdviceTopic? = nil, _ outputs: inout [ApplyOutput])
+    {
         hasFailed = true
+        if let topic { status.failureTopic = topic }
         v3.backend.abandonDefragment()
         if let corruption = v3.backend.views.corruption {
             status.report(StorageCorruption(.database, "\(corruption)"))
@@ -441,7 +443,9 @@ package struct ApplyRole: Role {
     /// Stops the member because of `error`, unless the error is a full disk, which may be
     /// temporary.
     mutating func failUnlessFull(_ error: BackendError, _ outputs: inout [ApplyOutput]) {
-        if !error.isNoSpace { fail("the database cannot be written: \(error)", &outputs) }
+        if !error.isNoSpace {
+            fail("the database cannot be written: \(error)", topic: error.adviceTopic, &outputs)
+        }
     }
 }
 

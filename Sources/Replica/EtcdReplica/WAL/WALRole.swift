@@ -275,6 +275,7 @@ package struct WALRole: Role {
             isStopped = true
             waiting.removeAll()
             logger.critical("the WAL cannot be written; stopping", metadata: ["error": "\(error)"])
+            status.failureTopic = error.adviceTopic
             outputs.append(.failed("\(error)"))
             if mustClose { close() }
             return

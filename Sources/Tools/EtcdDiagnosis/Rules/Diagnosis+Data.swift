@@ -87,8 +87,10 @@ extension Diagnosis {
                 + "repair.md#members-with-different-keys",
             next: .host(
                 "etcd-swift recover --from peers --data-dir DIRECTORY",
-                member: "each member with wrong keys"),
-            .host("etcd-swift recover --data-dir DIRECTORY", member: "the member to keep"))
+                member: "each member with wrong keys", topic: .offlineTool),
+            .host(
+                "etcd-swift recover --data-dir DIRECTORY", member: "the member to keep",
+                topic: .offlineTool))
     }
 
     /// Groups the members whose hashes are comparable, and compares the hashes in each group.

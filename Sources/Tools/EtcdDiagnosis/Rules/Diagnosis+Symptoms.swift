@@ -1,6 +1,7 @@
 //  Rules that each read a metric of single members, and the rule about incomparable hashes.
 
 import EtcdProto
+import RuntimeCore
 
 extension Diagnosis {
     /// Counters that hardly increase in a healthy member, with the tolerated rate per second.
@@ -127,8 +128,11 @@ extension Diagnosis {
                         + "\($0.member), and the second keeps it in place of the cluster's; first "
                         + "see troubleshooting.md#other-data",
                     next: .host(
-                        "etcd-swift recover --from peers --data-dir DIRECTORY", member: $0.member),
-                    .host("etcd-swift recover --data-dir DIRECTORY", member: $0.member))
+                        "etcd-swift recover --from peers --data-dir DIRECTORY", member: $0.member,
+                        topic: .offlineTool),
+                    .host(
+                        "etcd-swift recover --data-dir DIRECTORY", member: $0.member,
+                        topic: .offlineTool))
             }
         }
     }
