@@ -159,9 +159,9 @@ package struct AdmissionDriver: Sendable {
         if joinable.contains(cluster) { return }
         throw BootstrapError(
             description: "incompatible with current running cluster: it runs version \(cluster)"
-                + (isDowngrading ? " and is being downgraded" : "") + ", this member can join "
-                + "\(joinable.lowerBound) to \(joinable.upperBound). Set --emulated-version "
-                + "\(cluster.majorMinor), or use a program of that release",
+                + (isDowngrading ? " and is being downgraded" : "")
+                + ", but this member can join only \(joinable.lowerBound) to "
+                + "\(joinable.upperBound). Set --emulated-version \(cluster.majorMinor)",
             situation: .wrongSettings)
     }
 

@@ -214,7 +214,8 @@ extension ClusterQueries {
             return .success(report)
         }
         guard response.status == 404 else {
-            return .failure(BootstrapError(description: "responds with status \(response.status)"))
+            return .failure(
+                BootstrapError(description: "responds with HTTP status \(response.status)"))
         }
         var report = PeerReport(ofEtcd: await members(from: [url], timeout: timeout), at: url)
         if question.identifiesEtcd,

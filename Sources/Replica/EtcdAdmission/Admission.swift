@@ -210,8 +210,9 @@ package struct Admission: Procedure {
     private func admit() throws {
         guard case .unverified = state else { preconditionFailure("the files are not verified") }
         let record = local.record
-        precondition(record.corruption == nil && record.phase != .emptying, "the files are damaged")
-        precondition(record.founder == nil, "the id is still on offer")
+        precondition(
+            record.corruption == nil && record.phase != .emptying, "the files are corrupted")
+        precondition(record.founder == nil, "the ID is still on offer")
         local.status.withLock {
             $0.state = .member
             $0.situation = nil
@@ -277,7 +278,7 @@ struct Notice: Sendable {
     static func otherData(against peers: [PeerReport], reason: String) -> Notice {
         var notice = Notice(
             .otherData,
-            "this member has data that the others do not continue; keeping its files in place",
+            "this member's data conflicts with that of its peers; keeping its files in place",
             reason: reason)
         notice.subject = "conflict with \(peers.map(\.url))"
         notice.level = .error
@@ -293,8 +294,9 @@ struct Notice: Sendable {
                 : "is in another cluster, \(String(peer.clusterID, radix: 16))"
         }
         let urls = missing.flatMap(\.peerURLs)
-        let reason = urls.isEmpty ? "they have elected no leader" : survey.problems(at: urls)
-        var notice = Notice(.noMajority, "waiting for a majority of the members", reason: reason)
+        let reason =
+            urls.isEmpty ? "the members have not elected a leader" : survey.problems(at: urls)
+        var notice = Notice(.noMajority, "waiting for a quorum of the members", reason: reason)
         notice.level = .info
         notice.metadata = ["not-connected": .array(urls.map { "\($0)" })]
         return notice

@@ -54,7 +54,7 @@ extension Cluster {
         if count <= limit { return }
         throw BootstrapError(
             description: "membership: too many learner members in cluster: it has \(count), but "
-                + "--max-learners is \(limit). Set the value that the other members have, at "
-                + "least \(count)", situation: .wrongSettings)
+                + "--max-learners is \(limit). Set it to the value that the other members have, "
+                + "which is at least \(count)", situation: .wrongSettings)
     }
 }

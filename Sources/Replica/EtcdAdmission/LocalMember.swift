@@ -225,8 +225,8 @@ package final class LocalMember: Sendable {
         if !record.allowsRepair(limit: settings.repairLimit, at: unixSeconds) {
             return (
                 .corrupted,
-                "it has reached --auto-repair-limit, \(settings.repairLimit) in 24 hours; replace "
-                    + "its disk, or raise the limit"
+                "it has reached --auto-repair-limit (\(settings.repairLimit) repairs in 24 "
+                    + "hours), so its disk may be failing"
             )
         }
         let directory = settings.directory
@@ -320,7 +320,8 @@ package final class LocalMember: Sendable {
         let (record, waiting) = status.withLock { ($0.record, $0.waitingPeers) }
         text.gauge(
             "etcd_swift_repair_pending",
-            "1 from a finding of damage in this member's files until its repair is complete.",
+            "1 from the detection of corruption in this member's files until the end of the "
+                + "repair.",
             isRepairing ? 1 : 0)
         text.counter(
             "etcd_swift_repairs_total", "The repairs that have begun in this data directory.",
@@ -347,7 +348,7 @@ package final class LocalMember: Sendable {
         if waiting.isEmpty { return }
         text.family(
             "etcd_swift_other_history",
-            "1 for each peer with data which this member does not continue.", type: "gauge",
+            "1 for each peer whose data conflicts with the data of this member.", type: "gauge",
             waiting.map { ("member=\(Self.label($0.title)),holds=\"\($0.dataSummary)\"", 1) })
     }
 

@@ -134,16 +134,9 @@ struct Round: Sendable {
         let isLogged = isDue(Notice.otherData(against: peers, reason: "").subject)
         let counted = isLogged ? try addingRevisions(to: peers) : peers
         let theirs = counted.map { "\($0.title) has \($0.dataSummary)" }.joined(separator: "; ")
-        let place = Remedy.flags(of: settings.directory)
         return .otherData(
             against: peers,
-            reason: "this member has \(own); \(theirs). v2 keys are not counted; if the numbers "
-                + "are equal, values, leases or users differ. Its files stay in place, and it "
-                + "serves no client. If the others run on wrong or empty directories, put the "
-                + "right ones back, or restore the same backup on all: this member looks again by "
-                + "itself. To keep its data and give up theirs, stop all members, and use "
-                + "`etcd-swift recover \(place)` here and `etcd-swift recover --from peers "
-                + "--data-dir DIRECTORY` on each of the others. To keep theirs and move its files "
-                + "aside, stop this member, and run: etcd-swift recover --from peers \(place)")
+            reason: "this member has \(own); \(theirs). This member serves no clients. If any "
+                + "member runs with a wrong or empty data directory, put the right one back")
     }
 }

@@ -43,6 +43,7 @@ enum CheckCommand {
         case 1: lines.append("\(survey.directory.root) has 1 problem")
         default: lines.append("\(survey.directory.root) has \(survey.damages) problems")
         }
+        if let other = survey.remedy?.alternative { lines.append("alternative: \(other)") }
         if let remedy = survey.remedy { lines.append("next: \(remedy)") }
         return lines.map { $0 + "\n" }.joined()
     }
@@ -107,6 +108,9 @@ enum CheckCommand {
         }
         if let remedy = survey.remedy {
             text += ",\"next\":\(JSONValue.quoted(remedy.description))"
+            if let other = remedy.alternative {
+                text += ",\"alternative\":\(JSONValue.quoted(other))"
+            }
         }
         let findings = survey.findings.map { json($0) }.joined(separator: ",")
         return text + ",\"findings\":[\(findings)]}\n"

@@ -14,10 +14,10 @@ struct JoinFailureTests {
     func advice() {
         let down = JoinFailure(GRPCStatus(.unavailable, "etcdserver: unhealthy cluster"))
         #expect(down.isUnhealthyCluster && down.isTemporary)
-        #expect(down.description.contains("--replace"))
+        #expect(down.description.contains("is down. Start that member"))
         let joining = JoinFailure(
             GRPCStatus(.failedPrecondition, "etcdserver: too many learner members in cluster"))
-        #expect(joining.isTemporary && joining.description.contains("etcdctl member remove"))
+        #expect(joining.isTemporary && joining.description.contains("--max-learners"))
         let denied = JoinFailure(GRPCStatus(.permissionDenied, "etcdserver: permission denied"))
         #expect(!denied.isTemporary && denied.description.contains("--join-user"))
         #expect(

@@ -78,6 +78,11 @@ def follow(advice, member, tmp_path, backup=""):
     return member.start().wait_ready()
 
 
+def checked(member):
+    """The report of `check` on the data directory."""
+    return json.loads(harness.run([harness.OURS, "check", "-w", "json", "--data-dir", member.data_dir]).stdout)
+
+
 def tools_agree(member, advice, *flags):
     """`check`, `recover` and `diagnose` name the step that the start has named."""
     words = ["--data-dir", member.data_dir, *flags]
@@ -120,7 +125,7 @@ def test_damaged_log_ahead_of_the_database(start, tmp_path):
     database(member).write_bytes(older)
     damage_log(log, "value-95-")
     advice = refusal(member)
-    assert "of which the log shows 5" in advice
+    assert "of which the WAL shows 5" in advice
     tools_agree(member, advice, "--wal-dir", str(log))
     assert counts(follow(advice, member, tmp_path)) == (V2_KEYS, 95, BILLION + 96)
 
@@ -142,9 +147,8 @@ def test_lost_log(start, tmp_path):
     fill_both(member)
     member.terminate()
     shutil.rmtree(f"{member.data_dir}/member/wal")
-    advice = refusal(member)
-    assert "mount it" in advice
-    assert counts(follow(advice, member, tmp_path)) == (V2_KEYS, V3_KEYS, BILLION + 1 + V3_KEYS)
+    assert "mount it" in refusal(member)
+    assert counts(follow(checked(member)["next"], member, tmp_path)) == (V2_KEYS, V3_KEYS, BILLION + 1 + V3_KEYS)
 
 
 def overwrite_head(member):
@@ -229,6 +233,7 @@ def test_members_of_a_cluster(closing, tmp_path):
     for other in cluster.alive():
         other.kill()
     damage_log(f"{member.data_dir}/member/wal", "value-95-")
-    advice = refusal(member)
-    assert re.search("--replace.*recover.*snapshot restore", advice)
+    assert re.search("Replace this member.*troubleshooting.md#damaged", refusal(member))
+    advice = checked(member)["alternative"]
+    assert "no member has intact files" in advice and "snapshot restore" in advice
     assert counts(follow(advice, member, tmp_path))[:2] == expected[:2]

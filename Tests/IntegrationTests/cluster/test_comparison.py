@@ -23,7 +23,7 @@ pytestmark = pytest.mark.skipif(harness.TESTING_REFERENCE, reason="etcd does oth
 SECONDS = float(os.environ.get("ETCD_SWIFT_FALSE_ALARM_SECONDS", "0"))
 OURS = releases.OURS[0]
 AGREES = "the keys agree with those of the majority"
-OLD_CLUSTER = "has data that the others do not continue"
+OLD_CLUSTER = "data conflicts with that of its peers"
 FINDINGS = ("inconsistency", "damage", "repair")
 OFTEN = ["--compare-interval=200ms"]
 
@@ -53,7 +53,7 @@ def test_restored_member_waits_until_its_old_cluster_is_restored(closing, tmp_pa
     for member in others:
         member.terminate()
     restore(first, tmp_path / "backup")
-    expect_log(first.start(), "waiting for a majority of the members")
+    expect_log(first.start(), "waiting for a quorum of the members")
     first.pause()
     for member in others:
         member.start()

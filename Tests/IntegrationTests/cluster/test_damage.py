@@ -94,9 +94,9 @@ FAULTS = {
     "sector": (lambda d: d.write(d.offsets[-40] // 512 * 512, bytes(512)), "is corrupted at byte"),
     "length beyond the file":
         (lambda d: d.write(d.offsets[-40], struct.pack("<Q", 1 << 21)), "is corrupted at byte"),
-    "zeroed end": (lambda d: d.write(d.offsets[-20], bytes(1 << 16)), "but the log ends at"),
+    "zeroed end": (lambda d: d.write(d.offsets[-20], bytes(1 << 16)), "but the WAL ends at"),
     "truncated": (lambda d: d.segment.write_bytes(d.segment.read_bytes()[:d.offsets[-20] + 20]),
-                  "but the log ends at"),
+                  "but the WAL ends at"),
     "empty segment": (lambda d: d.segment.write_bytes(b""), "is corrupted at byte 0"),
     "older database": (lambda d: d.database.write_bytes(d.older), "the newest snapshot is at"),
     "foreign database": (lambda d: d.database.write_bytes(d.foreign), "do not belong together"),

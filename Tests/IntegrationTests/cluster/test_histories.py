@@ -3,7 +3,6 @@ without a person, and the cluster recovers when the mistake is taken back (Docum
 
 import json
 import os
-import re
 
 import pytest
 
@@ -27,7 +26,9 @@ def conflict(member):
     with pytest.raises(OSError):
         rawhttp.request(member.address, "GET", "/version", timeout=0.3)
     assert not has_moved_files(member)
-    return last_entry(member, KEEPS_FILES)["reason"]
+    entry = last_entry(member, KEEPS_FILES)
+    assert entry["see"] == "troubleshooting.md#other-data"
+    return entry["reason"]
 
 
 def diagnosis(*flags):
@@ -214,11 +215,10 @@ def test_restore_on_one_member(closing, backup):
     # The operator keeps its data.
     for member in cluster.members:
         member.kill()
-    here, there = re.findall("`(.*?)`", told)
-    follow(here)
+    follow(f"etcd-swift recover --data-dir {restored.data_dir}")
     expect_keys([restored.start()], backup[1])
     for member in empty:
-        follow(there.replace("DIRECTORY", member.data_dir))
+        follow(f"etcd-swift recover --from peers --data-dir {member.data_dir}")
         expect_keys([member.start()], backup[1])
 
 
@@ -237,7 +237,7 @@ def test_different_restores(closing, backup):
 
     # The operator keeps the data of the others.
     other.terminate()
-    follow(told.rpartition("run: ")[2])
+    follow(f"etcd-swift recover --from peers --data-dir {other.data_dir}")
     expect_keys([other.start()], backup[1])
 
 

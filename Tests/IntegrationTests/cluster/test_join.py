@@ -254,7 +254,7 @@ def test_lost_data(three, newcomer):
     lost = three.members[1]
     lost.kill()
     member = newcomer(three, lost.name, peer=lost.peer, client=lost.client)
-    refused(member, f"If it has lost its data, add --replace {lost.name}")
+    refused(member, f"if it has lost its data, add --replace {lost.name}")
     assert len(three.members[0].members()) == 3
     member.flags = ["--replace", lost.name]
     wait_voter(member.start())
@@ -459,7 +459,7 @@ def test_endpoint_is_a_learner(newcomer):
         harness.eventually(lambda: "cannot join yet" in member.log() or "cannot start" in member.log(),
                            40, "a response of the learner")
         assert "cannot join yet" in member.log(), member.log_tail()
-        assert "this is a member without a vote" in member.log(), member.log_tail()
+        assert "this endpoint is a learner" in member.log(), member.log_tail()
 
 
 @pytest.mark.skipif(not GO[-1].available, reason="needs etcd 3.7")
@@ -488,7 +488,7 @@ def test_leader_without_metrics(newcomer):
         urls = [url for m in cluster.leader().members() if m["id"] != number for url in m["clientURLs"]]
         member = newcomer(cluster, "new", "--replace", lost.name)
         member.urls = urls
-        refused(member, f"etcdctl member remove {number}, and start again without --replace")
+        refused(member, f"cannot ask the leader whether member {lost.name} ({number}) is lost", "#a-member-cannot-join")
         harness.settled(lambda: cluster.leader().remove_member(number))
         member.flags = []
         wait_voter(member.start())

@@ -33,7 +33,8 @@ def test_advice_for_a_further_member(newcomer):
         member = newcomer(cluster, "new").start()
         harness.eventually(lambda: "cannot join yet" in member.log(), 20, "the reason")
         assert "the learners are [reader" in member.log()
-        assert f"etcdctl member add new --peer-urls={member.peer} and start again" in member.log()
+        assert "troubleshooting.md#a-member-cannot-join" in member.log()
+        # That section says to add the member as a voter, and to start it again.
         member.kill()
         assert harness.settled(lambda: cluster.members[0].add_member(member.peer)).status == 201
         wait_voter(member.start())

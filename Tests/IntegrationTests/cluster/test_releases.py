@@ -217,7 +217,8 @@ def test_member_that_was_not_restored(closing, tmp_path, etcd):
         assert etcd.restore(tmp_path / "backup", member)[0] == 0
         member.start()
     restored[0].wait_ready()
-    told = damage.last_entry(releases.OURS[0].run_by(forgotten).start(), damage.KEEPS_FILES)["reason"]
+    told = damage.last_entry(releases.OURS[0].run_by(forgotten).start(), damage.KEEPS_FILES)
+    assert told["see"] == "troubleshooting.md#other-data"
     forgotten.terminate()
-    harness.run([harness.OURS, *told.rpartition("run: etcd-swift ")[2].split()], check=True)
+    harness.run([harness.OURS, "recover", "--from", "peers", "--data-dir", forgotten.data_dir], check=True)
     damage.expect_keys([forgotten.start()], keys)

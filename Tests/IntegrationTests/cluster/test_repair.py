@@ -412,7 +412,8 @@ def test_short_log_without_peers(start):
     keys, number = fill(member, 40), member.id()
     member.terminate()
     overwrite_log_end(member, bytes(4096), 12)
-    assert member.start().wait_exit() == 1 and "recover --from database" in member.log()
+    assert member.start().wait_exit() == 1 and "troubleshooting.md#damaged" in member.log()
+    assert "recover --from database" in harness.run([harness.OURS, "check", "--data-dir", member.data_dir]).stdout
     harness.run([harness.OURS, "recover", "--from", "database", "--data-dir", member.data_dir], check=True)
     expect_keys([member.start().wait_ready()], keys | fill(member, 20, "keys"))
     assert member.id() == number
@@ -453,7 +454,7 @@ def test_users_without_a_login(closing):
     wait_for_log(member, REPAIRED)
     flip(member, "database", values[1])
     wait_for_log(member, REPAIRED, 2)
-    assert "replaced the damaged database by that of a peer" in member.log()
+    assert "replaced the corrupted database with that of a peer" in member.log()
     assert values[1] in run("ctl", "get", "--prefix", "mark/")
 
     # A stranger who asks for a database receives nothing, and cannot deliver one.
@@ -467,7 +468,7 @@ def test_users_without_a_login(closing):
         assert "OK" in run("ctl", "put", key, f"{key}-record")
     member.kill()
     flip(member, "log", "damaged-record")
-    wait_for_log(member.start(), "could not return under a new id")
+    wait_for_log(member.start(), "could not rejoin under a new ID")
     assert paths(member, "log") and paths(member, "database")[0].exists()
 
 

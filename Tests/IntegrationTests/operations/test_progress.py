@@ -236,5 +236,5 @@ def test_member_without_majority(closing):
     missing = f"http://127.0.0.1:{harness.free_port()}"
     member.initial_cluster += f",infra1={missing}"
     member.start()
-    eventually(lambda: "waiting for a majority of the members" in member.log(), 40, "a report")
+    eventually(lambda: "waiting for a quorum of the members" in member.log(), 40, "a report")
     assert f'"not-connected":["{missing}"]' in member.log()

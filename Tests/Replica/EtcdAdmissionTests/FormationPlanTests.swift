@@ -62,7 +62,7 @@ struct FormationPlanTests {
         }
         let empty = [url(1): offers[0], url(2): offers[1]]
         #expect(step(empty, empty).hasPrefix("form"))
-        #expect(step(empty, [url(1): offers[0], url(2): offers[2]]).contains("asking again"))
+        #expect(step(empty, [url(1): offers[0], url(2): offers[2]]).contains("checking once more"))
         #expect(step(empty, [url(1): offers[0]]).contains("refused"))
         #expect(step([url(1): offers[0], url(2): offers[0]]).contains("has another --name"))
         let called = [url(1): offers[0], url(2): offers[1], "http://d:2380": running()]

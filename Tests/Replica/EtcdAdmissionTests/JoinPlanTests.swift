@@ -152,7 +152,9 @@ struct JoinPlanTests {
         #expect(leader.hasPrefix("error: --replace: member c (3) is running"))
     }
 
-    @Test("a leader that gives no report ends the start, which names the way by hand")
+    @Test(
+        "a leader that gives no report ends the start, and the error names the section with the manual way"
+    )
     func missingReport() throws {
         var (replacing, scene) = (plan("d", replaces: "c"), Scene())
         let error = #expect(throws: BootstrapError.self) {
@@ -162,7 +164,7 @@ struct JoinPlanTests {
                 _ = try replacing.nextStep(survey)
             }
         }
-        #expect(scene.seconds == 3 && error?.description.contains("member remove 3") == true)
+        #expect(scene.seconds == 3 && error?.description.contains("#a-member-cannot-join") == true)
     }
 
     @Test("only the leader's reports of five seconds show that a member is lost")
@@ -268,11 +270,11 @@ struct JoinPlanTests {
     @Test(
         "an error names the next step",
         arguments: [
-            ("c", "", "If it has lost its data, add --replace c"),
-            ("c", "x", "If it has lost its data, add --replace c"),
+            ("c", "", "if it has lost its data, add --replace c"),
+            ("c", "x", "if it has lost its data, add --replace c"),
             ("d", "x", "the cluster has no member x, only a (1), b (2), c (3)"),
-            ("d", "twin", "set the id of the lost one: twin (5), twin (6)"),
-            ("twin", "", "If it is lost, add --replace twin; otherwise set another --name"),
+            ("d", "twin", "to the ID of the lost one: twin (5), twin (6)"),
+            ("twin", "", "already has a member twin (5). Set another --name"),
         ])
     func errors(_ name: String, _ replaces: String, _ text: String) {
         let twins = [member(5, "twin", at: "e"), member(6, "twin", at: "f")]

@@ -73,7 +73,8 @@ struct JoinProcedureTests {
     @Test("another error ends the start at once")
     mutating func permanent() {
         let requests = fail(attempt: 0, with: .notEnoughStartedMembers)
-        #expect(requests.isEmpty && error?.contains("has been added but not started") == true)
+        #expect(
+            requests.isEmpty && error?.contains("has been added, but has never started") == true)
     }
 
     @Test(

@@ -116,7 +116,7 @@ struct StartPlanTests {
         try makeDatabase(applied: 30)
         disk[try #require(try segments().last)] = nil
         try expectRejection(
-            "holds entries up to 30, but the log ends at", advice: "catches up by itself")
+            "holds entries up to 30, but the WAL ends at", advice: "catches up by itself")
     }
 
     @Test("a torn end is not removed if the database has applied it")
@@ -127,7 +127,7 @@ struct StartPlanTests {
         let content = try #require(disk[path])
         disk[path] = Array(content.prefix(try #require(content.lastIndex { $0 != 0 }) - 200))
         try expectRejection(
-            "holds entries up to 30, but the log ends at 29", advice: "catches up by itself")
+            "holds entries up to 30, but the WAL ends at 29", advice: "catches up by itself")
     }
 
     @Test("a database from before the snapshot is rejected")
@@ -181,7 +181,7 @@ struct StartPlanTests {
     func otherMembers() throws {
         try makeLog()
         try makeDatabase(applied: 22, members: [Member(id: 9, peerURLs: ["http://z:1"])])
-        try expectRejection("none of its members appears in the log", advice: rebuild)
+        try expectRejection("none of its members appears in the WAL", advice: rebuild)
     }
 
     @Test("a database with another history is rejected, unless etcd 3.4 has left its term behind")

@@ -32,7 +32,7 @@ private struct Row: Sendable, CustomTestStringConvertible {
             #expect(try run.wait { run.cluster.members[0].isRunning })
             try run.start(run.cluster.members)
         },
-        Row(name: "form", state: .auto, logs: "forming a new cluster") { run in
+        Row(name: "form", state: .auto, logs: "bootstrapping a new cluster") { run in
             try run.make(.empties, on: [0, 1, 2], inTurn: false)
         },
         Row(name: "join", state: .auto, logs: "joining a running cluster") { run in
@@ -59,13 +59,13 @@ private struct Row: Sendable, CustomTestStringConvertible {
         Row(name: "repair", logs: "rebuilding the database") {
             try $0.make(.breaksDatabase, on: [0])
         },
-        Row(name: "repair", logs: "replaced the damaged database") { run in
+        Row(name: "repair", logs: "replaced the corrupted database") { run in
             // The log of a restored cluster begins after its backup.
             try run.make(.restoresOneBackup, on: [0, 1, 2], inTurn: false, token: "restored")
             try run.pass(4_000)
             try run.make(.breaksDatabase, on: [0])
         },
-        Row(name: "replace", logs: "moved the damaged files aside") {
+        Row(name: "replace", logs: "moved the corrupted files aside") {
             try $0.make(.breaksLog, on: [0])
         },
         Row(name: "no-login", state: .auto) { run in
@@ -120,6 +120,12 @@ struct StartTableTests {
         let names = String(decoding: text, as: UTF8.self).split(separator: "\n")
             .filter { $0.hasPrefix("| `") }.map { String($0.split(separator: "`")[1]) }
         #expect(Set(names) == Set(Row.all.map(\.name)))
+        let guide = try PosixFileSystem().contents(
+            of: "\(root)/packaging/manual/troubleshooting.md")
+        let sections = String(decoding: guide, as: UTF8.self).split(separator: "\n")
+            .filter { $0.hasPrefix("### `") }
+            .compactMap { Situation(rawValue: String($0.split(separator: "`")[1])) }
+        #expect(sections == Situation.allCases)
         #expect(names.suffix(Situation.allCases.count) == Situation.allCases.map(\.rawValue))
         #expect(Row.all.filter { $0.logs == nil }.map(\.name) == Situation.allCases.map(\.rawValue))
     }

@@ -98,7 +98,7 @@ import Testing
             try Bootstrap.forceNewCluster(&opened, applied: 15, peerURLs: [])
         }
         opened.wal.close()
-        #expect(error?.description.contains("up to 15, but the log ends at 13") == true)
+        #expect(error?.description.contains("up to 15, but the WAL ends at 13") == true)
         let again = try Bootstrap.open(place.data, in: place.files)
         defer { again.wal.close() }
         #expect(again.entries.last?.index == 13)

@@ -23,8 +23,9 @@ package enum DirectoryAccess {
             if names.contains("member"), names.contains("proxy") {
                 throw FileError(
                     kind: .other, operation: "check", path: directory.root,
-                    reason: "invalid datadir; both member and proxy directories exist. Remove "
-                        + "the directory proxy, which holds no keys, only the URLs of members")
+                    reason: "invalid datadir; both member and proxy directories exist. Delete the "
+                        + "directory named proxy, which holds only the URLs of members, and no "
+                        + "keys")
             }
             for name in names where !["member", "proxy", "fixtures", "lost+found"].contains(name) {
                 logger.warning(

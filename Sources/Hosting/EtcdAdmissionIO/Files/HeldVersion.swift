@@ -38,7 +38,7 @@ extension MemberStorage {
         guard release < config.serverVersion else { return }
         let newest = config.serverVersion.majorMinor
         logger.info(
-            "the cluster version is held, so that the previous etcd can return",
+            "the cluster version is held, so that a rollback to the previous etcd is possible",
             metadata: [
                 "held-version": "\(release.majorMinor)", "server-version": "\(release)",
                 "to-raise": "restart every member with --emulated-version \(newest)",

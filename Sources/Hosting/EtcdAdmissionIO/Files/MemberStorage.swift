@@ -31,13 +31,13 @@ package struct MemberStorage: Sendable {
     func open(_ mode: BootstrapMode, v2State: V2State) throws(BootstrapError) -> (
         OpenedWAL, Cluster
     ) {
-        let opened = try progress.during("reading the log", of: 0) { () throws(BootstrapError) in
+        let opened = try progress.during("reading the WAL", of: 0) { () throws(BootstrapError) in
             try Bootstrap.open(directory, in: fileSystem, mode: mode, release: config.serverVersion)
         }
         guard case .restart = mode else { return (opened, Cluster()) }
         if let tear = opened.tear {
             logger.warning(
-                "removed an incomplete write from the end of the log",
+                "removed an incomplete write from the end of the WAL",
                 metadata: [
                     "path": "\(tear.path)", "offset": "\(tear.offset)",
                     "copy": "\(tear.path).broken",
@@ -153,7 +153,7 @@ package struct MemberStorage: Sendable {
             requestID: SystemEntropy.seed())
         logger.warning(
             """
-            forcing a new cluster of this member alone; start it without \
+            forcing a new cluster with only this member; start it without \
             --force-new-cluster from now on
             """,
             metadata: ["local-member-id": "\(opened.localID)"])

@@ -38,9 +38,9 @@ enum ReleaseCheck {
             // etcd panics from 3.6 on.
             throw BootstrapError(
                 description: "invalid downgrade; server version is lower than determined cluster "
-                    + "version: \(own) runs here, the cluster is at \(version). Start the member "
-                    + "as that release (--emulated-version, or a newer program), which loses "
-                    + "nothing. To go back, run etcdctl downgrade enable \(own.majorMinor) then",
+                    + "version: this member runs as \(own), but the cluster version is "
+                    + "\(version). Start the member as that release, which loses nothing; see "
+                    + "troubleshooting.md#invalid-downgrade",
                 exitCode: own < .etcd36 ? 1 : 2)
         }
         if let target = database.views.downgrade.target, target == own.line {
@@ -61,8 +61,9 @@ enum ReleaseCheck {
         } catch {
             logger.error("Failed to validate schema", metadata: ["error": "\(error)"])
             throw BootstrapError(
-                description: "\(error): a newer release has written the data directory, and \(own) "
-                    + "runs here. Start the member as that release, which loses nothing")
+                description: "\(error): a newer release has written the data directory, but this "
+                    + "member runs as \(own). Start the member as the newer release, which loses "
+                    + "nothing")
         }
     }
 }

@@ -207,7 +207,9 @@ extension ClientSettings {
     /// The settings with which this member calls the advertised client URLs of another one.
     init(_ urls: [String], asMemberWith config: ServerConfig) throws {
         let permitted = urls.filter(TLSRequirement(config.joining, config).permits)
-        if permitted.isEmpty { throw BootstrapError(description: "it has no usable client URL") }
+        if permitted.isEmpty {
+            throw BootstrapError(description: "the peer has no usable client URL")
+        }
         try self.init(permitted, config.joining, config)
     }
 

@@ -76,7 +76,7 @@ struct MemberBackups: Sendable {
 
     private func openBackup() async throws -> BackupImage {
         guard let database = await queries.database() else {
-            throw BackupError("the member does not open its database now")
+            throw BackupError("the member cannot read its database at the moment")
         }
         return BackupImage(
             size: database.imageBytes,

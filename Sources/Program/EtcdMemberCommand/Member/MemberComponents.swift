@@ -262,7 +262,7 @@ struct MemberComponents: Sendable {
             || config.joining.user.isEmpty && handler.access.adminPermissionError(caller) != nil
         text.gauge(
             "etcd_swift_repair_login_missing",
-            "1 if this member has no login with which it could return under a new id.",
+            "1 if this member lacks the credentials that it needs to rejoin under a new ID.",
             isRefused && config.repairsItself && handler.members.list.count > 1 ? 1 : 0)
     }
 

@@ -273,10 +273,12 @@ final class MemberService: Sendable {
                 this member must be removed
                 """, metadata: metadata)
         case .corrupted(let what):
-            logger.error("withdrawing the damaged member", metadata: ["reason": "\(what)"])
+            logger.error(
+                "taking the member out of service, because its data is corrupted",
+                metadata: ["reason": "\(what)"])
         case .repaired: break
         case .otherLineage:
-            logger.error("no longer serving clients, because the others have another history")
+            logger.error("no longer serving clients, because the peers have another lineage")
         case .failed(let error):
             var metadata = Platform.current.logFields(for: error)
             metadata["reason"] = "\(error)"
@@ -309,7 +311,8 @@ final class MemberService: Sendable {
                 in: PosixFileSystem(),
                 isDatabaseCorrupted: parts.replica.v3.backend.corruption != nil)
             logger.critical(
-                "the \(part.rawValue) is damaged", metadata: ["recommended": "\(remedy)"])
+                "the \(part == .log ? "WAL" : "database") is corrupted",
+                metadata: ["recommended": "\(remedy)"])
         }
         logger.info(
             "closed etcd server",

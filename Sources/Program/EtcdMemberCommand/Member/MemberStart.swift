@@ -74,7 +74,7 @@ struct MemberStart: AdmissionHost {
         StartLog.starting(config, isInitialized: hasLog, logger: logger)
         if config.forceNewCluster, !hasLog {
             logger.warning(
-                "ignoring --force-new-cluster, because there is no log; check the data directory",
+                "ignoring --force-new-cluster, because there is no WAL; check the data directory",
                 metadata: ["wal-dir": "\(directory.log)"])
         }
         ports = try ReservedPorts(config, inherited: systemd.inheritedSockets, logger: logger)

@@ -99,10 +99,9 @@ struct ClusterView: Sendable {
     /// Explains the state `unknown` of a member.
     func doubt(about member: Member) -> String {
         survey.reports[survey.leader] == nil
-            ? "--replace: cannot read from the leader whether member \(member.title) is lost. Make "
-                + "its peer port reachable, for etcd also /metrics of its client port. Or make "
-                + "sure that the member is lost, run etcdctl member remove \(member.id), and "
-                + "start again without --replace"
+            ? "--replace: cannot ask the leader whether member \(member.title) is lost. Make the "
+                + "leader's peer port reachable from this machine; see "
+                + "troubleshooting.md#a-member-cannot-join"
             : "--replace: checking that the cluster receives nothing from member \(member.title)"
     }
 

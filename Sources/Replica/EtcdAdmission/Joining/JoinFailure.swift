@@ -8,9 +8,8 @@ import RuntimeCore
 /// The error of a request of a newcomer.
 package struct JoinFailure: Sendable, CustomStringConvertible {
     static let otherLearner =
-        "there is no room for a further learner. If one is joining, start again when it has "
-        + "finished; if it is to stay, raise --max-learners on all members and here; if it is not "
-        + "needed, run etcdctl member remove ID"
+        "the cluster has as many learners as --max-learners allows. Wait until the current "
+        + "learner has become a voter; see troubleshooting.md#a-member-cannot-join"
 
     /// The error with the next step of the operator.
     package let description: String
@@ -28,7 +27,8 @@ package struct JoinFailure: Sendable, CustomStringConvertible {
         let advice = Self.advice.first { $0.errors.contains(where: reports) }?.text
         description =
             "\(message): "
-            + (advice ?? "check that --join has client URLs of running members, and the TLS files")
+            + (advice ?? "check the TLS files, and that --join lists client URLs of running "
+                + "members")
         // Another member is joining, the member list was outdated, or this is a learner.
         let temporary: [ServerError] = [
             .tooManyLearners, .memberNotFound(0), .peerURLExists, .learnerNotSupported,
@@ -53,27 +53,28 @@ package struct JoinFailure: Sendable, CustomStringConvertible {
     private static let advice: [(errors: [ServerError], text: String)] = [
         (
             [.unhealthyCluster],
-            "a member is down. Start it, or if it is lost, add --replace with its name"
+            "a member of the cluster is down. Start that member; see "
+                + "troubleshooting.md#a-member-cannot-join"
         ),
         ([.tooManyLearners], otherLearner),
         (
             [.notEnoughStartedMembers],
-            "a member has been added but not started. Start it, or remove it: etcdctl member "
-                + "remove ID"
+            "a member has been added, but has never started. Start that member; see "
+                + "troubleshooting.md#a-member-cannot-join"
         ),
         (
-            [.learnerNotSupported], "this is a member without a vote; use the URLs of others"
+            [.learnerNotSupported],
+            "this endpoint is a learner. Use the client URL of a voting member"
         ),
         (
             loginErrors,
-            "the cluster has users. Set --join-user and --join-password-file for one with the "
-                + "role root"
+            "authentication is enabled in the cluster. Set --join-user and --join-password-file "
+                + "for a user with the role root"
         ),
         (
             quorumErrors,
-            "this endpoint is cut off, or the cluster has no majority. If all endpoints fail, "
-                + "start its members. Only if they are lost, see etcd-swift recover --help: it "
-                + "loses the writes that the remaining member has not received"
+            "this endpoint has no connection to a quorum. Start the members that are down; if "
+                + "they are lost for good, see troubleshooting.md#no-majority"
         ),
         ([.learnerNotReady], "this member has not caught up yet"),
     ]

@@ -86,15 +86,15 @@ struct JoinPlan: Sendable {
         if let lost, view.state(of: lost.id) == .running {
             let step =
                 hasOwnAddress(lost)
-                ? "or if it has moved away from this address, run: etcdctl member update "
-                    + "\(lost.id) --peer-urls=ITS-URL" : "or omit --replace to add a further member"
+                ? "If it has moved away from this address, run: etcdctl member update "
+                    + "\(lost.id) --peer-urls=ITS-URL" : "Stop it before you replace it"
             throw BootstrapError(
-                description: "--replace: member \(lost.title) is running. Stop it first, \(step)")
+                description: "--replace: member \(lost.title) is running. \(step)")
         }
         if let owner = added ?? abandoned, view.state(of: owner.id) == .running {
             throw BootstrapError(
-                description: "member \(owner.title) is running with the peer URLs of this one; set "
-                    + "another --initial-advertise-peer-urls", situation: .copy)
+                description: "member \(owner.title) is running with the peer URLs of this one. "
+                    + "Set another --initial-advertise-peer-urls", situation: .copy)
         }
         if let added { return .start(added) }
         if let problem = view.linkProblem(replacing: lost?.id) {
@@ -113,10 +113,9 @@ struct JoinPlan: Sendable {
         let down = others.voters.filter {
             view.state(of: $0.id) != .running && !survey.leaving.contains($0.id)
         }
-        if survey.needsAllVoters, let first = down.first, lost != nil || abandoned != nil {
+        if survey.needsAllVoters, !down.isEmpty, lost != nil || abandoned != nil {
             return .waitForVoters(
-                "this release of etcd adds no member while a voter is down. Start \(list(down)), "
-                    + "or if it is lost, run: etcdctl member remove \(first.id)")
+                "this release of etcd adds no member while a voter is down. Start \(list(down))")
         }
         // The voters have just connected to this process at the address of that learner, which
         // proves that the learner no longer runs there.
@@ -146,18 +145,15 @@ struct JoinPlan: Sendable {
             throw BootstrapError(
                 description:
                     "the cluster has the learners \(list(learners)), but --max-learners is "
-                    + "\(maxLearners) here. Set the value that the other members have")
+                    + "\(maxLearners) on this member. Set it to the value that the other "
+                    + "members have")
         }
         let isVacant =
             lost.map { !$0.isLearner }
             ?? Replacement.hasVacancy(among: survey.members, after: replacement)
         guard promotes, !replaces.isEmpty, isVacant else {
-            let voter =
-                ". To join as a voter at once, which counts for the majority before it has caught "
-                + "up, run etcdctl member add \(name) --peer-urls="
-                + "\(peerURLs.joined(separator: ",")) and start again"
             return "--max-learners is \(maxLearners), and the learners are [\(list(learners))]: "
-                + JoinFailure.otherLearner + (promotes ? voter : "")
+                + JoinFailure.otherLearner
         }
         for id in learners.map(\.id) where learnersSince[id] == nil {
             learnersSince[id] = survey.time
@@ -178,8 +174,8 @@ struct JoinPlan: Sendable {
         }
         if found.count > 1 {
             throw BootstrapError(
-                description: "--replace: several members have the name \(replaces); set the id of "
-                    + "the lost one: \(list(found))")
+                description: "--replace: several members have the name \(replaces). Set --replace "
+                    + "to the ID of the lost one: \(list(found))")
         }
         // An unknown name is an error, unless the member has been removed already. If a voter has
         // the peer URLs of this member, it either has filled the vacancy or is reported by
@@ -190,8 +186,8 @@ struct JoinPlan: Sendable {
         {
             throw BootstrapError(
                 description: "--replace: the cluster has no member \(replaces), only "
-                    + "\(list(members)). Correct the name, or if it has been replaced already, "
-                    + "omit --replace to add a further member")
+                    + "\(list(members)). Correct the name, or omit --replace if it has been "
+                    + "replaced already")
         }
         return found.first
     }
@@ -199,15 +195,14 @@ struct JoinPlan: Sendable {
     private func checkUnique(among others: [Member]) throws(BootstrapError) {
         if let own = others.first(where: isFormerSelf) {
             throw BootstrapError(
-                description: "member \(own.title) has the peer URLs of this one, whose data "
-                    + "directory is empty. If its data is elsewhere, mount it or set --data-dir. "
-                    + "If it has lost its data, add --replace \(own.name); if this is another "
-                    + "member, set another --initial-advertise-peer-urls", situation: .emptied)
+                description: "member \(own.title) has already run with these peer URLs, but this "
+                    + "data directory is empty. Mount its volume, or if it has lost its data, add "
+                    + "--replace \(own.name)", situation: .emptied)
         }
         if let twin = others.first(where: { $0.name == name }) {
             throw BootstrapError(
-                description: "the cluster already has a member \(twin.title). If it is lost, add "
-                    + "--replace \(name); otherwise set another --name")
+                description: "the cluster already has a member \(twin.title). Set another --name; "
+                    + "see troubleshooting.md#a-member-cannot-join")
         }
     }
 

@@ -92,7 +92,8 @@ package struct JoinProcedure: Procedure {
             if !newcomer.isDryRun,
                 try Bootstrap.hasLog(local.settings.directory, in: local.fileSystem)
             {
-                throw BootstrapError(description: "the data directory has a log now; start again")
+                throw BootstrapError(
+                    description: "the data directory now contains a WAL. Start the member again")
             }
             return try handle(event, at: now)
         } catch var failure as BootstrapError {
@@ -130,7 +131,7 @@ package struct JoinProcedure: Procedure {
         case (.removing(let member), .done):
             local.logger.info(
                 member.id == plan.replacement?.lost
-                    ? "removed the lost member" : "removed the entry of an earlier start",
+                    ? "removed the lost member" : "removed the member of an earlier attempt",
                 metadata: ["removed-member-id": "\(member.id)", "name": "\(member.name)"])
             return survey()
         case (.adding, .added(let member, let cluster)):
@@ -171,8 +172,8 @@ package struct JoinProcedure: Procedure {
     private func check(_ cluster: RunningCluster) throws(BootstrapError) {
         guard cluster.clusterID == newcomer.clusterID ?? cluster.clusterID else {
             throw .settings(
-                "a client URL of a peer leads to another cluster; check --advertise-client-urls of "
-                    + "all members")
+                "a client URL of a peer leads to another cluster. Check --advertise-client-urls "
+                    + "of all members")
         }
         guard let rejoin = local.record.rejoin, !rejoin.hasBegun else { return }
         let isListed = cluster.members.contains {
@@ -218,8 +219,8 @@ package struct JoinProcedure: Procedure {
         case .add:
             guard survey.hasLearners || newcomer.promotes else {
                 throw BootstrapError(
-                    description: "--auto-promote-learners=false: a cluster at version 3.3 has "
-                        + "no learners. Raise its version, or omit the setting to add a voter")
+                    description: "--auto-promote-learners=false: a cluster at version 3.3 has no "
+                        + "learners. Omit this setting to join as a voter")
             }
             phase = .preparingAddition(isLearner: true)
         }

@@ -31,19 +31,19 @@ struct PromotionPlan: Sendable {
         // A learner also catches up over connections in one direction.
         if let problem = view.linkProblem(replacing: replacement?.lost) { return .wait(problem) }
         guard let replacement else { return .promote }
-        let alternative = "or remove this one: etcdctl member remove \(local)"
         guard let lost = survey.members.first(where: { $0.id == replacement.lost }) else {
             if Replacement.hasVacancy(among: survey.members, after: replacement) { return .promote }
             return .wait(
-                "--replace: another member has replaced \(replacement.setting). Restart without "
-                    + "--replace to add a further member, \(alternative)")
+                "--replace: another member has replaced \(replacement.setting). To keep this "
+                    + "member in addition, restart it without --replace")
         }
         switch view.state(of: lost.id) {
         case .lost: return .remove(lost)
         case .unknown: return .wait(view.doubt(about: lost))
         case .running:
             return .wait(
-                "--replace: member \(lost.title) is running again. Stop it, \(alternative)")
+                "--replace: member \(lost.title) is running again. Stop that member to continue "
+                    + "the replacement")
         }
     }
 }

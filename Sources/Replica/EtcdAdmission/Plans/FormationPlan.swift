@@ -80,8 +80,8 @@ package struct FormationPlan: Sendable {
             let list = found.map { "\($0.url) in \(String($0.cluster.clusterID, radix: 16))" }
             return .wait(
                 .peersDiffer,
-                "the peers are in different clusters: \(list.joined(separator: ", ")). Stop those "
-                    + "of the wrong one, and move their data aside")
+                "the peers are in different clusters: \(list.joined(separator: ", ")). Stop the "
+                    + "members of the wrong cluster")
         }
         // A snapshot lacks the name of an initial member that has never served, so a peer that has
         // started from one may take it for a member that was just added.
@@ -96,8 +96,7 @@ package struct FormationPlan: Sendable {
             var text = "no member of its cluster responds at \(peers.joined(separator: ", "))"
             if let other = survey.reports.first(where: { $0.cluster != nil }) {
                 text +=
-                    "; \(other.url) is in another one. To join that one, start with an empty "
-                    + "directory and --initial-cluster-state auto"
+                    ", and \(other.url) is in another cluster"
             }
             return .wait(.noMajority, text)
         }
@@ -116,7 +115,7 @@ package struct FormationPlan: Sendable {
         if let caller = survey.reports.first(where: { $0.members.contains(where: isHere) })?.url {
             return .wait(
                 .wrongSettings,
-                "\(caller) is in a cluster that has a member at this address; add the members of "
+                "\(caller) is in a cluster that has a member at this address. Add the members of "
                     + "that cluster to --initial-cluster")
         }
         var members: [Member] = []
@@ -138,17 +137,21 @@ package struct FormationPlan: Sendable {
         guard problems.isEmpty else {
             return .wait(
                 situation,
-                "a new cluster needs all members of --initial-cluster to say that they have none; "
+                "bootstrap needs all members of --initial-cluster to run with empty data "
+                    + "directories; "
                     + problems.joined(separator: "; "))
         }
         guard members[0].name == name else {
-            return .wait(.noMajority, "no member has a cluster; \(members[0].name) is to form one")
+            return .wait(
+                .noMajority,
+                "all members are empty; waiting for \(members[0].name) to bootstrap the cluster")
         }
         // Responses come at different times. Two equal surveys show that all members were empty at
         // one moment, because an id is not offered again after its member has had a log.
         founders = members
         guard previous == members else {
-            return .wait(.noMajority, "no member has a cluster; asking again")
+            return .wait(
+                .noMajority, "all members are empty; checking once more before the bootstrap")
         }
         return .form(local: members[0], members: members.sorted { $0.id < $1.id })
     }
@@ -162,7 +165,8 @@ package struct FormationPlan: Sendable {
         guard let offer = peer.offer else {
             let text =
                 peer.cluster == nil
-                ? "\(peer.url) has had a cluster, or is not set to auto"
+                ? "\(peer.url) has been in a cluster before, or its --initial-cluster-state is "
+                    + "not auto"
                 : "\(peer.url) is in a cluster that has none of these peer URLs"
             return .failure(BootstrapError(description: text, situation: .noMajority))
         }
@@ -209,16 +213,14 @@ package struct FormationPlan: Sendable {
             return .wait(
                 .noMajority,
                 "too few members respond to tell whether member \(unstarted.id) has run at this "
-                    + "address. Start the others. If you have just added it, start it with "
-                    + "--initial-cluster-state existing")
+                    + "address. Start the other members")
         }
         let endpoints = (running + voters.filter { !running.contains($0) }).flatMap(\.clientURLs)
         if endpoints.isEmpty {
             return .wait(
                 .noMajority,
                 "the cluster at \(responding.joined(separator: ", ")) has had no leader yet. "
-                    + "Start its other members. If it has never served a client, you can also "
-                    + "delete the data of all members")
+                    + "Start its other members")
         }
         let hasPlace = former != nil || rejoin != nil
         var replaces = hasPlace ? name : ""

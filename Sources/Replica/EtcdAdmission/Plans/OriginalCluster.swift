@@ -56,10 +56,9 @@ struct OriginalCluster: Sendable {
         let log = directory.log.hasPrefix(directory.member) ? "" : " and \(directory.log)"
         notice = .otherData(
             against: callers,
-            reason: "this member runs a second cluster, with \(opened.dataSummary), although the "
-                + "cluster of \(names) has a member at its address. It serves no client. If its "
-                + "data is elsewhere, mount it and restart. To keep the second cluster, stop those "
-                + "members, and restart this one. To return to theirs, stop this member, move "
+            reason: "this member has bootstrapped a second cluster, with \(opened.dataSummary), "
+                + "but its address belongs to the cluster of \(names). If its original data is "
+                + "lost, give up the writes to the second cluster: stop the member, move "
                 + "\(directory.member)\(log) aside, and start it with --initial-cluster-state "
                 + "existing --initial-cluster \(list.joined(separator: ","))")
     }

@@ -76,7 +76,7 @@ package struct RepairPlan: Sendable {
         if origin.members.count == 1 { return .stop(.corrupted, "it is the only member") }
         let lists = peers.filter(\.isRunning).compactMap(\.cluster)
         guard Set(lists.map { local(in: $0.members)?.id }).count <= 1 else {
-            return .wait(.noMajority, "the other members do not agree on the id of this one")
+            return .wait(.noMajority, "the other members disagree about the ID of this member")
         }
         let members = lists.first?.members ?? origin.members
         guard !peers.isEmpty, let local = local(in: members) else {
@@ -99,20 +99,20 @@ package struct RepairPlan: Sendable {
         guard intact.count >= members.quorum else {
             // The operator may be putting back one member after the other.
             if corruption.evidence == .superseded {
-                return .wait(.lostQuorum, "the members with a current log are no majority")
+                return .wait(.lostQuorum, "the members with a current WAL are not a quorum")
             }
             let usable = intact.filter { peers[$0]?.state != .empty }
             return usable.isEmpty
-                ? .stop(.corrupted, "no voter has an intact log") : .recover(usable)
+                ? .stop(.corrupted, "no voter has an intact WAL") : .recover(usable)
         }
         let running = voters.compactMap { peers[$0] }.filter(\.isRunning)
         guard let cluster = lists.first, running.count >= members.quorum else {
-            return .wait(.noMajority, "the other members that run are no majority")
+            return .wait(.noMajority, "the other running members are not a quorum")
         }
         guard running.count(where: \.canWrite) >= members.quorum else {
             return .wait(
                 .noMajority,
-                "the other members have no leader, or too few of their disks take writes")
+                "the other members have no leader, or too few of them can write to their disks")
         }
         return .rejoin(
             Rejoin(
@@ -125,10 +125,10 @@ package struct RepairPlan: Sendable {
     private func fetch(for local: Member, from others: [Member], _ peers: [PeerReport]) -> Step {
         let states = others.map { peers[$0]?.state }
         if states.allSatisfy({ $0 == .needsDatabase || $0 == .needsNewID }) {
-            return .stop(.corrupted, "all members are damaged")
+            return .stop(.corrupted, "all members have corrupted data")
         }
         let first = others.first { $0.id < local.id && peers[$0]?.state == .needsDatabase }
-        if let first { return .wait(.noMajority, "member \(first.title) is repaired first") }
+        if let first { return .wait(.noMajority, "member \(first.title) must be repaired first") }
         let sources = others.filter { peers[$0]?.isRunning == true }
         if sources.isEmpty { return .wait(.noMajority, "no intact member responds") }
         // Only this program has checksums in its database.

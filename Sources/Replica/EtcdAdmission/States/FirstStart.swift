@@ -27,7 +27,7 @@ struct FirstStart: AdmissionState {
         let settings = round.settings
         began = began ?? round.now
         if round.responses.isEmpty, try Bootstrap.hasLog(settings.directory, in: local.fileSystem) {
-            local.logger.info("the data directory has a log now; starting with it")
+            local.logger.info("the data directory now contains a WAL; starting with it")
             return .stop(.repaired)
         }
         if plan != nil { return try formOrJoin(round) }
@@ -137,8 +137,7 @@ struct FirstStart: AdmissionState {
             throw BootstrapError(
                 description: "cannot fetch cluster info from peer urls: could not retrieve "
                     + "cluster information from the given URLs: \(survey.problems(at: urls)). "
-                    + "Check that one of these members runs, and the firewall and the peer "
-                    + "certificates",
+                    + "Check that one of these members is running and reachable",
                 situation: .noMajority)
         }
         let known = try match(configured, cluster.members, round)
@@ -169,8 +168,7 @@ struct FirstStart: AdmissionState {
                 configured: configured, running: running, sameAddress: isSame)
         } catch let error as FormationError {
             throw BootstrapError.settings(
-                "\(error). Use the settings that etcdctl member add prints, or --join, which needs "
-                    + "neither")
+                "\(error). Use the settings that etcdctl member add prints")
         }
     }
 
@@ -190,7 +188,7 @@ struct FirstStart: AdmissionState {
         guard var plan else { preconditionFailure("there is no plan") }
         defer { self.plan = plan }
         try round.ask(.listen)
-        let message: Logger.Message = "waiting to form or join a cluster"
+        let message: Logger.Message = "waiting to bootstrap or join a cluster"
         switch plan.nextStep(try round.survey(plan.peers + round.callers)) {
         case .wait(let situation, let reason):
             return .wait(
@@ -198,7 +196,7 @@ struct FirstStart: AdmissionState {
         case .form(let own, let members):
             let transition = try round.create(.newCluster(local: own, initialMembers: members))
             round.local.logger.info(
-                "forming a new cluster", metadata: ["local-member-id": "\(own.id)"])
+                "bootstrapping a new cluster", metadata: ["local-member-id": "\(own.id)"])
             return transition
         case .start(let own, let members, let clusterID):
             try checkNotRunning(own, of: clusterID, round)
@@ -241,8 +239,8 @@ struct FirstStart: AdmissionState {
         let found = try round.processes(of: member.id, in: clusterID, at: member.peerURLs)
         guard let url = found.keys.min() else { return }
         throw BootstrapError(
-            description: "member \(member.title) is already running at \(url). To add a member, "
-                + "give it its own --name and peer URLs, and use --join", situation: .copy)
+            description: "member \(member.title) is already running at \(url). Give this process "
+                + "its own --name and peer URLs", situation: .copy)
     }
 
     /// Creates the files of a member that the running cluster lists.
@@ -277,12 +275,8 @@ extension BootstrapError {
     /// The member was started as a new one, but has run before.
     static func emptied(_ id: MemberID, _ settings: AdmissionSettings) -> BootstrapError {
         BootstrapError(
-            description: "member \(id) has already been bootstrapped: the other members know it, "
-                + "but \(settings.directory.root) has none of its data. If that is elsewhere, "
-                + "mount it or set --data-dir. If it is lost, start with --initial-cluster-state "
-                + "auto or existing and all members in --initial-cluster, "
-                + "or with --join and the client URL of another member, and "
-                + "--replace \(settings.name), in place of --initial-cluster: it then receives all "
-                + "keys from the others", situation: .emptied)
+            description: "member \(id) has already been bootstrapped: it has run before, but "
+                + "\(settings.directory.root) has none of its data. Check --data-dir, and that "
+                + "its volume is mounted", situation: .emptied)
     }
 }

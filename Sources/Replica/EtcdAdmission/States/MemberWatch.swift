@@ -220,7 +220,7 @@ struct MemberWatch: AdmissionState {
         round.local.logger.log(
             level: original == nil ? .warning : .error,
             original == nil
-                ? "a peer waits with data that this member does not continue; see its log"
+                ? "a peer waits because its data conflicts with this member's; see its log"
                 : "another cluster has a member at this address; check that this one has its data",
             metadata: ["reason": "this member has \(opened.dataSummary); \(theirs)"])
     }
@@ -312,16 +312,14 @@ struct MemberWatch: AdmissionState {
             despite: reason, isContradicted: isContradicted, seconds: seconds)
         {
             status.abstains = false
-            local.logger.info("the others need this member for their quorum; voting again")
+            local.logger.info("the other members need this one for their quorum; voting again")
             return nil
         }
         guard reason == .lostEntries, seconds >= Self.quorumSeconds else { return notice }
         return Notice(
-            .lostQuorum, "this member is behind, and the others have no leader without it; waiting",
-            reason: "its vote could lose acknowledged writes. Start the other members, or put its "
-                + "newer data directory back. To accept the loss of the writes that the most "
-                + "recent member lacks, stop all members, and on that one run: etcd-swift recover "
-                + "--data-dir DIRECTORY")
+            .lostQuorum, "this member is behind, and its peers have no leader without it; waiting",
+            reason: "the vote of this member could lose acknowledged writes. Start the other "
+                + "members")
     }
 
     /// A leader never sends entries twice that were acknowledged to it. Any later one does.
@@ -340,8 +338,8 @@ struct MemberWatch: AdmissionState {
             // One of them may be unable to win, for example with a full disk.
             let successor = candidates[transfers % candidates.count]
             let endpoint = leader?.clientURLs.first ?? "LEADER"
-            step +=
-                ", or, with your usual flags for TLS and --user, run: etcdctl "
+            step =
+                "elect another leader; with your usual flags for TLS and --user, run: etcdctl "
                 + "--endpoints=\(endpoint) move-leader \(successor.id)"
             if round.settings.mayHealItself, electorate.voting.count >= electorate.members.quorum,
                 ownHash != nil, comparison != .different,
@@ -357,13 +355,13 @@ struct MemberWatch: AdmissionState {
         }
         let warning =
             comparison == .different
-            ? "The others have never had the keys of this member, which has \(opened.dataSummary). "
-                + "The next election may overwrite them, so copy \(root) now. " : ""
+            ? "The other members have never had the keys of this member, which has "
+                + "\(opened.dataSummary). The next election may overwrite them, so copy \(root) "
+                + "now. " : ""
         return Notice(
             .behind, "this member is behind, and can catch up only after an election; waiting",
             reason:
-                "the leader \(leader?.title ?? "\(leaderID)") counts on entries that \(root) no "
-                + "longer has. \(warning)If a member runs on the wrong directory, put the right "
-                + "one back. To take the data of the leader, \(step)")
+                "the leader \(leader?.title ?? "\(leaderID)") expects entries that \(root) no "
+                + "longer has. \(warning)If this is the right data directory, \(step)")
     }
 }

@@ -36,7 +36,7 @@ struct Repair: AdmissionState {
     /// - Parameter failure: must have damage.
     init(_ failure: BootstrapError, in round: Round) {
         guard let corruption = failure.corruption else {
-            preconditionFailure("there is no finding")
+            preconditionFailure("there is no corruption")
         }
         let local = round.local
         let settings = round.settings
@@ -117,13 +117,13 @@ struct Repair: AdmissionState {
         }
         local.logger.error(
             corruption.evidence == .superseded
-                ? "other members contradict the files of this one"
-                : "the files of this member are damaged",
+                ? "the cluster has replaced the member that these files belong to"
+                : "the files of this member are corrupted",
             metadata: ["part": "\(corruption.part.rawValue)", "error": "\(corruption)"])
         needsPeers = !rebuilds
         if needsPeers { return .wait(milliseconds: 0) }
         try local.change { try $0.rebuildDatabase(for: corruption, at: local.unixSeconds) }
-        local.logger.warning("rebuilding the database from the log", metadata: local.asideField)
+        local.logger.warning("rebuilding the database from the WAL", metadata: local.asideField)
         return .stop(.repaired)
     }
 
@@ -138,7 +138,9 @@ struct Repair: AdmissionState {
         }
         guard corruption.evidence == .unreadable || local.settings.mayHealItself else {
             throw failure.unrepaired(
-                .corrupted, because: "its files pass their checksums, and may have been put there")
+                .corrupted,
+                because:
+                    "its files pass their checksums, so someone may have put them there on purpose")
         }
     }
 
@@ -170,7 +172,7 @@ struct Repair: AdmissionState {
                     segmentBytes: settings.segmentBytes)
             }
             local.logger.warning(
-                "continuing the log from the database, because the quorum needs this member",
+                "continuing the WAL from the database, because the quorum needs this member",
                 metadata: ["applied-index": "\(index)"])
             return .stop(.repaired)
         case .fetchDatabase(let sources):
@@ -181,14 +183,14 @@ struct Repair: AdmissionState {
             if let error = try failureOfReturn(rejoin, peers, round) {
                 return wait(
                     Self.loginMilliseconds, error.situation ?? .wrongSettings,
-                    "it could not return under a new id, so its files stay in place: \(error)",
+                    "it could not rejoin under a new ID, so its files stay in place: \(error)",
                     topic: error.adviceTopic)
             }
             try local.change {
                 try $0.setAllAside(for: corruption, as: rejoin, at: local.unixSeconds)
             }
             local.logger.warning(
-                "moved the damaged files aside; returning under a new member id",
+                "moved the corrupted files aside; rejoining under a new member ID",
                 metadata: local.asideField)
             return .stop(.repaired)
         }
@@ -214,9 +216,9 @@ struct Repair: AdmissionState {
         if let problem = try round.failure(of: .checkLogin(newcomer.endpoints)) {
             return BootstrapError(
                 description:
-                    "with users, set --join-user and --join-password-file; if the others demand "
-                    + "certificates, its own must permit client authentication, or "
-                    + "--client-cert-file must name one that does. \(problem)", situation: .noLogin,
+                    "the cluster rejects its requests (\(problem)). Give it credentials with "
+                    + "--join-user and --join-password-file, or with a client certificate",
+                situation: .noLogin,
                 adviceTopic: problem.adviceTopic)
         }
         newcomer.clusterID = rejoin.clusterID
@@ -299,8 +301,7 @@ struct Repair: AdmissionState {
             return wait(
                 Self.loginMilliseconds, .peersDiffer,
                 "the other members have different keys, and no majority shows which is right. "
-                    + "Read the keys from each with --consistency=s. Stop the one that is wrong, "
-                    + "and run etcd-swift recover --from peers with its --data-dir")
+                    + "Compare their keys with etcdctl get --consistency=s")
         }
         let source = chosen[failedFetches % chosen.count]
         let question = Question(
@@ -318,7 +319,7 @@ struct Repair: AdmissionState {
             return needNewID(local)
         }
         local.logger.warning(
-            "replaced the damaged database by that of a peer", metadata: local.asideField)
+            "replaced the corrupted database with that of a peer", metadata: local.asideField)
         return .stop(.repaired)
     }
 
@@ -330,7 +331,8 @@ struct Repair: AdmissionState {
         if failedFetches >= Self.fetchesMax {
             if plan.isMajorityCorrupted(peers) {
                 throw failure.unrepaired(
-                    .lostQuorum, because: "the intact members are no majority, and give no database"
+                    .lostQuorum,
+                    because: "the intact members are not a quorum, and cannot send a database"
                 )
             }
             // Without v3 writes, the database of etcd 3.4 may never reach the snapshot.
@@ -345,8 +347,8 @@ struct Repair: AdmissionState {
         return wait(
             min(Self.surveyMilliseconds << min(failedFetches, 8), Self.fetchMillisecondsMax),
             (problem as? BootstrapError)?.situation ?? .noMajority,
-            "cannot fetch a database; start all other members, and set --join-user if they run "
-                + "etcd with users: \(source.title): \(problem)", topic: AdviceTopic(of: problem))
+            "cannot fetch the database of \(source.title): \(problem). Start all other members",
+            topic: AdviceTopic(of: problem))
     }
 
     private mutating func needNewID(_ local: LocalMember) -> Admission.Transition {
@@ -372,10 +374,10 @@ extension BootstrapError {
         let choice = intact.count == 1 ? "" : ", whichever has the highest Raft index"
         return BootstrapError(
             description: "\(corruption). Stop all members, and recover "
-                + "\(intact.map(\.title).joined(separator: " or "))\(choice), which loses only the "
-                + "writes that it lacks. With its data directory, run: etcd-swift recover "
+                + "\(intact.map(\.title).joined(separator: " or "))\(choice), which loses only "
+                + "the writes that it lacks. With its data directory, run: etcd-swift recover "
                 + "--data-dir DIRECTORY"
-        ).unrepaired(.lostQuorum, because: "the members with an intact log are no majority")
+        ).unrepaired(.lostQuorum, because: "the members with an intact WAL are not a quorum")
     }
 
     /// Puts the reason first, because the commands of a remedy end the text.

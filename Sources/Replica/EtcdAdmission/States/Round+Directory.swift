@@ -76,9 +76,9 @@ extension Round {
         if try AdmissionRecord.read(from: directory, in: files) != nil { return }
         guard try Bootstrap.hasLog(directory, in: files) else {
             throw BootstrapError(
-                description: "\(directory.admission) fails its checksum, and there is no log. "
+                description: "\(directory.admission) fails its checksum, and there is no WAL. "
                     + "Delete that file, and start with --initial-cluster-state auto and all "
-                    + "members in --initial-cluster, or with --join and --replace",
+                    + "members in --initial-cluster",
                 situation: .missingFiles)
         }
         local.logger.warning(
@@ -98,7 +98,8 @@ extension Round {
             return nil
         }
         corruption.description +=
-            " (if this finding is wrong, delete \(settings.directory.admission))"
+            " (recorded by an earlier run; if the files are in fact intact, delete "
+            + "\(settings.directory.admission))"
         let remedy = Remedy(settings.directory, in: local.fileSystem)
         return BootstrapError(description: "\(corruption). \(remedy)", corruption: corruption)
     }
@@ -129,7 +130,7 @@ extension Round {
         return successor.map {
             StorageCorruption(
                 .log,
-                "the data directory is an older copy: it has the member id \(id), which "
+                "the data directory is an older copy: it has the member ID \(id), which "
                     + "\($0.title) has replaced", evidence: .superseded)
         }
     }
@@ -144,7 +145,7 @@ extension Round {
         }
         if running.isEmpty { return }
         local.logger.warning(
-            "ignoring --force-new-cluster, because this member is damaged and others run",
+            "ignoring --force-new-cluster, because this member is corrupted and its peers run",
             metadata: ["members": "\(running.map(\.title))"])
         local.status.withLock { $0.ignoresForce = true }
     }
@@ -168,7 +169,7 @@ extension Round {
         do {
             try local.update { $0.corruption = corruption }
         } catch {
-            local.logger.error("cannot record the damage", metadata: ["error": "\(error)"])
+            local.logger.error("cannot record the corruption", metadata: ["error": "\(error)"])
             return reason
         }
         if case .signal = reason { return reason }

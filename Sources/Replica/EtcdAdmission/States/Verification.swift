@@ -98,7 +98,7 @@ struct Verification: AdmissionState {
         let hasOwnLog = !directory.log.hasPrefix(directory.member)
         throw BootstrapError.settings(
             "--join: the data directory \(directory.root) belongs to a member of another cluster. "
-                + "To go on serving its keys, omit --join. To join without them, move "
+                + "To give up its keys and join, move "
                 + "\(directory.member)\(hasOwnLog ? " and \(directory.log)" : "") aside")
     }
 
@@ -140,10 +140,9 @@ struct Verification: AdmissionState {
             situation = .moved
             let title = opened.cluster.member(opened.id)?.title ?? "\(opened.id)"
             reason =
-                "the data directory is that of member \(title), and this process has neither its "
-                + "name nor its address. If it has moved here, "
-                + "start it with its --name, or run etcdctl member update \(opened.id) "
-                + "--peer-urls=\(url)"
+                "the data directory is that of member \(title), but this process has neither its "
+                + "name nor its address. If that member has moved here, run etcdctl member "
+                + "update \(opened.id) --peer-urls=\(url)"
         }
         var notice = Notice(
             situation, "the cluster expects this member at another address; waiting", reason: reason
@@ -208,8 +207,7 @@ extension Round {
     fileprivate func copyError(of opened: OpenedMember, at place: String) -> BootstrapError {
         BootstrapError(
             description: "member \(opened.id) is already running at \(place), so "
-                + "\(settings.directory.root) is a copy of its data directory. To add a member, "
-                + "set another --data-dir and use --join; to use the data in a separate cluster, "
-                + "run etcd-swift recover on the copy", situation: .copy)
+                + "\(settings.directory.root) is a copy of its data directory. Give this process "
+                + "its own, empty --data-dir", situation: .copy)
     }
 }

@@ -59,8 +59,8 @@ extension Bootstrap {
                 throw BootstrapError(
                     description: "failed to find database snapshot file (snap: snapshot file "
                         + "doesn't exist): \(directory.database) holds entries up to \(applied), "
-                        + "the newest snapshot is at \(snapshot.index). `etcd-swift check` names "
-                        + "the step that loses least", adviceTopic: .offlineTool)
+                        + "the newest snapshot is at \(snapshot.index). Run `etcd-swift check` to "
+                        + "find the step that loses the least data", adviceTopic: .offlineTool)
             }
             let v3State = try V3State(
                 backend: backend, confState: snapshot.confState, settings: settings,
@@ -125,9 +125,9 @@ extension Bootstrap {
         guard applied > 0 else { return }
         throw BootstrapError(
             description: "the database \(directory.database) holds entries up to \(applied), but "
-                + "there is no log in \(directory.log). If the log is on another disk, mount "
-                + "it, or set --wal-dir, which loses nothing. If it is lost: "
-                + "\(Remedy(directory, in: fileSystem))", situation: .missingFiles)
+                + "there is no WAL in \(directory.log). If the WAL is on another disk, mount it "
+                + "or set --wal-dir, which loses nothing",
+            situation: .missingFiles)
     }
 
     /// Removes files of an interrupted transfer or defragmentation.

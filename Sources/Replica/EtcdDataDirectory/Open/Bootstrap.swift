@@ -99,7 +99,7 @@ package enum Bootstrap {
         do throws(WALError) {
             return try WAL.exists(fileSystem: fileSystem, directory: directory.log)
         } catch {
-            throw BootstrapError("cannot look for the log", cause: error)
+            throw BootstrapError("cannot look for the WAL", cause: error)
         }
     }
 
@@ -194,11 +194,11 @@ package enum Bootstrap {
                     + explanation(of: error, in: directory, fileSystem),
                 corruption: StorageCorruption(found: error), adviceTopic: AdviceTopic(of: error))
         }
-        guard let examined else { preconditionFailure("a plan without a log") }
+        guard let examined else { preconditionFailure("a plan without a WAL") }
         do {
             let metadata = try WALMetadata(decoding: plan.contents.metadata)
             guard metadata.nodeID != MemberID.none.rawValue else {
-                throw WALError(.corrupt, "\(directory.log): the log has no member id")
+                throw WALError(.corrupt, "\(directory.log): the WAL has no member ID")
             }
             try fileSystem.createDirectory(directory.snapshots, permissions: 0o700)
             try snapshotter.removeLeftOvers()

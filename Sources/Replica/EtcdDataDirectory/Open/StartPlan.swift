@@ -146,7 +146,7 @@ package struct StartPlan {
             throw StorageMismatch(
                 path: directory.snapshots,
                 description: "\(directory.snapshots) has no usable file for the snapshot at "
-                    + "\(newest.index), and the log does not contain the entries before it",
+                    + "\(newest.index), and the WAL does not contain the entries before it",
                 evidence: .unreadable)
         }
         return contents
@@ -278,7 +278,7 @@ struct StoredDatabase {
         if isReceived { return }
         let end = log.entries.last?.index ?? start.index
         guard applied > end else { return try checkOrigin(log.entries, from: start) }
-        var error = mismatch("the log ends at \(end)")
+        var error = mismatch("the WAL ends at \(end)")
         if (try? checkOrigin(log.entries, from: start)) != nil { error.evidence = .shortLog }
         throw error
     }
@@ -295,7 +295,7 @@ struct StoredDatabase {
         if applied == 0 || applied == start.index && start.term == 1 { return }
         let term = applied == start.index ? start.term : entries.last { $0.index == applied }?.term
         if recordsTerm, let term, term != appliedTerm {
-            throw mismatch("that entry has term \(appliedTerm) there, and \(term) in the log")
+            throw mismatch("that entry has term \(appliedTerm) there, and \(term) in the WAL")
         }
         // Releases before 3.5 do not record the members with a snapshot.
         if start.index > 0, start.confState == nil { return }
@@ -306,7 +306,7 @@ struct StoredDatabase {
         if !known.isEmpty, !cluster.members.isEmpty,
             known.isDisjoint(with: cluster.members.map(\.id))
         {
-            throw mismatch("none of its members appears in the log")
+            throw mismatch("none of its members appears in the WAL")
         }
     }
 

@@ -24,8 +24,9 @@ extension Bootstrap {
     ) throws -> LogIndex {
         guard StartPlan.hasShortLog(directory, in: fileSystem) else {
             throw BootstrapError(
-                description: "the log in \(directory.log) is not an intact one that ends before "
-                    + "its database. `etcd-swift check` names the step that loses least",
+                description: "--from database needs an intact WAL that ends before the database, "
+                    + "and \(directory.log) is not such a WAL. Run `etcd-swift check` to find the "
+                    + "step that loses the least data",
                 adviceTopic: .offlineTool)
         }
         let snapshotter = Snapshotter(fileSystem: fileSystem, directory: directory.snapshots)

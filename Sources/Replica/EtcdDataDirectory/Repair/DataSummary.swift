@@ -43,7 +43,7 @@ package struct DataSummary: Sendable, Hashable, CustomStringConvertible {
         guard revision > 0 else { return "keys that cannot be counted" }
         let time = RevisionTime(revision: revision, time: changedAt).timeText
         return (keys.map { "\($0) key\($0 == 1 ? "" : "s") at " } ?? "") + "revision \(revision)"
-            + (end.map { " and log entry \($0.index)" } ?? "")
+            + (end.map { " and Raft index \($0.index)" } ?? "")
             + (time.map { ", last changed at \($0)" } ?? "")
     }
 }

@@ -14,7 +14,11 @@ package struct Remedy: Sendable, CustomStringConvertible {
     /// Whether the member starts with its files as they are.
     package private(set) var canStart = false
     package private(set) var description = ""
+    /// Another way, with its commands, for when `description` does not fit; `nil` if there is none.
+    /// Only `check` prints it, so that a message has one next step.
+    package private(set) var alternative: String?
     private let directory: DataDirectory
+    private static let section = Situation.corrupted.section
 
     /// Reads all files, and changes none.
     ///
@@ -41,39 +45,42 @@ package struct Remedy: Sendable, CustomStringConvertible {
             plan.snapshot.map({ (try? V2State().restore($0).get()) != nil }) ?? true
         {
             canStart = true
-            description = "Start the member: it does not need these files, and loses nothing"
+            description = "Start the member. It does not need these files, so nothing is lost"
         } else if recorded != .log, let whole = StartPlan.wholeLog(of: directory, in: fileSystem),
             database?.isAhead(of: whole.entries) != true
         {
             let aside = whole.hasSnapshots ? directory.snapshots : directory.database
             description =
-                "The log has every entry since the cluster began, so the member can rebuild its "
-                + "database, and loses no write\(isIntact ? " if this is the right log" : ""). "
-                + "Before you start it again, run: mv \(quoted(aside)) "
+                "The WAL has every entry since the bootstrap, so the member can rebuild its "
+                + "database, and loses no "
+                + "write\(isIntact ? " if this is the right WAL" : ""). Before you start it "
+                + "again, run: mv \(quoted(aside)) "
                 + quoted(Self.unused(aside, in: fileSystem))
         } else if isIntact, database?.cluster.members.count != 1,
             StartPlan.hasShortLog(directory, in: fileSystem)
         {
             description =
-                "If the other members have a quorum, or all of them run, start the member: it "
-                + "catches up by itself. Otherwise it can continue from "
-                + "its database, in the same cluster: that keeps the writes in the database, and "
-                + "loses later ones. On each such member, run: \(Self.continuation(of: directory))"
+                "Start the member: it catches up by itself if the other members have a quorum, or "
+                + "if all of them run. If that is impossible, see \(Self.section)"
+            alternative =
+                "Without a quorum, the member can continue from its database, in the same "
+                + "cluster. That keeps the writes in the database, and loses later ones. On each "
+                + "such member, run: \(Self.continuation(of: directory))"
         } else {
             let log =
                 isIntact ? database.map { ReadableWAL(directory, for: $0, in: fileSystem) } : nil
-            description = restore(database, with: log, in: fileSystem)
+            adviseRestore(of: database, with: log, in: fileSystem)
         }
     }
 
     /// Returns the advice to restore the database, or a backup in its place.
     ///
     /// - Parameter log: `nil` if the database cannot be used.
-    private func restore(
-        _ database: StoredDatabase?, with log: ReadableWAL?,
+    private mutating func adviseRestore(
+        of database: StoredDatabase?, with log: ReadableWAL?,
         in fileSystem: any FileSystem & Sendable
-    ) -> String {
-        let (local, isAlone) = membership(database, in: fileSystem)
+    ) {
+        let (local, isAlone, hasPeers) = membership(database, in: fileSystem)
         let root = String(directory.root.reversed().drop { $0 == "/" }.reversed())
         let aside = DataDirectory(root: Self.unused(root, in: fileSystem), walDirectory: "")
         let usual = DataDirectory(root: directory.root, walDirectory: "").log
@@ -86,15 +93,13 @@ package struct Remedy: Sendable, CustomStringConvertible {
         let step: String
         if let log {
             step =
-                "restore this member's database with the readable part of its log: \(log.outcome)"
+                "restore this member's database with the readable part of its WAL: \(log.outcome)"
                 + (log.corruption == nil ? "" : ". Only a backup with a higher index loses less")
         } else {
             step =
-                "restore BACKUP, the newest one of this cluster since its last restore, in the "
-                + "place of the database: it loses the later writes only if the log no longer has "
-                + "them. The log does not continue an older backup: restore such a one by itself, "
-                + "with --bump-revision. Without a backup, leave the database in its place and add "
-                + "--skip-checksums, which may restore wrong keys"
+                "restore BACKUP, the newest backup made since the cluster's last restore: that "
+                + "loses the later writes if the WAL no longer has them. Without such a backup, "
+                + "see \(Self.section)"
             let path = quoted(aside.database)
             commands.append(
                 (try? fileSystem.info(directory.database)) == nil
@@ -109,20 +114,23 @@ package struct Remedy: Sendable, CustomStringConvertible {
         words += ["--initial-advertise-peer-urls", urls.joined(separator: ",")]
         words += ["--initial-cluster", urls.map { "\(name)=\($0)" }.joined(separator: ",")]
         commands.append(words.map(quoted).joined(separator: " "))
-        let sameCluster =
-            StartPlan.hasShortLog(directory, in: fileSystem)
-            ? " `\(Self.continuation(of: directory))` keeps the cluster's id and the writes in the "
-                + "database, but may use revisions again." : ""
-        let others =
-            isAlone
-            ? "This is the only member.\(sameCluster) To make a new cluster of it, "
-            : "If the other members have a quorum, replace this one, which loses nothing. A start "
-                + "with --auto-repair does that by itself after a checksum error; otherwise move "
-                + "its data directory and any --wal-dir away, and start it with --join and "
-                + "--replace. "
-                + "Without a quorum, use `etcd-swift recover` on a member with sound files. If "
-                + "there is none, "
-        return "\(others)\(step). For that, run: \(commands.joined(separator: " && "))"
+        let restore = "\(step). To restore, run: \(commands.joined(separator: " && "))"
+        if hasPeers {
+            description =
+                "Replace this member, which loses nothing if the other members have a quorum; see "
+                + Self.section
+            alternative = "If no member has intact files, \(restore)"
+        } else if isAlone {
+            description = "This is the only member, so \(restore)"
+            guard StartPlan.hasShortLog(directory, in: fileSystem) else { return }
+            alternative =
+                "The member can also continue from its database. That keeps the cluster ID and "
+                + "the writes in the database, but loses later ones, and may use their revisions "
+                + "again. For that, run: \(Self.continuation(of: directory))"
+        } else {
+            description =
+                "If the cluster has other members, see \(Self.section) first. Otherwise, \(restore)"
+        }
     }
 
     private static func continuation(of directory: DataDirectory) -> String {
@@ -138,11 +146,12 @@ package struct Remedy: Sendable, CustomStringConvertible {
 
     /// Returns the local member if it is known, and whether it is certainly the only one.
     private func membership(_ database: StoredDatabase?, in fileSystem: any FileSystem) -> (
-        local: Member?, isAlone: Bool
+        local: Member?, isAlone: Bool, hasPeers: Bool
     ) {
         let (cluster, log) = Self.salvage(directory, database, in: fileSystem)
         let isAlone = cluster.members.count == 1 && log.entries.allSatisfy { $0.kind == .normal }
-        return (isAlone ? cluster.members[0] : log.localID.flatMap { cluster.member($0) }, isAlone)
+        let local = isAlone ? cluster.members[0] : log.localID.flatMap { cluster.member($0) }
+        return (local, isAlone, cluster.members.count > 1)
     }
 
     /// Returns the membership in the database or else in a snapshot file, and the log after it.

@@ -118,8 +118,8 @@ package struct RepairFiles: Sendable {
         for (path, needed) in needs {
             guard let free = files.availableBytes(at: path), free < needed else { continue }
             return "the volume of \(path) has \(SizeText.text(free)) of free space, and the new "
-                + "files need \(SizeText.text(needed)) beside the present ones. Make room, for "
-                + "example by moving \(directory.member)/damaged to another volume"
+                + "files need \(SizeText.text(needed)) in addition to the current ones. Free some "
+                + "space, for example by moving \(directory.member)/damaged to another volume"
         }
         return nil
     }
@@ -265,13 +265,12 @@ package struct RepairFiles: Sendable {
         let others = origin.members.filter { $0.id != origin.localID }
         guard let clusterID = origin.clusterID, asVoter || !others.isEmpty else {
             throw BootstrapError(
-                description: "\(directory.root) names no other members. Move it aside, and start "
+                description: "\(directory.root) lists no other members. Move it aside, and start "
                     + "the member with --join. Nothing was changed.")
         }
         if let lack = lackOfRoom(segmentBytes: Limits.walSegmentBytes) {
             throw BootstrapError(
-                description: "\(lack). Or empty the directory yourself, and start the member with "
-                    + "--initial-cluster-state auto. Nothing was changed.")
+                description: "\(lack). Nothing was changed.")
         }
         let own = origin.members.first { $0.id == origin.localID } ?? memberBeforeRemoval()
         var rejoin = Rejoin(
@@ -279,7 +278,7 @@ package struct RepairFiles: Sendable {
             isLearner: own?.isLearner == true && !origin.wasVoter && !asVoter)
         rejoin.hasBegun = true
         let corruption = StorageCorruption(
-            .log, "an operator has given these files up", evidence: .mismatch)
+            .log, "an operator has given up these files", evidence: .mismatch)
         try setAllAside(for: corruption, as: rejoin, at: unixSeconds)
     }
 

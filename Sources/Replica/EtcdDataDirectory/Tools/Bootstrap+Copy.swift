@@ -60,8 +60,8 @@ extension Bootstrap {
             guard case .file(let file) = error, file.kind == .locked else { throw error }
             throw BootstrapError(
                 description:
-                    "\(source.database) is in use: for --with-v3 stop the member first, or "
-                    + "save a running one with `etcdctl snapshot save`")
+                    "\(source.database) is in use, and --with-v3 needs a stopped member. To back "
+                    + "up a running member, use `etcdctl snapshot save`")
         }
     }
 

@@ -46,8 +46,9 @@ extension Bootstrap {
         guard applied <= end, !opened.isBehindDatabase else {
             throw BootstrapError(
                 description: "cannot force a new cluster: the database holds entries up to "
-                    + "\(applied), but the log ends at \(end): its end is lost, or the two do not "
-                    + "belong together. `etcd-swift check` names the step that loses least",
+                    + "\(applied), but the WAL ends at \(end): its end is lost, or the two do not "
+                    + "belong together. Run `etcd-swift check` to find the step that loses the "
+                    + "least data",
                 adviceTopic: .offlineTool)
         }
         let known = max(opened.hardState.commit, applied, opened.snapshotMetadata.index)

@@ -59,7 +59,7 @@ package struct ReadableWAL {
         }
         end = entries.last?.index ?? start.index
         if end < applied {
-            corruption = corruption ?? "the log ends at \(end), before the database"
+            corruption = corruption ?? "the WAL ends at \(end), before the database"
         }
         var last = applied
         for entry in entries where entry.index.rawValue - 1 == last.rawValue { last = entry.index }
@@ -72,7 +72,7 @@ package struct ReadableWAL {
     package var outcome: String {
         if corruption == nil { return "it keeps every write" }
         return "it keeps the writes up to entry \(last) and loses any later ones"
-            + (end > last ? ", of which the log shows \(end - last)" : "")
+            + (end > last ? ", of which the WAL shows \(end - last)" : "")
             + (gaps > 0 ? ", and any v2 writes in \(gaps) unreadable entries before it" : "")
     }
 }

@@ -134,7 +134,7 @@ struct OwnRepairTests {
         disk[try #require(disk.segments.last)] = nil
         let corruption = try #require(finding(on: disk))
         #expect(
-            corruption.evidence == .shortLog && corruption.description.contains("the log ends at"))
+            corruption.evidence == .shortLog && corruption.description.contains("the WAL ends at"))
         func accept(on disk: SimulatedDisk) throws {
             _ = try Bootstrap.continueLog(
                 of: directory, in: disk, segmentBytes: RunningMember.segmentBytes)

@@ -45,8 +45,8 @@ extension SimulatedCluster {
     private static let pollNanoseconds: UInt64 = 100_000_000
     private static let occurrences: [(message: String, Occurrence)] = [
         ("rebuilding the database", .rebuiltDatabase),
-        ("replaced the damaged database", .fetchedDatabase),
-        ("moved the damaged files aside", .returnUnderNewID),
+        ("replaced the corrupted database", .fetchedDatabase),
+        ("moved the corrupted files aside", .returnUnderNewID),
         ("caught up with the cluster; voting again", .catchUp),
     ]
 
@@ -133,7 +133,7 @@ extension SimulatedCluster {
             trace.add(time.now, member.number, String(text.prefix(300)))
             member.logged.insert(text)
             if text.hasPrefix("cannot become a voter") { member.lastReason = text }
-            if text.hasPrefix("the others need this member") { custody?.noteNeeded(member) }
+            if text.hasPrefix("the other members need this one") { custody?.noteNeeded(member) }
             for (message, occurrence) in Self.occurrences where text.hasPrefix(message) {
                 occurrences[occurrence] += 1
             }

@@ -48,7 +48,7 @@ extension OperatorSimulation {
                 machine.settings.newcomer.maxLearners = cluster.members.count
             }
             try start(cluster.members)
-        case .wrongSettings where reason.contains("add the members of that cluster"):
+        case .wrongSettings where reason.contains("Add the members of that cluster"):
             try restartWithAuto([member], listsLearner: true)
         case .wrongSettings
         where reason.contains("cannot connect to the peer URLs") || reason.contains("has moved"):
