@@ -1,4 +1,4 @@
-//  Executes the queries of `Admission` for a real process. It decides nothing.
+//  Performs the network and file operations that `Admission` asks for. It makes no decisions.
 
 package import EtcdAdmission
 package import EtcdClient
@@ -19,22 +19,26 @@ import Raft
 package import RuntimeCore
 import RuntimePosix
 
-/// What only the daemon can do for `Admission`.
+/// The operations of `Admission` that need the components of the whole member process.
 package protocol AdmissionHost {
     /// Serves the peer and metrics ports until `open` is called, unless they are served already.
     mutating func listen(peers: any HTTPHandler, metrics: any HTTPHandler) async throws
-    /// - Parameter joined: the version of the cluster that a new member joins.
+    /// Opens or creates the member's files, and creates its replica without starting it.
+    ///
+    /// - Parameter joined: the version of the cluster, if the member is new and joins one.
     mutating func open(_ mode: BootstrapMode, joined: SemanticVersion?) async throws -> OpenedMember
-    /// Stores the response to the call Snapshot durably at `path`.
+    /// Downloads a database with the gRPC call Snapshot, and stores it durably at `path`.
     func saveSnapshot(to path: String, _ settings: ClientSettings, deadline: NIODeadline)
         async throws
 }
 
+/// Runs `Admission` in a real process. `Admission` decides whether the process may act as a member,
+/// and this type performs its queries: requests to peers, discovery, and opening files.
 package struct AdmissionDriver: Sendable {
     private static let versionTimeout = TimeAmount.seconds(3)
     private static let hashTimeout = TimeAmount.minutes(2)
     private static let transferTimeout = TimeAmount.minutes(30)
-    /// The SHA-256 that follows the database in a response to Snapshot.
+    /// The length of the SHA-256 digest that follows the database in a response to Snapshot.
     private static let digestBytes = 32
 
     package let local: LocalMember
@@ -45,8 +49,8 @@ package struct AdmissionDriver: Sendable {
     let systemd: ServiceManager
     let links: PeerLinkProbe
 
-    /// - Parameter queries: must keep no connections, so that each request resolves the names
-    ///   again.
+    /// - Parameter queries: must not keep idle connections, so that each request resolves the host
+    ///   names again.
     package init(
         _ config: ServerConfig, queries: ClusterQueries, clients: WaitingPorts,
         systemd: ServiceManager, logger: Logger
@@ -62,7 +66,7 @@ package struct AdmissionDriver: Sendable {
             peerURLs: local.settings.newcomer.peerURLs, serverVersion: config.serverVersion)
     }
 
-    /// Runs the procedure until the roles may start, or the process must end.
+    /// Runs `Admission` at startup, until the replica may start or the process must end.
     ///
     /// - Throws: `DiscoveryClusterFull`, and the errors of `host` other than `BootstrapError`.
     package func start(on host: inout some AdmissionHost) async throws -> Admission.Outcome {
@@ -87,9 +91,9 @@ package struct AdmissionDriver: Sendable {
         }
     }
 
-    /// Runs the procedure beside the roles.
+    /// Runs `Admission` while the replica runs, to watch for a reason to stop the member.
     ///
-    /// - Parameter reason: why the roles are about to stop, if they are.
+    /// - Parameter reason: why the replica is about to stop; `nil` if it keeps running.
     /// - Returns: why the process must end; `nil` as soon as the task is cancelled.
     package func run(stopping reason: StopReason? = nil) async -> StopReason? {
         var admission = Admission(local, stopping: reason)
@@ -124,9 +128,9 @@ package struct AdmissionDriver: Sendable {
             return .clusterID(status?.header?.clusterID)
         case .join(let newcomer): return .joined(try await join(as: newcomer))
         case .announce(let text):
-            // The text is repeated each minute.
+            // `Admission` repeats the announcement every minute, which extends the timeout again.
             systemd.starting(status: text, moreSeconds: 120)
-            // Clients wait for a majority, as they do with etcd.
+            // While the member only waits for a quorum, clients wait too, as they do with etcd.
             if local.situation != .noMajority { clients.refuseConnections() }
             return nil
         case .listen, .open, .fetchDatabase: preconditionFailure("\(query) needs a host")
@@ -149,7 +153,8 @@ package struct AdmissionDriver: Sendable {
 
     // MARK: Releases
 
-    /// Rejects a cluster whose version this member cannot join. Passes if no member reports one.
+    /// Throws if this release cannot join the cluster at these peer URLs because of its version.
+    /// Does not throw if no member reports a version.
     func checkRelease(of urls: [String]) async throws(BootstrapError) {
         guard
             let cluster = await queries.versions(from: urls, timeout: Self.versionTimeout)?.cluster
@@ -165,8 +170,8 @@ package struct AdmissionDriver: Sendable {
             situation: .wrongSettings)
     }
 
-    /// Returns the version of the running cluster that a new member joins; `nil` for other starts,
-    /// and if no member responds.
+    /// Returns the version of the running cluster that a new member joins. Returns `nil` for any
+    /// other kind of startup, and if no member responds.
     private func versionToKeep(joining mode: BootstrapMode) async -> SemanticVersion? {
         guard config.holdsVersion, case .existingCluster(let own, let known, _) = mode else {
             return nil

@@ -1,5 +1,5 @@
-//  The two sides of the question that members ask each other, and what a process serves while it is
-//  not a member.
+//  The HTTP side of `Admission`: how a member asks its peers for their state and responds to them,
+//  and what a process serves before it is a running member.
 
 import EtcdAdmission
 import EtcdConfig
@@ -17,7 +17,8 @@ import Raft
 import RuntimeCore
 import RuntimePosix
 
-/// Adds the paths of the admission to a handler of the peer port. etcd responds to them with 404.
+/// A handler of the peer port that serves the paths of `Admission`, and passes all other requests
+/// to the next handler. etcd does not have these paths, and responds to them with 404.
 package struct AdmissionHandler: HTTPHandler {
     static let clusterHeader = "X-Etcd-Cluster-ID"
 
@@ -89,7 +90,7 @@ package struct AdmissionHandler: HTTPHandler {
     }
 }
 
-/// The token with which a peer may deliver its database, once.
+/// A single-use token that permits one peer to upload its database to this member for a repair.
 package final class ExpectedDelivery: Sendable {
     private let token = Locked<String?>(nil)
 
@@ -103,8 +104,8 @@ package final class ExpectedDelivery: Sendable {
     func end() { token.withLock { $0 = nil } }
 }
 
-/// Serves the metrics ports of a process without a replica. It is alive, so that no supervisor
-/// interrupts it, and not ready.
+/// Serves the metrics ports before the replica exists. `/livez` succeeds, so that no supervisor
+/// kills the waiting process, and all other probes fail with 503.
 struct WaitingProbes: HTTPHandler {
     let local: LocalMember
 
@@ -131,7 +132,7 @@ struct WaitingProbes: HTTPHandler {
     }
 }
 
-/// Tells why the process serves no clients.
+/// Responds with the reason why the process serves no clients, or with 404 if it serves them.
 struct WaitHandler: HTTPHandler {
     let local: LocalMember
 
@@ -150,8 +151,8 @@ struct WaitHandler: HTTPHandler {
 }
 
 extension AdmissionDriver {
-    /// Serves `MemberWait` on the local sockets until the process ends. It is only for `diagnose`,
-    /// so a name that another process has taken is no error.
+    /// Serves `MemberWait` on local sockets until the process ends. Only `diagnose` reads them, so
+    /// it is no error if another process already uses the name of a socket.
     package func reportWait(on loops: EventLoops) async {
         let urls = (config.listenClientURLs + config.advertiseClientURLs).filter {
             !$0.scheme.isUnix && $0.port != 0
@@ -174,10 +175,10 @@ extension HTTPResponder {
 }
 
 extension ClusterQueries {
-    /// A peer that does not respond delays every start by this time.
+    /// The timeout of one request. An unreachable peer delays every startup by this time.
     private static let surveyTimeout = TimeAmount.seconds(2)
 
-    /// Asks at all URLs side by side.
+    /// Requests a `PeerReport` from all URLs of the question concurrently.
     func survey(_ question: Question) async -> Survey {
         await withTaskGroup(of: (String, Result<PeerReport, BootstrapError>).self) { group in
             for url in question.urls { group.addTask { (url, await report(from: url, question)) } }

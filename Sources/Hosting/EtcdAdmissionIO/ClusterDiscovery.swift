@@ -22,6 +22,8 @@ package struct DiscoveryClusterFull: Error, Sendable, CustomStringConvertible {
     package var description: String { "discovery cluster is full" }
 }
 
+/// Finds the initial members of a cluster through a discovery service (v2 or v3) or DNS SRV
+/// records.
 package struct ClusterDiscovery: Sendable {
     private let config: ServerConfig
     private let loop: any EventLoop
@@ -36,14 +38,15 @@ package struct ClusterDiscovery: Sendable {
         self.logger = logger
     }
 
-    /// Returns the members of the new or running cluster, including this one, which is registered
-    /// if the discovery service supports it.
+    /// Returns the members of the new or running cluster, including this one. With a discovery
+    /// service, it first registers this member there.
     ///
     /// Throws `BootstrapError` or `DiscoveryClusterFull`.
     func run() async throws -> [ServerConfig.ClusterEntry] {
         if config.discovery == nil { return config.initialCluster }
         let waiting = Task {
-            // If systemd ended the start, the registration would stay and make the next start fail.
+            // Extend systemd's timeout. If systemd killed the process now, its registration would
+            // remain and make the next startup fail.
             while !Task.isCancelled {
                 systemd.starting(
                     status: "waiting for the other members of the cluster", moreSeconds: 60)
@@ -113,7 +116,7 @@ package struct ClusterDiscovery: Sendable {
             logger: logger)
     }
 
-    /// Calls `body` with a client, which is closed afterwards.
+    /// Calls `body` with a client of the v3 discovery service, and closes the client afterwards.
     private func withRegistry<Value: Sendable>(
         _ settings: DiscoverySettings.Registry,
         _ body: (Discovery) async throws(DiscoveryError) -> Value
@@ -123,7 +126,7 @@ package struct ClusterDiscovery: Sendable {
         return try await body(registry(settings, client))
     }
 
-    /// The future id of this member, which depends on its URLs and the token.
+    /// The ID that this member will have, which depends on its peer URLs and the cluster token.
     private var localID: String {
         let own = ClusterFormation.initialMembers(
             config.initialCluster.map { ($0.name, $0.url.text) }, token: config.initialClusterToken)
@@ -151,7 +154,7 @@ package struct ClusterDiscovery: Sendable {
         }
     }
 
-    /// The CAs of SSL_CERT_FILE if set, as in Go.
+    /// Trusts the CAs in the file that `SSL_CERT_FILE` names, if that variable is set, as Go does.
     private static var systemAuthorities: TLSOptions {
         var options = TLSOptions()
         options.trustedCAFile = ProcessEnvironment.variables["SSL_CERT_FILE"] ?? ""
@@ -217,7 +220,8 @@ package struct ClusterDiscovery: Sendable {
                 "failed to bootstrap; discovery token was already used", metadata: token)
             logger.warning(
                 "do not reuse discovery token; generate a new one to bootstrap a cluster")
-        // etcd gives the same advice for any error, although other members may wait at the token.
+        // etcd advises a new token after any error. That is wrong while other members still wait
+        // with the old token.
         default: break
         }
     }

@@ -4,6 +4,7 @@ import EtcdConfig
 import Logging
 import RuntimePosix
 
+/// Compares peer URLs by their IP addresses instead of their host names.
 enum HostNames {
     /// Resolves the hosts of URLs, and retries those without an address every second, for up to 30
     /// seconds as etcd does.

@@ -1,4 +1,4 @@
-//  Reports how far a member's start is, if it takes long.
+//  Reports the progress of a startup that takes long.
 
 import EtcdMembership
 package import EtcdProcessSupport
@@ -8,7 +8,7 @@ package import NIOCore
 import Raft
 import RuntimeCore
 
-/// Logs a message every ten seconds, and sends it to systemd as the status.
+/// Logs the progress of a slow startup every ten seconds, and sends it to systemd as the status.
 package struct StartProgress: Sendable {
     private static let seconds = 10
 
@@ -22,7 +22,7 @@ package struct StartProgress: Sendable {
         self.logger = logger
     }
 
-    /// Reports the progress of `body`, and keeps systemd from ending the start meanwhile.
+    /// Runs `body` and reports its progress. Extends systemd's startup timeout meanwhile.
     ///
     /// - Parameters:
     ///   - step: the log message, such as `reading the database`.

@@ -1,15 +1,18 @@
-//  Limits the connections per kind of listener. Each needs a descriptor, and a member without free
-//  descriptors cannot open its next log segment, which would stop it.
+//  Limits the connections per kind of listener. Each connection needs a file descriptor, and a
+//  member that cannot open its next WAL segment must stop.
 
 import EtcdHTTPServer
 import RuntimeCore
 
+/// The maximum numbers of client, peer and metrics connections, which share the file descriptors of
+/// the process.
 package struct ConnectionShares {
     package let clients: Int
     package let peers: Int
     package let metrics: Int
 
-    /// - Parameter descriptors: the descriptor limit of the process, including its own files.
+    /// - Parameter descriptors: the limit of file descriptors. A part of it is reserved for the
+    ///   member's own files.
     package init(descriptors: Int) {
         let room = max(0, descriptors - Limits.reservedDescriptors)
         peers = max(Limits.peerConnectionsMin, room / 8)

@@ -8,6 +8,8 @@ package import Logging
 import RuntimeCore
 import RuntimePosix
 
+/// Creates self-signed certificates below `fixtures` in the data directory, or finds those of an
+/// earlier run.
 package struct GeneratedCertificate {
     private struct Failure: AdvisableError, CustomStringConvertible {
         let description: String
@@ -26,7 +28,8 @@ package struct GeneratedCertificate {
         self.logger = logger
     }
 
-    /// Sets the certificate files of `side` in `settings`. Creates them if one is missing.
+    /// Sets the paths of the certificate and the key in `settings`, and creates both files if one
+    /// is missing. `side` is `client` or `peer`.
     package func provide(_ settings: inout TLSSettings, _ side: String, hosts: [String]) throws {
         let directory = "\(dataDirectory)/fixtures/\(side)"
         let certificate = "\(directory)/cert.pem"
@@ -55,7 +58,7 @@ package struct GeneratedCertificate {
             "automatically generate certificates",
             metadata: ["certificate-validity-bound-not-after": "\(end.formatted(.iso8601))"])
         let made = try SelfSignedCertificate(hosts: hosts, notBefore: now, notAfter: end)
-        // The certificate is written last: if a crash leaves only the key, the next start creates
+        // The certificate is written last: if a crash leaves only the key, the next startup creates
         // both.
         try write(made.key, to: key, permissions: 0o600)
         try write(made.certificate, to: certificate, permissions: 0o644)

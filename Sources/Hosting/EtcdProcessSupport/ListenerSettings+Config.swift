@@ -4,7 +4,8 @@ package import EtcdConfig
 import EtcdHTTPServer
 
 extension ListenerSettings {
-    /// The settings for a listener that the listed web pages may use.
+    /// Creates the settings for a listener that accepts requests from the web pages that `--cors`
+    /// lists.
     package init(_ config: ServerConfig, maxConnections: Int) {
         self.init(maxConnections: maxConnections)
         origins = CORSPolicy(config.cors, hosts: config.ownHosts)
@@ -17,7 +18,8 @@ extension ListenerSettings {
         readBytesMax = 32 << 10
         http2.concurrentStreams = min(http2.concurrentStreams, config.maxConcurrentStreams)
         http2.clientPingMilliseconds = config.keepAliveMinMilliseconds
-        // With separate URLs for HTTP, the other ones serve gRPC only.
+        // If `--listen-client-http-urls` is set, the other client URLs serve only gRPC, so gRPC's
+        // limit on pings applies to them.
         http2.limitsPingsOverTLS = !config.listenClientHTTPURLs.isEmpty
         http2.pingMilliseconds = config.keepAliveIntervalMilliseconds
         http2.pingTimeoutMilliseconds = config.keepAliveTimeoutMilliseconds
@@ -25,7 +27,7 @@ extension ListenerSettings {
 }
 
 extension ServerConfig {
-    /// The names by which browsers may address this process without TLS.
+    /// The host names that a browser may use in the `Host` header of a request without TLS.
     package var ownHosts: [String] {
         let urls = [
             advertiseClientURLs, initialAdvertisePeerURLs, listenClientURLs, listenClientHTTPURLs,

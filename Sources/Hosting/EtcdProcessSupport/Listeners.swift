@@ -8,12 +8,14 @@ import RuntimeCore
 
 /// The listeners of one kind (client, peer or metrics).
 package struct Listeners: Sendable {
-    /// The memory for unfinished requests on metrics listeners, which read no bodies.
+    /// The limit of memory for unfinished requests on metrics listeners, which read no bodies.
     package static let metricsHeldBytesMax = 32 << 20
-    /// The same on peer listeners: the longest message, and the usual ones beside it.
+    /// The limit of memory for unfinished requests on peer listeners: enough for one message of the
+    /// maximum size, plus ordinary traffic.
     package static let peerHeldBytesMax = Limits.peerMessageBytesMax + 64 << 20
 
-    /// The same on client listeners: with the default size, 170 of the longest requests at once.
+    /// Returns the limit of memory for unfinished requests on client listeners. With the default
+    /// `--max-request-bytes`, it holds 170 requests of the maximum size.
     package static func clientHeldBytesMax(requestBytes: some BinaryInteger) -> Int {
         max(256 << 20, 64 * min(Int(clamping: requestBytes), 1 << 32))
     }

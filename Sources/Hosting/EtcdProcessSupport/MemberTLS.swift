@@ -7,16 +7,18 @@ package import EtcdTLS
 package import Logging
 package import RuntimeCore
 
+/// The TLS contexts of a member: one for clients, and one for peers.
 package struct MemberTLS: Sendable {
     /// `nil` if no client or metrics listener uses TLS.
     private let client: TLSContext?
-    /// Exists without settings, too: then for outgoing connections only, with the system's CAs.
+    /// The context for peers. Without peer TLS settings, it serves only outgoing connections, and
+    /// trusts the system's CAs.
     package let peer: TLSContext
     private let config: ServerConfig
     private let rejections: TLSRejectionLog
 
-    /// Reads all files, and creates self-signed certificates if configured. Throws errors that must
-    /// end the start.
+    /// Reads all TLS files, and creates self-signed certificates if they are configured. An error
+    /// that it throws must end the startup.
     ///
     /// - Parameter directory: the directory of self-signed certificates; `nil` for the data
     ///   directory.
@@ -54,7 +56,7 @@ package struct MemberTLS: Sendable {
             rejections: TLSRejectionLog(logger: logger))
     }
 
-    /// Logs the settings unless they have no certificate.
+    /// Logs the TLS settings of one side, `client` or `peer`, if they name a certificate.
     package static func logSettings(_ side: String, _ settings: TLSSettings, _ logger: Logger) {
         if settings.isEmpty { return }
         logger.info(
@@ -98,7 +100,8 @@ package struct MemberTLS: Sendable {
         return try context(options, "client", logger)
     }
 
-    /// The client settings for requests to other members; `nil` if there are only peer settings.
+    /// Returns the client TLS settings as options for requests to other members; `nil` if only peer
+    /// TLS is configured.
     package static func optionsAsClient(_ config: ServerConfig) -> TLSOptions? {
         let settings = config.clientTLS
         if settings.isEmpty, settings.trustedCAFile.isEmpty { return nil }

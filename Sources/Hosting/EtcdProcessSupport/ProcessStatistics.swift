@@ -11,7 +11,7 @@ package struct ProcessStatistics {
     var startSeconds = 0.0
     var virtualBytes = 0.0
     var residentBytes = 0.0
-    /// Of the network namespace.
+    /// The traffic of the whole network namespace, not only of this process.
     var receivedBytes = 0.0
     var sentBytes = 0.0
 
@@ -42,8 +42,9 @@ package struct ProcessStatistics {
         return (value("InOctets"), value("OutOctets"))
     }
 
-    /// In whole Unix seconds. Not from `/proc/stat`, which the systemd unit hides, and computed
-    /// once, so that the start time of the process does not vary.
+    /// The boot time of the machine, in whole Unix seconds. It comes from the clocks, because the
+    /// systemd unit hides `/proc/stat`. It is computed once, so that the reported start time of the
+    /// process stays constant.
     private static let bootTime: Double = {
         func seconds(_ clock: clockid_t) -> Double {
             var time = timespec()

@@ -1,6 +1,6 @@
-//  Binds all addresses of a member or proxy before the start writes files or registers with a
-//  discovery service. A start that fails because of a used port then leaves no state that would
-//  take precedence over the corrected settings.
+//  Binds all addresses of a member or proxy before the startup writes files or registers with a
+//  discovery service. If a port is in use, the startup then leaves nothing behind that would
+//  override the corrected settings.
 
 package import EtcdConfig
 import EtcdHTTPClient
@@ -9,6 +9,7 @@ import EtcdNet
 package import Logging
 package import Systemd
 
+/// The bound sockets for peers, clients and metrics, which do not accept connections yet.
 package struct ReservedPorts: Sendable {
     package struct Port: Sendable {
         let socket: BoundSocket
@@ -20,7 +21,8 @@ package struct ReservedPorts: Sendable {
             self.schemes = schemes
         }
 
-        /// Returns the same port for a listener that closes again before the member starts.
+        /// Returns a port with a duplicate of the socket. A temporary listener can close it, and
+        /// the address stays bound.
         package func duplicate() throws -> Port {
             Port(socket: try socket.duplicate(), schemes: schemes)
         }
@@ -63,7 +65,8 @@ package struct ReservedPorts: Sendable {
     ) throws(ListenError) -> [Port] {
         let given = inherited.filter { $0.name == kind }
         if !given.isEmpty {
-            // The originals stay open, for a process that restarts itself.
+            // Use duplicates. The inherited sockets must stay open in case the process restarts
+            // itself.
             return try given.map { socket throws(ListenError) in
                 Port(
                     socket: try BoundSocket(inherited: socket.descriptor).duplicate(),
@@ -79,8 +82,8 @@ package struct ReservedPorts: Sendable {
         return ports
     }
 
-    /// Groups the URLs by address. URLs that differ only in their scheme share a socket, which
-    /// detects TLS. Each port 0 is a separate one.
+    /// Groups the URLs by address. URLs that differ only in their scheme share a socket, whose
+    /// listener detects TLS. Each URL with port 0 gets its own socket.
     private static func schemesByAddress(_ urls: [ConfigURL]) -> [(
         ListenAddress, [ConfigURL.Scheme]
     )] {
@@ -109,7 +112,7 @@ package struct ReservedPorts: Sendable {
         for port in peers { try port.socket.listen() }
     }
 
-    /// Closes the sockets after a failed start.
+    /// Closes the sockets after a failed startup.
     package func release() {
         for socket in own { socket.close() }
     }

@@ -21,7 +21,8 @@ package struct ServiceManager: Sendable {
 
     package func ready(status: String) { systemd.notify("READY=1\nSTATUS=\(status)") }
     package func status(_ text: String) { systemd.notify("STATUS=\(Secrets.hidden(in: text))") }
-    /// Extends the start timeout by this many seconds, while the start depends on other members.
+    /// Extends the startup timeout by this many seconds, while the startup depends on other
+    /// members.
     package func starting(status: String, moreSeconds: Int) {
         systemd.notify("EXTEND_TIMEOUT_USEC=\(moreSeconds)000000\nSTATUS=\(status)")
     }
@@ -46,10 +47,10 @@ package struct ServiceManager: Sendable {
         ]
     }
 
-    /// Sends keep-alives to systemd's watchdog until the task is cancelled. Without them, systemd
-    /// restarts the program.
+    /// Notifies systemd's watchdog regularly until the task is cancelled. If the notifications
+    /// stop, systemd restarts the program.
     ///
-    /// - Parameter isAlive: returns whether to send one; called twice per watchdog timeout.
+    /// - Parameter isAlive: returns whether to notify; called twice per watchdog timeout.
     package func sendKeepAlives(while isAlive: () -> Bool = { true }) async {
         guard let timeout = systemd.watchdogMicroseconds else { return }
         while !Task.isCancelled {
@@ -58,8 +59,8 @@ package struct ServiceManager: Sendable {
         }
     }
 
-    /// Serves until the program receives SIGTERM or SIGINT, for programs without a replica: sends
-    /// keep-alives, then reports the stop. Call `ready` before.
+    /// Waits for SIGTERM or SIGINT, and then tells systemd that the service stops. Notifies the
+    /// watchdog meanwhile. For programs without a replica, such as proxies; call `ready` first.
     ///
     /// - Parameter reload: reloads the TLS files at SIGHUP; without it, SIGHUP ends the program.
     package func serveUntilSignal(logger: Logger, reload: (() -> Void)? = nil) async {

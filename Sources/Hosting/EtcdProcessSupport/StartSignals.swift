@@ -1,4 +1,4 @@
-//  Handles signals that arrive during the start.
+//  Handles signals that arrive during the startup.
 
 import EtcdLogging
 import Glibc
@@ -7,13 +7,15 @@ import RuntimeCore
 import RuntimePosix
 import Synchronization
 
-/// The kernel ignores signals to process 1 of a container without a handler. Without this, a start
-/// that waits for other members could only be killed.
+/// Lets SIGTERM and SIGINT end a process that is still starting up. The kernel ignores these
+/// signals for process 1 of a container unless it has a handler, so only SIGKILL could otherwise
+/// stop a member that waits for its peers.
 package enum StartSignals {
-    /// The signal handler writes the signal number to this pipe, because it may do little else.
+    /// The write end of a pipe. The signal handler writes the signal number to it, because few
+    /// other calls are safe in a handler.
     private static let pipeEnd = Atomic<Int32>(-1)
     private static let logger = Locked<Logger?>(nil)
-    /// A separate thread, because all others may be waiting for a name server.
+    /// The thread that reads the pipe. All other threads may be blocked by a name server.
     private static let watcher = ThreadPool(name: "signals", threadsMax: 1)
 
     /// Makes SIGTERM and SIGINT exit the process with code 0, until another handler replaces this
@@ -39,10 +41,10 @@ package enum StartSignals {
         }
     }
 
-    /// Sets the logger for such exits.
+    /// Sets the logger that reports an exit caused by such a signal.
     package static func report(_ logger: Logger) { StartSignals.logger.withLock { $0 = logger } }
 
-    /// Exits without cleanup: a start can be interrupted at any point, as by a crash.
+    /// Exits without cleanup. That is safe, because a startup tolerates a crash at any point.
     private static func end(_ number: Int32) {
         let name = number == SIGINT ? "SIGINT" : "SIGTERM"
         let logger = StartSignals.logger.withLock { $0 }

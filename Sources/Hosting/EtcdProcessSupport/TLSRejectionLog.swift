@@ -5,6 +5,7 @@ import EtcdNet
 package import Logging
 import RuntimeCore
 
+/// Logs failed TLS handshakes, at most 100 in ten seconds. Callable from any thread.
 package final class TLSRejectionLog: Sendable {
     /// The maximum number of lines per period; further ones are counted.
     private static let linesMax = 100
@@ -21,9 +22,11 @@ package final class TLSRejectionLog: Sendable {
 
     package init(logger: Logger) { self.logger = logger }
 
+    /// Logs one failed handshake, unless the limit is reached.
+    ///
     /// - Parameter side: `client` or `peer`.
     package func note(_ rejection: TLSRejection, side: String) {
-        // Port checks disconnect without a handshake, and do so regularly.
+        // TCP health checks regularly disconnect without a handshake, which is no reason to warn.
         let level: Logger.Level = rejection.isEndOfInput ? .debug : .warning
         guard level >= logger.logLevel, let dropped = admit() else { return }
         var metadata: Logger.Metadata = [

@@ -3,7 +3,7 @@
 package import EtcdHTTPServer
 import RuntimeCore
 
-/// Holds the ports until their listeners open. Callable from any thread.
+/// Holds the bound client ports of a member until their listeners open. Callable from any thread.
 package final class WaitingPorts: Sendable {
     private let ports: Locked<[ReservedPorts.Port]>
 
@@ -14,7 +14,8 @@ package final class WaitingPorts: Sendable {
         for port in ports.withLock({ $0 }) { try port.socket.listen() }
     }
 
-    /// For a wait that may be long: proxies and clients keep using a port that takes connections.
+    /// Makes the ports refuse connections. Use it when the wait may be long, because proxies and
+    /// clients do not switch to another member while a port accepts connections.
     package func refuseConnections() {
         ports.withLock { for port in $0 { port.socket.stopListening() } }
     }

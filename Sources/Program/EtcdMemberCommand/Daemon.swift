@@ -14,14 +14,15 @@ import Logging
 import RuntimeCore
 import RuntimePosix
 
+/// The entry point of the server: loads the configuration, and runs a member or a v2 proxy.
 package enum Daemon {
-    /// Runs until a signal, a removal or a failure ends it.
+    /// Runs the server until a signal, the removal of the member or a failure ends it.
     ///
     /// - Parameter arguments: the arguments without the program name.
     /// - Returns: the exit code: 0 for a requested stop, 1 for a failure, 2 for an invalid command
     ///   line, 3 for a removed member.
     package static func run(arguments: [String]) async -> Int32 {
-        // A disconnected client is an error of its connection, not of the process.
+        // A write to a disconnected client must fail only its connection, and not end the process.
         signal(SIGPIPE, SIG_IGN)
         // Ignored until the member handles it: systemd would treat an end by SIGHUP as a requested
         // stop, and not restart the member.
@@ -48,7 +49,7 @@ package enum Daemon {
 
     private static func run(_ config: ServerConfig, notices: [ConfigNotice]) async -> Int32 {
         FileDescriptors.raiseLimit()
-        // Before the log, which needs threads itself.
+        // Check the thread limit before the logger is created, because the logger starts threads.
         let threads = Processors.current.count + Processors.fixedThreads
         if let problem = ThreadCheck.problem(starting: threads) {
             FileDescriptors.write("etcd-swift: \(problem)\n", to: STDERR_FILENO)
@@ -86,7 +87,8 @@ package enum Daemon {
         }
     }
 
-    /// Decides what a crash leaves behind: a record in every log, and a core dump only on request.
+    /// Sets up crash handling: a crash record goes to every log output, and core dumps are written
+    /// only if the configuration allows them.
     private static func prepareForCrash(_ config: ServerConfig, _ logger: Logger) {
         for output in config.logOutputs {
             switch output {
@@ -107,7 +109,7 @@ package enum Daemon {
         }
     }
 
-    /// Serves a full discovered cluster as a proxy.
+    /// Runs as a proxy, because discovery has found a cluster that already has all its members.
     private static func fallBack(
         _ config: ServerConfig, _ full: DiscoveryClusterFull, systemd: ServiceManager,
         logger: Logger
@@ -125,7 +127,7 @@ package enum Daemon {
         }
     }
 
-    /// Reports why the start has failed, and returns the exit code.
+    /// Reports why the startup has failed, and returns the exit code.
     private static func fail(_ error: any Error, systemd: ServiceManager, logger: Logger) -> Int32 {
         var metadata = Platform.current.logFields(
             for: error)
@@ -139,8 +141,8 @@ package enum Daemon {
     static var host: ConfigHost {
         ConfigHost(
             defaultAddress: HostAddresses.ofDefaultRoute,
-            // If a log may exist, the settings of a first start are not required. The start itself
-            // reports why the directory cannot be read.
+            // If the directory cannot be read, assume that it has a WAL. Validation then does not
+            // demand bootstrap settings, and the startup reports the real error.
             isInitialized: { data, wal in
                 (try? Bootstrap.hasLog(
                     DataDirectory(root: data, walDirectory: wal), in: PosixFileSystem())) ?? true

@@ -4,6 +4,7 @@ import EtcdConfig
 import Glibc
 import RuntimePosix
 
+/// Tells the configuration which directories of a container are on volumes and hold member data.
 struct MountedFiles: ContainerFiles {
     let workingDirectory: String
     /// The type of the file system at each mount point.
@@ -19,7 +20,9 @@ struct MountedFiles: ContainerFiles {
         }
     }
 
-    /// A directory that cannot be read may have a member, so that the start fails with that error.
+    /// Returns a text that identifies the member data in `directory`, or `nil` if there is none. An
+    /// unreadable directory counts as having data, so that the startup fails with the permission
+    /// error.
     func member(in directory: String) -> String? {
         var status = stat()
         if stat("\(directory)/member", &status) == 0 { return "\(status.st_dev):\(status.st_ino)" }

@@ -5,11 +5,12 @@ import Logging
 import RuntimeCore
 import RuntimePosix
 
+/// What the server runs as: a member of a cluster, or a v2 proxy.
 enum ServiceChoice: String, Sendable {
     case member, proxy
 
-    /// An existing data directory takes precedence over the settings, as in etcd.
-    /// `DirectoryAccess` rejects a directory with both.
+    /// Returns what to run. If the data directory has a `member` or `proxy` folder, that overrides
+    /// `--proxy`, as in etcd. `DirectoryAccess` rejects a directory with both.
     static func of(_ config: ServerConfig, in files: PosixFileSystem, logger: Logger)
         -> ServiceChoice
     {

@@ -1,5 +1,4 @@
-//  The first log message of a start, with the version and the settings by etcd's names, and the
-//  last one.
+//  The first and the last log message of a startup.
 
 import EtcdAdmissionIO
 import EtcdConfig
@@ -9,6 +8,8 @@ import Logging
 import RuntimeCore
 import RuntimePosix
 
+/// Logs the version and the settings at the beginning of a startup, with etcd's field names, and
+/// the client URLs at its end.
 enum StartLog {
     static func starting(_ config: ServerConfig, isInitialized: Bool, logger: Logger) {
         logger.info(

@@ -2,20 +2,21 @@
 //
 //  These invariants are asserted:
 //
-//  1. The roles start only after the state `unverified`, and only with files for which no damage is
-//     recorded.
-//  2. An id that is offered for a new cluster has never voted: the offer is withdrawn, durably,
-//     before the roles start.
-//  3. A process that has opened its files enters neither `empty`, where logs are created, nor
-//     `corrupted`, where files are replaced. It restarts instead.
-//  4. A round that is run again has changed no file but the record, whose changes can be repeated.
+//  1. The replica starts only after the state `unverified`, and never with files that are recorded
+//     as corrupted.
+//  2. A member ID that is offered for a bootstrap has never voted: the offer is withdrawn, durably,
+//     before the replica starts.
+//  3. A process that has opened its files never enters `empty`, which creates a WAL, or
+//     `corrupted`, which replaces files. It restarts instead.
+//  4. A round that runs again has changed no file except the admission record, whose changes are
+//     idempotent.
 //  5. The record is always valid (`AdmissionRecord.isValid`).
 //
 //  The simulated operator checks two more:
 //
-//  6. With `new` and `existing`, a member moves files aside or changes the membership only after a
-//     checksum or read error of its own.
-//  7. A member that waits names a row of start.md. So does one that exits, unless its machine has
+//  6. With `--initial-cluster-state` `new` or `existing`, a member moves files aside or changes the
+//     membership only after a checksum or read error in its own files.
+//  7. A member that waits names a `Situation`. So does a member that exits, unless its machine has
 //     failed.
 
 package import EtcdDataDirectory
@@ -24,10 +25,12 @@ package import EtcdProto
 package import Logging
 package import RuntimeCore
 
-/// Takes a process from its start to the end of its roles. The daemon and the simulator drive it.
+/// A state machine that decides whether a process may act as a member, and as which one: it
+/// bootstraps, joins, restarts or repairs. It sends no requests itself, but returns queries to a
+/// driver, which is the daemon or the simulator.
 ///
-/// It finishes whenever its driver must start or stop the roles. A new instance continues from the
-/// state of the `LocalMember`.
+/// It finishes whenever its driver must start or stop the roles of the replica. The driver then
+/// creates a new instance, which continues from the state in `LocalMember`.
 package struct Admission: Procedure {
     package enum Outcome: Sendable {
         /// Start the roles with the opened files, and `PromotionProcedure` if there is one.
@@ -35,9 +38,10 @@ package struct Admission: Procedure {
         case stop(StopReason)
     }
 
-    /// Each query has one response, which may be `failed`.
+    /// An operation that the driver must perform. It responds with the `Event` that each case
+    /// names, or with `failed`.
     package enum Query: Sendable, Hashable {
-        /// Ask the processes at peer URLs, side by side. Response: `survey`.
+        /// Request a `PeerReport` from each of the peer URLs, concurrently. Response: `survey`.
         case survey(Question)
         /// Request the hashes of the keys at peer URLs; revision 0 is the latest one. Response:
         /// `hashes`.
@@ -51,12 +55,13 @@ package struct Admission: Procedure {
         /// Check that one of these client URLs would let this member change the membership.
         /// Response: `done`.
         case checkLogin([String])
-        /// Ask the client URLs of `--join` for the id of their cluster. Response: `clusterID`.
+        /// Ask the client URLs of `--join` for the ID of their cluster. Response: `clusterID`.
         case clusterOfJoin
         /// Run `JoinProcedure`. Response: `joined`.
         case join(Newcomer)
-        /// Store the database of a member durably as `RepairFiles.receivedDatabase`. The question
-        /// has its peer URL, except for etcd, which gives it only to a client. Response: `done`.
+        /// Download the database of a peer, and store it durably as `RepairFiles.receivedDatabase`.
+        /// The question has the peer's URL. It has none if the peer runs etcd, which sends its
+        /// database only through the client API. Response: `done`.
         case fetchDatabase(of: Member, Question)
         /// Serve the peer and metrics ports, unless they are served already. Response: `done`.
         case listen
@@ -71,7 +76,7 @@ package struct Admission: Procedure {
         case wake
         case done
         case survey(Survey)
-        /// By peer URL, of the members that have one.
+        /// The hashes by peer URL. Members that have returned none are missing.
         case hashes([String: HashKVResponse])
         case discovered([Member])
         /// The function compares two of the URLs by their addresses.
@@ -84,13 +89,14 @@ package struct Admission: Procedure {
     }
 
     enum State {
-        /// An interrupted step is completed, and then the files are opened.
+        /// A repair step that a crash has interrupted is completed, and then the files are opened.
         case starting(hasResumed: Bool)
-        /// There is no log. The member forms a cluster, or joins one.
+        /// There is no WAL. The member bootstraps a cluster, or joins one.
         case empty(FirstStart)
-        /// The files are open, and the peers are asked whether they contradict them.
+        /// The files are open. The member asks its peers whether they know a reason not to use
+        /// them.
         case unverified(Verification)
-        /// The files cannot be used as they are.
+        /// The files cannot be used as they are, and need a repair.
         case corrupted(Repair)
         /// The roles run.
         case member(MemberWatch)
@@ -108,7 +114,8 @@ package struct Admission: Procedure {
     }
 
     private static let reminderMilliseconds: UInt64 = 60_000
-    /// Members read all their keys for a hash, so the pause after it is this much longer.
+    /// A hash makes the peers read all their keys. So the pause after a hash request is this many
+    /// times as long as the request took.
     private static let pausePerHashing: UInt64 = 10
 
     package private(set) var wakeAt: Instant?
@@ -167,12 +174,14 @@ package struct Admission: Procedure {
     }
 
     private func stop(_ reason: StopReason) -> ProcedureStep<Query, Outcome> {
-        // If this write fails, `recover --if-removed` leaves the files in place.
+        // Errors are ignored: without this mark, `recover --if-removed` just leaves the files in
+        // place.
         if reason.isRemoval { try? local.update { $0.wasRemoved = true } }
         return .finish(.stop(reason))
     }
 
-    /// Runs the round of the present state. A round that lacks a response leaves it unchanged.
+    /// Runs one round of the current state. If the round throws because it needs a response, the
+    /// state stays unchanged.
     private mutating func decide() throws -> Transition {
         func step<Part: AdmissionState>(_ part: Part, _ wrap: (Part) -> State) throws -> Transition
         {
@@ -220,7 +229,7 @@ package struct Admission: Procedure {
         }
     }
 
-    /// Logs the notice when it is new, and again each minute.
+    /// Schedules the next round. Logs the notice when it is new, and again every minute.
     private mutating func wait(_ milliseconds: UInt64, _ notice: Notice?, now: Instant)
         -> ProcedureStep<Query, Outcome>
     {
@@ -247,19 +256,20 @@ package struct Admission: Procedure {
     }
 }
 
-/// The decisions of one state.
+/// The logic of one state of `Admission`.
 protocol AdmissionState: Sendable {
-    /// Runs a round from its beginning. It changes files, other than the record, and logs only
-    /// after its last query.
+    /// Runs a round from its beginning. The round is run again after each response, so it may log,
+    /// and change files other than the admission record, only after its last query.
     mutating func step(_ round: Round) throws -> Admission.Transition
 }
 
-/// Why a member waits.
+/// A log message that tells the operator why a member waits.
 struct Notice: Sendable {
     let situation: Situation
     let message: Logger.Message
     let reason: String
-    /// Equal for notices that differ only in details, such as the revision of a peer.
+    /// The key by which repeated notices are suppressed. It is equal for notices that differ only
+    /// in details, such as the revision of a peer.
     var subject: String
     var adviceTopic: AdviceTopic?
     var level = Logger.Level.warning
@@ -303,7 +313,7 @@ struct Notice: Sendable {
     }
 }
 
-/// Why the process of a member ends, or begins again.
+/// Why the process of a member exits or restarts.
 package enum StopReason: Sendable {
     case signal(String)
     case removed(String)
@@ -312,7 +322,8 @@ package enum StopReason: Sendable {
     case corrupted(String)
     /// The files have changed, and the process restarts to use them.
     case repaired
-    /// Most members have another history. The process restarts to close its client ports.
+    /// The member's data conflicts with that of its peers. The process restarts to close its client
+    /// ports.
     case otherLineage
 
     package var restarts: Bool {

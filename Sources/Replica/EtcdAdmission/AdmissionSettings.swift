@@ -4,15 +4,18 @@ package import EtcdDataDirectory
 package import EtcdMembership
 package import RuntimeCore
 
-/// They only permit transitions. A member with a log ignores most of them.
+/// The settings that `Admission` reads. Most of them apply only to an empty data directory, and a
+/// member with a WAL ignores them.
 package struct AdmissionSettings: Sendable {
-    /// What a member without data may do, unless it has `--join`.
+    /// The value of `--initial-cluster-state`: what a member without data does, unless `--join` is
+    /// set.
     package enum ClusterState: Sendable {
-        /// Start as an initial member, under the id that etcd computes.
+        /// Bootstrap a cluster as one of its initial members, with the ID that etcd would compute.
         case new
         /// Start as the member that the cluster lists at its address.
         case existing
-        /// Form a cluster if no expected member has one, and otherwise join it.
+        /// Bootstrap a cluster if all members of `--initial-cluster` are empty, and otherwise join
+        /// theirs.
         case auto
     }
 
@@ -20,16 +23,17 @@ package struct AdmissionSettings: Sendable {
     /// The name and the addresses of this process, and the settings of a join.
     package var newcomer: Newcomer
     package var clusterState = ClusterState.new
-    /// The result of `ClusterFormation.initialMembers`.
+    /// The members of `--initial-cluster`, with the IDs from `ClusterFormation.initialMembers`.
     package var initialMembers: [Member] = []
-    /// Whether the initial members come from a service or from DNS instead.
+    /// Whether the initial members come from a discovery service or DNS, and not from
+    /// `initialMembers`.
     package var discovers = false
     package var forcesNewCluster = false
     /// `--auto-repair` and `--auto-repair-limit`.
     package var repairs = true
     package var repairLimit = 5
     package var segmentBytes = Limits.walSegmentBytes
-    /// For the advice in the log.
+    /// Selects the advice in log messages.
     package var platform = Platform.host
 
     package init(directory: DataDirectory, newcomer: Newcomer) {
@@ -41,9 +45,9 @@ package struct AdmissionSettings: Sendable {
     var peerURLs: [String] { newcomer.peerURLs }
     /// Whether `--join` is set.
     var joins: Bool { !newcomer.endpoints.isEmpty }
-    /// Whether the operator permits the member to act without a checksum error of its own: to
-    /// replace intact files, and to ask for another leader. `--replace` does not: it concerns only
-    /// a member without data, and may stay in the settings for years.
+    /// Whether the member may act without a checksum error in its own files: replace intact files,
+    /// or ask for a leadership transfer. Only `auto` permits that. `--replace` does not, because it
+    /// concerns only a member without data, and may stay in the configuration for years.
     var mayHealItself: Bool { repairs && clusterState == .auto }
 }
 

@@ -1,4 +1,4 @@
-//  What the procedures of a process share with each other, and with its peer port.
+//  The state of this process that its procedures and its peer port share.
 
 package import EtcdDataDirectory
 import EtcdMembership
@@ -32,7 +32,8 @@ package struct OpenedMember: Sendable {
     var id: MemberID { replica.members.localID }
     var clusterID: UInt64 { replica.members.clusterID }
 
-    /// The newest membership that is known, also while the log is being applied again.
+    /// The newest known membership. While the WAL is being replayed, that is the membership at its
+    /// last committed entry.
     var cluster: Cluster {
         replica.status.applied < summary.commit || replica.members.list.isEmpty
             ? summary.cluster : replica.members.snapshot
@@ -40,19 +41,20 @@ package struct OpenedMember: Sendable {
 
     var others: [Member] { cluster.members.filter { $0.id != id } }
 
-    /// Whether the files have had no other voter at the start.
+    /// Whether this member was the only voter, according to its files at startup.
     var startedAlone: Bool { summary.cluster.members.voters.map(\.id) == [id] }
 
-    /// Whether the cluster is known to have begun without data, and not with a restore.
+    /// Whether the cluster is known to have been bootstrapped empty, and not restored from a
+    /// backup.
     var beganEmpty: Bool { replica.v3.lineageID.origin == Lineage.emptyOrigin }
 
-    /// Returns false if the peer is known to be of another cluster or history.
+    /// Returns false if the peer is known to belong to another cluster or lineage.
     func sharesLineage(with peer: PeerReport) -> Bool {
         (peer.clusterID == 0 || peer.clusterID == clusterID)
             && !peer.dataSummary.lineage.differs(from: replica.v3.lineageID)
     }
 
-    /// Returns those of these peer URLs that no member has.
+    /// Returns the URLs among `urls` that are not peer URLs of any member.
     func strangers(among urls: [String]) -> Set<String> {
         Set(urls).subtracting(cluster.members.flatMap(\.peerURLs))
     }
@@ -62,24 +64,26 @@ package struct OpenedMember: Sendable {
     }
 }
 
-/// The member of this process. Callable from any thread.
+/// The admission state of this process: its settings, its admission record, why it waits, and its
+/// opened files. Callable from any thread.
 package final class LocalMember: Sendable {
     struct Status: Sendable {
         var state = MemberState.empty
-        /// As of the last `change` or `update`.
+        /// The admission record, as read after the last `change` or `update`.
         var record = AdmissionRecord()
         /// The number of calls of `change`.
         var changes = 0
-        /// As in the record, unless that could not be written.
+        /// Why the member does not vote. It equals the value in `record`, unless writing that has
+        /// failed.
         var abstention: AdmissionRecord.Abstention?
         var situation: Situation?
         /// The details of the last wait.
         var reason = ""
         var hasTriedJoin = false
-        /// Why a learner that is to vote cannot be promoted.
+        /// Why the promotion of this learner cannot proceed; `nil` if it can.
         var promotionObstacle: Situation?
         var offer: FoundingOffer?
-        /// Those of the damaged files.
+        /// A summary of the data in the corrupted files, which peers see during a repair.
         var dataSummary = DataSummary()
         var opened: OpenedMember?
         var hasFinding = false
@@ -88,7 +92,7 @@ package final class LocalMember: Sendable {
         var isServing = false
         var ignoresForce = false
         var callers: [String] = []
-        /// The peers with data that this member does not continue, while it serves.
+        /// The peers that wait because their data conflicts with that of this serving member.
         var waitingPeers: [PeerReport] = []
     }
 
@@ -97,13 +101,14 @@ package final class LocalMember: Sendable {
     package let settings: AdmissionSettings
     package let logger: Logger
     let fileSystem: any FileSystem & Sendable
-    /// A random number for this start, which is not 0.
+    /// A random number other than 0 that identifies this run of the process.
     let process: UInt64
     let status = Locked(Status())
     private let clock: any Clock
-    /// For reading. Changes go through `change` and `update`.
+    /// The files of the data directory, only for reading. Make changes through `change` and
+    /// `update`.
     package let files: RepairFiles
-    /// Keeps the changes of the record apart.
+    /// Serializes changes to the admission record.
     private let fileLock = Locked(())
 
     /// Reads no file yet.
@@ -126,16 +131,16 @@ package final class LocalMember: Sendable {
     package var opened: OpenedMember? { status.withLock { $0.opened } }
     /// Why the member waits, if it does.
     package var situation: Situation? { status.withLock { $0.situation ?? $0.promotionObstacle } }
-    /// From a finding of damage until the member serves again.
+    /// True from the detection of corruption until the member serves again.
     package var isRepairing: Bool { status.withLock { $0.hasFinding || $0.record.phase != .idle } }
-    /// Whether a restart of the process must ignore `--force-new-cluster`. The operator has meant
-    /// one start; another one would remove the members that have joined since.
+    /// Whether a restart of the process must ignore `--force-new-cluster`. The operator meant it
+    /// for one startup; a second time, it would remove the members that have joined since.
     package var ignoresForce: Bool { status.withLock { $0.ignoresForce || $0.opened != nil } }
     var forcesNewCluster: Bool { settings.forcesNewCluster && !ignoresForce }
     var unixSeconds: Int { CivilDate(clock.now().wall).unixSeconds }
 
-    /// False while this member has returned as a learner in place of a voter. It accepts no clients
-    /// then, because they would take the rejections of a learner as final.
+    /// False while a repaired voter is still a learner under its new ID. It must not accept clients
+    /// then, because clients do not retry the requests that a learner rejects.
     package var hasFormerRole: Bool {
         record.rejoin?.isLearner != false || opened?.replica.members.isLocalLearner == false
     }
@@ -156,7 +161,8 @@ package final class LocalMember: Sendable {
         if wasBehind { logger.info("caught up with the cluster; voting again") }
     }
 
-    /// Removes from the record what ends when the member serves. After an error, call it again.
+    /// Clears the parts of the admission record that apply only until the member serves. Ignores a
+    /// write error, so the caller calls it again later.
     func recordService() {
         try? update { record in
             record.abstention = nil
@@ -170,8 +176,8 @@ package final class LocalMember: Sendable {
 
     package var abstention: AdmissionRecord.Abstention? { status.withLock { $0.abstention } }
 
-    /// Keeps the member from voting and campaigning, also after a restart unless its disk is full.
-    /// Its files must be open.
+    /// Keeps the member from voting and campaigning. That also holds after a restart, unless the
+    /// record cannot be written, as on a full disk. The member's files must be open.
     func abstain(_ reason: AdmissionRecord.Abstention) {
         opened?.replica.status.abstains = true
         opened?.replica.status.mayLeadAlone = reason == .tornTail
@@ -188,8 +194,8 @@ package final class LocalMember: Sendable {
 
     // MARK: Files
 
-    /// Runs operations on the data directory, and reads the record again. No query may follow in
-    /// the same round.
+    /// Runs operations on the data directory, and reads the admission record again. No query may
+    /// follow in the same round, because the round would run again and repeat them.
     @discardableResult
     func change<Value: Sendable>(_ body: (RepairFiles) throws -> Value) rethrows -> Value {
         status.withLock { $0.changes += 1 }
@@ -214,12 +220,13 @@ package final class LocalMember: Sendable {
         }
     }
 
-    /// Records the notice if it is about other data. The log has it in any case.
+    /// Stores the reason of an `other-data` notice in the admission record, for `diagnose`. Ignores
+    /// other notices, and write errors.
     func recordConflict(_ notice: Notice) {
         if notice.situation == .otherData { try? update { $0.conflict = notice.reason } }
     }
 
-    /// Why no files may be replaced, whatever the peers say.
+    /// Why an automatic repair is forbidden, whatever the peers say; `nil` if it is allowed.
     var prohibition: (situation: Situation, reason: String)? {
         if !settings.repairs { return (.corrupted, "--auto-repair is false") }
         if !record.allowsRepair(limit: settings.repairLimit, at: unixSeconds) {
@@ -234,15 +241,16 @@ package final class LocalMember: Sendable {
         return (.missingFiles, "\(directory.root) is empty, and its volume may not be mounted")
     }
 
-    /// The field of a log message that names the folder of the last repair, if it has one.
+    /// The log field that names the folder to which the last repair has moved files; empty if it
+    /// moved none.
     var asideField: Logger.Metadata {
         files.lastAside.map { ["damaged-files": "\($0)"] } ?? [:]
     }
 
     // MARK: Peers
 
-    /// The peer URLs that the latest callers have named as their own. A member calls this process
-    /// if its cluster has a member at this address.
+    /// The peer URLs of the members that have recently connected to this process, as they report
+    /// them. A member connects if its cluster has a member at this address.
     package var callers: [String] { status.withLock { $0.callers } }
 
     package func noteCaller(_ urls: [String]) {
@@ -281,7 +289,8 @@ package final class LocalMember: Sendable {
         return joins ? .joining : .forming
     }
 
-    /// Returns the response to a `Question`, without the traffic, which the transport knows.
+    /// Returns this process's state for a peer that asks. The caller adds `receivedBytes`, which
+    /// only the transport knows.
     package func report(for caller: MemberID, of clusterID: UInt64) -> PeerReport {
         let status = status.withLock { $0 }
         var report = PeerReport()
@@ -291,7 +300,8 @@ package final class LocalMember: Sendable {
         report.dataSummary = status.dataSummary
         report.situation = status.situation
         report.canWrite = false
-        // A volume may have been mounted since the last round.
+        // Withdraw the offer if there is a WAL now: a volume may have been mounted since the last
+        // round.
         if status.offer != nil, (try? Bootstrap.hasLog(settings.directory, in: fileSystem)) != false
         {
             report.offer = nil

@@ -1,5 +1,5 @@
-//  The one question that a member asks its peers, and their response (Admission.md, "The
-//  question").
+//  The request with which a member asks its peers for their state, and their response
+//  (Admission.md, "The question").
 
 package import EtcdDataDirectory
 package import EtcdMembership
@@ -7,13 +7,14 @@ package import EtcdReplica
 package import Raft
 import RuntimeCore
 
-/// Whom a member asks, and as which member.
+/// A request for the state of the processes at some peer URLs.
 package struct Question: Sendable, Hashable {
     package let urls: [String]
-    /// `.none` and 0 if the caller has no ids.
+    /// The member ID and the cluster ID of the process that asks; `.none` and 0 if it has none yet.
     package let member: MemberID
     package let clusterID: UInt64
-    /// Whether to find out if an etcd runs as `member`. That takes a request which etcd logs.
+    /// Whether to find out if a process of etcd runs as `member`. That needs an extra request,
+    /// which appears in etcd's log.
     package let identifiesEtcd: Bool
 
     package init(
@@ -39,23 +40,23 @@ package struct Survey: Sendable {
 
 /// The state of a process, as its peers see it.
 package enum MemberState: String, Sendable {
-    /// It has no log.
+    /// The process has no WAL.
     case empty
-    /// It has not decided yet whether it may vote with its files.
+    /// The process has opened its files, but has not decided yet whether it may vote with them.
     case unverified
-    /// Its roles run. Every etcd that responds is in this state.
+    /// The replica runs. Every process of etcd that responds is reported in this state.
     case member
-    /// It may have forgotten what it has promised, and does not vote until it has caught up.
+    /// The member may have lost votes or entries, and does not vote until it has caught up.
     case behind
     case stopping
-    /// It is damaged, and needs the database of a peer.
+    /// The member's database is corrupted, and it needs the database of a peer.
     case needsDatabase
-    /// It is damaged: its log ends before its database.
+    /// The member's WAL ends before the last entry that its database has applied.
     case hasShortLog
-    /// It is damaged, and does not vote under its id with these files.
+    /// The member's WAL is corrupted, so it must not vote under its current ID again.
     case needsNewID
 
-    /// The state of a member that has stopped with this finding.
+    /// Returns the state of a member that has stopped because of this corruption.
     init(_ corruption: StorageCorruption) {
         self =
             switch corruption.evidence {
@@ -65,42 +66,45 @@ package enum MemberState: String, Sendable {
     }
 }
 
-/// The statement of a process that it has no cluster, and would form one.
+/// The statement of an empty process that it is ready to bootstrap a cluster with its peers.
 package struct FoundingOffer: Sendable, Hashable {
-    /// The id that it would have.
+    /// The member ID that the process would have in the new cluster.
     let id: MemberID
     /// A hash of the expected members, of the token, and of which member the process is.
     let settings: UInt64
 }
 
-/// What the process at one peer URL says about itself. Nothing in it can be trusted to be
-/// consistent.
+/// What the process at one peer URL reports about itself. The fields come from the network, and may
+/// contradict each other.
 package struct PeerReport: Sendable {
     package var url = ""
     package var state = MemberState.member
-    /// A random number for each start, which distinguishes two processes with one member id; 0 for
-    /// etcd.
+    /// A random number for each startup, which distinguishes two processes with one member ID; 0
+    /// for etcd.
     package var process: UInt64 = 0
     /// `.none` and 0 while no files are open.
     package var member = MemberID.none
     package var clusterID: UInt64 = 0
-    /// Empty also while a new member has not received its log.
+    /// The members that the process knows. Empty without files, and until a new member has received
+    /// the Raft log.
     package var members: [Member] = []
     package var removed: [MemberID] = []
     package var offer: FoundingOffer?
     package var dataSummary = DataSummary()
-    /// Whether it has a leader, and a disk that takes writes. That is assumed of etcd.
+    /// Whether the process has a leader, and can write to its disk. Always true for etcd, which
+    /// does not tell.
     package var canWrite = true
     /// Why it waits, if it does.
     package var situation: Situation?
-    /// What it knows the caller to have stored.
+    /// How far the asking member has acknowledged the Raft log, as far as this process knows.
     package var acknowledgement: Acknowledgement?
     /// The bytes that it has received from each peer since its start.
     package var receivedBytes: [MemberID: Double] = [:]
 
     init() {}
 
-    /// The report of a member of etcd, which tells nothing but its list of members.
+    /// Creates the report for a process of etcd, which tells only its cluster ID and its member
+    /// list.
     package init(ofEtcd cluster: RunningCluster?, at url: String) {
         self.url = url
         clusterID = cluster?.clusterID ?? 0
@@ -109,7 +113,7 @@ package struct PeerReport: Sendable {
 
     package var isEtcd: Bool { process == 0 }
     package var isRunning: Bool { state == .member && !members.isEmpty }
-    /// Whether it is replacing its member, and waits for nothing but other members.
+    /// Whether the process is about to replace its own member, and waits only for other members.
     package var isLeaving: Bool {
         (state == .needsNewID || state == .empty) && situation ?? .noMajority == .noMajority
     }
@@ -118,7 +122,7 @@ package struct PeerReport: Sendable {
         members.isEmpty ? nil : RunningCluster(members: members, clusterID: clusterID)
     }
 
-    /// The name of its member, or else its URL.
+    /// The name of the reporting member, or its URL if the name is unknown.
     var title: String { members.first { $0.peerURLs.contains(url) && $0.isStarted }?.name ?? url }
 
     func knowsToHaveRun(_ id: MemberID) -> Bool { cluster?.hasRun(id) == true }
@@ -136,9 +140,11 @@ extension [Member] {
 // MARK: On the peer port
 
 extension PeerReport {
-    /// Followed by the id of the caller. etcd responds with 404.
+    /// The path of the request, which ends with the member ID of the caller. etcd responds with
+    /// 404.
     package static let path = "/members/state/"
-    /// A member adopts an acknowledged term, which must be as plausible as that of a Raft message.
+    /// The limit for a term in a report. The asking member adopts that term, so it must pass the
+    /// same check as the term of a Raft message.
     private static let termLimit: UInt64 = 1 << 62
 
     package var text: String {

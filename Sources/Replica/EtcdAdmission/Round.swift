@@ -7,7 +7,8 @@ import Logging
 import Raft
 import RuntimeCore
 
-/// Lets a decision be written as straight code, although it cannot wait.
+/// One attempt to reach a decision. It lets code that needs responses from the network be written
+/// sequentially, although `Admission` cannot block.
 ///
 /// A method that needs a response which the round lacks throws `Unanswered`. `Admission` makes that
 /// query, and runs the round again from its beginning. A failed query throws its `BootstrapError`.
@@ -20,8 +21,8 @@ struct Round: Sendable {
     var responses: [Admission.Query: Admission.Event] = [:]
     /// When each notice that has been logged is due again, by its subject.
     var reminders: [String: Instant] = [:]
-    /// The time, the callers and the record at the beginning, so that each run of a round asks the
-    /// same.
+    /// The time, the callers and the admission record when the round began. They stay fixed, so
+    /// that each run of the round makes the same queries.
     private(set) var now = Instant(nanoseconds: 0)
     private(set) var callers: [String] = []
     private(set) var record = AdmissionRecord()
@@ -62,14 +63,16 @@ struct Round: Sendable {
 
     // MARK: Peers
 
-    /// Asks the processes at these peer URLs, as the member with these ids.
+    /// Requests the state of the processes at these peer URLs. `id` and `clusterID` identify this
+    /// member to them.
     func survey(_ urls: some Sequence<String>, as id: MemberID = .none, of clusterID: UInt64 = 0)
         throws -> Survey
     {
         try survey(Question(urls: Set(urls).sorted(), member: id, clusterID: clusterID))
     }
 
-    /// Asks the callers, and the other members of their cluster, except at the URLs of `known`.
+    /// Requests the state of the processes that have connected to this one, and of the other
+    /// members of their cluster. Skips the URLs of `known`.
     func surveyCallers(except known: [Member]) throws -> Survey {
         let urls = known.flatMap(\.peerURLs)
         let first = try survey(Set(callers).subtracting(urls)).reports.first
@@ -77,7 +80,8 @@ struct Round: Sendable {
         return try survey(Set(callers + (listed ?? [])).subtracting(urls))
     }
 
-    /// Returns, by URL, whether the process that runs as this member there is this one.
+    /// Returns each URL at which a process runs as member `id`, with whether that is this very
+    /// process.
     func processes(of id: MemberID, in clusterID: UInt64, at urls: [String]) throws -> [String:
         Bool]
     {
@@ -104,7 +108,8 @@ struct Round: Sendable {
         return hashes
     }
 
-    /// Adds the revisions of the members of etcd, which they tell only together with a hash.
+    /// Returns the reports with the revisions of the peers that run etcd filled in. etcd tells its
+    /// revision on the peer port only in the response to a hash request.
     func addingRevisions(to peers: [PeerReport]) throws -> [PeerReport] {
         let hashes = try hashes(of: peers.filter { $0.isEtcd && $0.isRunning }, at: 0)
         return peers.map { peer in
@@ -116,20 +121,21 @@ struct Round: Sendable {
         }
     }
 
-    /// Returns whether none of these peers has had the keys of this member at its revision; `nil`
-    /// if none has a hash that can be compared with `hash`.
+    /// Returns true if all these peers had different keys than this member at this member's
+    /// revision. Returns `nil` if no peer has a hash that can be compared with `hash`.
     func hasOwnKeys(_ own: DataSummary, hash: HashKVResponse?, against peers: [PeerReport]) throws
         -> Bool?
     {
-        // Without keys there is nothing to keep, and the hash of etcd depends on its release.
+        // A member without keys has nothing to lose, and etcd's hash of no keys depends on its
+        // release.
         guard let hash, own.keys != 0 else { return nil }
         let theirs = try hashes(of: peers, at: own.revision).values
             .filter { $0.compactRevision == hash.compactRevision }
         return theirs.isEmpty ? nil : !theirs.contains { $0.hash == hash.hash }
     }
 
-    /// Returns the notice of a member whose files conflict with these peers: what each side holds,
-    /// and the command for each choice.
+    /// Returns the `other-data` notice of a member whose data conflicts with that of these peers.
+    /// It tells the operator what each side holds.
     func conflict(of own: DataSummary, with peers: [PeerReport]) throws -> Notice {
         let isLogged = isDue(Notice.otherData(against: peers, reason: "").subject)
         let counted = isLogged ? try addingRevisions(to: peers) : peers

@@ -1,20 +1,19 @@
-//  What a member remembers across restarts about its way into the cluster (Admission.md, "The
-//  record").
+//  What a member remembers across restarts about joins and repairs (Admission.md, "The record").
 
 package import EtcdMembership
 import EtcdWAL
 package import Raft
 package import RuntimeCore
 
-/// The content of `member/admission`. A member that has never been repaired has no such file once
-/// it is a voter.
+/// The state of a join or a repair that must survive a restart, stored in the file
+/// `member/admission`. A voter that has never been repaired has no such file.
 package struct AdmissionRecord: Sendable, Equatable {
-    /// The step of a repair that a crash would interrupt.
+    /// How far a repair has come, so that the next startup can continue it after a crash.
     package enum Phase: String, Sendable {
         case idle
-        /// The database of a peer is taking the place of the damaged one.
+        /// The database of a peer is taking the place of the corrupted one.
         case installing
-        /// The database has been moved aside, and the member is applying its whole log.
+        /// The database has been moved aside, and the member is applying its whole WAL.
         case rebuilding
         /// All files are being moved aside. Those that remain must not be used.
         case emptying
@@ -30,30 +29,31 @@ package struct AdmissionRecord: Sendable, Equatable {
         case lostEntries = "lost-entries"
     }
 
-    /// The random number behind the id that the member offers for a new cluster. It is removed
-    /// before the member can vote, and so proves that this id has never voted.
+    /// The random number from which the member derives the ID that it offers for a bootstrap. It is
+    /// deleted before the member can vote, so its presence proves that this ID has never voted.
     package var founder: UInt64?
-    /// Whether the member has added itself, and is still a learner. Only such a one promotes
-    /// itself.
+    /// Whether the member has added itself to the cluster, and is still a learner. Only such a
+    /// learner promotes itself.
     package var hasAddedItself = false
     package var rejoin: Rejoin?
     package var replacement: Replacement?
-    /// Damage in the present files, with which the member must not start.
+    /// Corruption that was found in the current files. The member must not start with them.
     package var corruption: StorageCorruption?
     package internal(set) var phase = Phase.idle
-    /// The number of repairs that have begun, which names the folder of the last one.
+    /// The number of repairs that have begun. The last repair's files are in
+    /// `member/damaged/COUNT`.
     package internal(set) var count: UInt32 = 0
     /// When the recent repairs began, in Unix seconds.
     package internal(set) var times: [Int] = []
-    /// The applied index of a database that the log may not have reached yet: that of a peer, or
-    /// the own one beside a log that has lost its end.
+    /// The applied index of a database that may be ahead of the WAL. That is a database from a
+    /// peer, or the member's own database if the WAL has lost its end.
     package var fetchedIndex: LogIndex?
     package var abstention: Abstention? { didSet { abstentionIndex = nil } }
-    /// The applied index with which the member has last begun to abstain. If etcd has applied later
-    /// entries in this directory, it has voted as the member, and the abstention is over.
+    /// The applied index when the member last stopped voting. If etcd has applied later entries in
+    /// this data directory, it has voted as the member, and the abstention is over.
     package var abstentionIndex: LogIndex?
-    /// What the member and its peers have held when they did not fit together, for `diagnose`.
-    /// Until the member serves again, each start compares them anew before it takes a snapshot.
+    /// A description of the member's data and its peers' data when they conflicted, for `diagnose`.
+    /// While it is set, each startup compares the data again before it accepts a snapshot.
     package var conflict: String?
     /// Whether a run has ended with the removal of the member, which has not served since.
     package var wasRemoved = false
@@ -80,27 +80,29 @@ package struct AdmissionRecord: Sendable, Equatable {
         phase == .installing || recentTimes(at: now).count < limit
     }
 
-    /// Whether the finding only shows that a rebuilt database has not reached the last snapshot.
+    /// Whether this corruption only means that an interrupted rebuild of the database has not
+    /// reached the last snapshot yet.
     package func isInterruptedRebuild(_ corruption: StorageCorruption) -> Bool {
         phase == .rebuilding && corruption.part == .database && corruption.evidence == .mismatch
     }
 }
 
-/// The place of a member that has no data any more, and returns under a new id. It is recorded
-/// until the member has its former role again.
+/// What a member that has given up its data needs to rejoin its cluster under a new ID. It is
+/// recorded until the member is a voter or learner again, as before.
 ///
-/// A start without a log then replaces the former member, whatever its cluster settings are. It
-/// never forms a cluster, and does not tell its peers that it has none.
+/// With this record, a startup without a WAL replaces the former member, whatever the bootstrap
+/// settings are. It never bootstraps a cluster, and does not offer that to its peers.
 package struct Rejoin: Sendable, Hashable {
-    /// `.none` if the member takes the place of any one with its name, or else joins in addition.
+    /// The ID to replace. With `.none`, the member replaces any member with its name, or else joins
+    /// as an additional one.
     package let formerID: MemberID
     package let clusterID: UInt64
     /// The peer URLs of the other members.
     package let peerURLs: [String]
     /// Whether the member is to remain a learner.
     package var isLearner: Bool
-    /// Whether this member may have changed the cluster. Until then, a missing former member has
-    /// been removed by the operator.
+    /// Whether this member may have changed the membership already. If not, and the former member
+    /// is missing, an operator has removed it.
     package var hasBegun = false
 
     package init(formerID: MemberID, clusterID: UInt64, peerURLs: [String], isLearner: Bool) {
@@ -112,8 +114,8 @@ package struct Rejoin: Sendable, Hashable {
 }
 
 /// The member that `--replace` named when the replacement began. It is recorded from before the
-/// first change of the cluster until the newcomer is a voter, which removes only this id: by then,
-/// the name may belong to another member.
+/// first membership change until the new member is a voter. Only this ID is removed, because the
+/// name may belong to another member by then.
 package struct Replacement: Sendable, Hashable {
     /// The value of `--replace`.
     package let setting: String
@@ -127,8 +129,8 @@ package struct Replacement: Sendable, Hashable {
         self.voters = voters
     }
 
-    /// Whether the cluster lacks a voter in place of a removed one. Without a record, the sign of
-    /// that is an even number of voters.
+    /// Whether the cluster lacks a voter in place of a removed one: it has fewer voters than the
+    /// record expects, or an even number of them.
     package static func hasVacancy(among members: [Member], after record: Replacement?) -> Bool {
         let voters = members.count { !$0.isLearner }
         return voters < record?.voters ?? 0 || voters.isMultiple(of: 2)
@@ -153,7 +155,7 @@ extension AdmissionRecord {
         return text == withChecksum(content) ? AdmissionRecord(NamedLines(text: content)) : nil
     }
 
-    /// Replaces the file atomically and durably. An empty record removes it.
+    /// Replaces the file atomically and durably. Deletes it if the record is empty.
     func write(to directory: DataDirectory, in files: any FileSystem) throws(FileError) {
         let path = directory.admission
         if self == AdmissionRecord() {
@@ -214,7 +216,8 @@ extension AdmissionRecord {
                 setting: lines["replace"] ?? "", lost: MemberID(id),
                 voters: lines["replace-voters"] ?? 0)
         }
-        // Earlier releases have also recorded what peers had said, with their term.
+        // Ignore a corruption with `peers-term`. Earlier releases recorded that from what peers had
+        // said, and not from the files.
         if let part = StorageCorruption.Part(rawValue: lines["damage-part"] ?? ""),
             lines.all("peers-term").isEmpty
         {

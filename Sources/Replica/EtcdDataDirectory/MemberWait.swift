@@ -2,23 +2,26 @@
 
 import RuntimeCore
 
-/// A process that waits keeps its client port closed, so that clients go to other members. It
-/// reports on its peer port and on a local socket instead, and its peers pass that on.
+/// What a process that serves no clients is doing, and why it waits. Such a process keeps its
+/// client port closed, so that clients go to other members. It reports this value on its peer port
+/// and on a local socket instead, and its peers pass it on.
 package struct MemberWait: Sendable, Hashable {
     package enum Activity: String, Sendable {
         case forming, joining, repairing, starting, stopping
     }
 
-    /// On the peer port and the local socket: `text`, or status 404 from a member that serves.
+    /// The HTTP path on the peer port and the local socket. The response is `text`, or status 404
+    /// from a member that serves.
     package static let path = "/members/wait"
-    /// On the client port: for each peer that waits, a line with its id in hexadecimal, a blank and
-    /// `text`. It needs no login, because none is possible without a leader, and so has no reasons.
+    /// The HTTP path on the client port of a peer. The response has a line for each waiting member:
+    /// its ID in hexadecimal, a space, and `text`. It needs no authentication, which is impossible
+    /// without a leader, and so omits the reasons.
     package static let relayPath = "/members/waiting"
 
     package let activity: Activity
-    /// `nil` while the process needs nobody.
+    /// Why the process needs an operator or other members; `nil` if it proceeds by itself.
     package let situation: Situation?
-    /// As in its log; may be empty.
+    /// The field `reason` of the process's log message; may be empty.
     package var reason: String
 
     package init(_ activity: Activity, situation: Situation?, reason: String = "") {

@@ -2,10 +2,11 @@
 
 package import RuntimeCore
 
-/// A row of the second table in start.md, in its order. The raw value is the field `situation` in
-/// the log.
+/// A reason why a member waits or exits at startup. The raw value is the field `situation` in the
+/// log, and the heading of a section in troubleshooting.md. If members name different situations,
+/// an operator resolves them in the order of the cases.
 package enum Situation: String, Sendable, CaseIterable {
-    /// The cluster has users, or demands a certificate, and refuses this member's requests.
+    /// The cluster requires a password or a certificate, and rejects this member's requests.
     case noLogin = "no-login"
     /// The settings do not fit the cluster.
     case wrongSettings = "wrong-settings"
@@ -19,17 +20,19 @@ package enum Situation: String, Sendable, CaseIterable {
     case moved
     /// The cluster has removed the member.
     case removed
-    /// The member has data that its peers do not continue.
+    /// The member's data conflicts with that of its peers, for example after a restore of only some
+    /// members.
     case otherData = "other-data"
     /// The peers have different keys, and no majority among them.
     case peersDiffer = "peers-differ"
-    /// The leader counts on entries that the member no longer has.
+    /// The member has lost entries that it acknowledged, and the current leader does not resend
+    /// them.
     case behind
-    /// The members with an intact log are no majority.
+    /// The members with an intact, current WAL are not a quorum.
     case lostQuorum = "lost-quorum"
-    /// Files are damaged, and the member may not or cannot repair them.
+    /// Files are corrupted, and the member may not or cannot repair them.
     case corrupted = "damaged"
-    /// The member needs others that do not run, or have no leader.
+    /// The member needs peers that are not running, or have no leader.
     case noMajority = "no-majority"
 
     /// The section of the manual that explains the situation and has all steps for it.

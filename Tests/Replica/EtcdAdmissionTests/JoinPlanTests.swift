@@ -153,7 +153,7 @@ struct JoinPlanTests {
     }
 
     @Test(
-        "a leader that gives no report ends the start, and the error names the section with the manual way"
+        "a leader that gives no report ends the start with an error that names its section"
     )
     func missingReport() throws {
         var (replacing, scene) = (plan("d", replaces: "c"), Scene())

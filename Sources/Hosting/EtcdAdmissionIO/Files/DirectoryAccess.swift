@@ -5,6 +5,7 @@ package import Logging
 import RuntimeCore
 package import RuntimePosix
 
+/// The check at startup that the process can write to its data directory.
 package enum DirectoryAccess {
     /// Creates the directory if it is missing, and warns about permissions and unknown files.
     package static func run(_ directory: DataDirectory, in files: PosixFileSystem, logger: Logger)

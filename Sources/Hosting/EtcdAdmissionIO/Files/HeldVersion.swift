@@ -1,5 +1,5 @@
-//  Selects the release as which a member runs. By default it is that of its cluster, so that the
-//  cluster version stays and the previous etcd can return (Peers.md, "Versions").
+//  Selects the release of etcd that a member emulates. By default, that is the version of its
+//  cluster, so that a rollback to the previous etcd stays possible (Peers.md, "Versions").
 
 import EtcdAdmission
 import EtcdConfig
@@ -11,7 +11,7 @@ import Raft
 import RuntimeCore
 
 extension MemberStorage {
-    /// Returns the release as which the member runs until it stops.
+    /// Returns the release of etcd that the member emulates until it stops.
     ///
     /// - Parameters:
     ///   - joined: the version of the cluster that it joins, if it is new.
@@ -27,12 +27,14 @@ extension MemberStorage {
         return ProgramVersion.release(keeping: version ?? config.serverVersion)
     }
 
-    /// Saves the release for the next start, and logs it if it holds the cluster version.
+    /// Saves the release for the next startup. Logs a message if it is older than the newest one
+    /// that the settings allow, because the cluster version cannot rise then.
     func record(_ release: SemanticVersion) {
         do throws(FileError) {
             try Bootstrap.setLastRelease(release, in: directory, fileSystem)
         } catch {
-            // Only a cluster without a version needs it; a full disk must not prevent the start.
+            // The file is needed only until the cluster has a version. A full disk must not prevent
+            // the startup.
             logger.warning("cannot save the member's release", metadata: ["error": "\(error)"])
         }
         guard release < config.serverVersion else { return }

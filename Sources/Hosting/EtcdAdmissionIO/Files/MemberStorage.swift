@@ -13,6 +13,8 @@ import Raft
 package import RuntimeCore
 import RuntimePosix
 
+/// Opens or creates the WAL and the database of a member according to its configuration, and logs
+/// the progress.
 package struct MemberStorage: Sendable {
     let config: ServerConfig
     let directory: DataDirectory
@@ -27,7 +29,8 @@ package struct MemberStorage: Sendable {
         directory = DataDirectory(config)
     }
 
-    /// Opens or creates the log, restores the v2 store, and returns the membership in it.
+    /// Opens or creates the WAL, restores the v2 store from the newest snapshot, and returns the
+    /// WAL with the membership in that snapshot.
     func open(_ mode: BootstrapMode, v2State: V2State) throws(BootstrapError) -> (
         OpenedWAL, Cluster
     ) {
@@ -56,7 +59,7 @@ package struct MemberStorage: Sendable {
         return (opened, cluster)
     }
 
-    /// Opens or creates the database for the log's latest snapshot.
+    /// Opens or creates the database that belongs to the newest snapshot in the WAL.
     func openDatabase(
         snapshot: SnapshotMetadata, committed: ArraySlice<Entry>, cluster: Cluster,
         tokens: TokenKind, release: SemanticVersion
@@ -82,8 +85,8 @@ package struct MemberStorage: Sendable {
         return database
     }
 
-    /// Applies `--bootstrap-defrag-threshold-megabytes`. A member without space for the copy starts
-    /// nevertheless.
+    /// Defragments the database if `--bootstrap-defrag-threshold-megabytes` asks for it. A failure,
+    /// such as too little space for the copy, is logged and does not prevent the startup.
     private func defragmentIfWanted(_ backend: Backend) {
         let threshold = config.defragmentThresholdBytes
         if threshold == 0 { return }
@@ -110,7 +113,8 @@ package struct MemberStorage: Sendable {
         }
     }
 
-    /// Reads the keys for signed tokens.
+    /// Returns the kind of authentication tokens that `--auth-token` selects. For signed tokens,
+    /// reads the key files.
     package func tokens() throws(BootstrapError) -> TokenKind {
         switch config.authTokens {
         case .none: return .none
@@ -206,7 +210,7 @@ extension V3State.Settings {
             compactionPauseMilliseconds: config.compactionPauseMilliseconds,
             // 1.5 election timeouts, in whole seconds (Protocol/grpc-v3.md 8).
             minimumLeaseSeconds: Int64((3 * config.electionMilliseconds / 2 + 999) / 1_000),
-            // etcd 3.3 stops at the log entry of a checkpoint.
+            // etcd 3.3 crashes when it applies the Raft entry of a lease checkpoint.
             checkpointsLeases: config.featureGates.contains(.leaseCheckpoint) && release >= .etcd34,
             persistsLeaseCheckpoints: config.featureGates.contains(.leaseCheckpointPersist),
             watchProgressMilliseconds: config.watchProgressMilliseconds,

@@ -1,4 +1,4 @@
-//  The state of a member as its files have it, before any role runs.
+//  The state of a member as read from its data directory, before its replica runs.
 
 import EtcdAdmission
 package import EtcdAuth
@@ -10,25 +10,26 @@ package import Raft
 package import RuntimeCore
 package import RuntimePosix
 
+/// The opened WAL and database of a member, with what the startup has read from them.
 package struct OpenedFiles: Sendable {
     package let mode: BootstrapMode
     package let localID: MemberID
     package let clusterID: UInt64
-    /// The release of etcd as which the member runs until it stops.
+    /// The release of etcd that the member emulates until it stops.
     package let release: SemanticVersion
-    /// The newest snapshot, and the membership in it. The roles start from there, and read the rest
-    /// from the log.
+    /// The newest snapshot, and the membership in it. The replica starts from this snapshot, and
+    /// applies the later entries of the WAL.
     package let snapshot: (metadata: SnapshotMetadata, cluster: Cluster)
     package let summary: WALSummary
     package let v2State: V2State
     package let v3: V3ReadState
-    /// For the roles that will own them.
+    /// The open files. The WAL role and the apply role each take theirs out of its box, once.
     package let log: TransferBox<OpenedWAL>
     package let database: TransferBox<V3State>
 }
 
 extension MemberStorage {
-    /// Opens or creates the log and the database, and checks that this release may run with them.
+    /// Opens or creates the WAL and the database, and checks that this release may run with them.
     /// Blocks while it reads the files.
     ///
     /// - Parameter joined: the version of the cluster that a new member joins.
@@ -44,7 +45,8 @@ extension MemberStorage {
         let applied = DatabaseRecords.membership(in: database.backend, otherwise: cluster)
         try ReleaseCheck.run(
             database, applied, own: release, newest: config.serverVersion, logger: logger)
-        // etcd 3.5.1 to 3.5.19 record no promotion in the database, and etcd checks from 3.6 on.
+        // Only from 3.6 on: etcd does not check earlier, and 3.5.1 to 3.5.19 leave promoted members
+        // marked as learners in the database.
         if applied.version.flatMap({ SemanticVersion($0) }) ?? .etcd33 >= .etcd36 {
             try applied.checkLearners(max: config.maxLearners)
         }

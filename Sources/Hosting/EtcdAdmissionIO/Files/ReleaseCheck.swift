@@ -1,5 +1,5 @@
-//  Compares the release that the member runs as with those of its data directory and its cluster
-//  (Protocol/etcd-3.7.md 2.4).
+//  Compares the release that the member emulates with the versions of its data directory and its
+//  cluster (Protocol/etcd-3.7.md 2.4).
 
 import EtcdBackend
 import EtcdDataDirectory
@@ -9,20 +9,21 @@ import Logging
 import Raft
 import RuntimeCore
 
+/// The check at startup that prevents an invalid downgrade.
 enum ReleaseCheck {
     /// Rejects a data directory of a newer release: it may contain requests and records that the
     /// member does not know. Changes nothing.
     ///
     /// - Parameters:
     ///   - cluster: the membership as of the last entry in the database.
-    ///   - own: the release as which the member runs.
+    /// - own: the release that the member emulates.
     ///   - newest: the newest release that the settings allow. In a downgrade, the database may
-    ///     still be of a newer release than the log has selected as `own`.
+    ///     still be of a newer release than the WAL has selected as `own`.
     static func run(
         _ database: V3State, _ cluster: Cluster, own: SemanticVersion, newest: SemanticVersion,
         logger: Logger
     ) throws(BootstrapError) {
-        // Release 3.5 does not know the record of the schema.
+        // Release 3.5 does not know the schema version in the database, and so does not check it.
         if own >= .etcd36 {
             try checkSchema(of: database.backend, own: newest, logger: logger)
             if database.appliedIndex > 0, database.views.schemaVersion == nil {
@@ -35,7 +36,7 @@ enum ReleaseCheck {
         }
         guard let version = cluster.version.flatMap({ SemanticVersion($0) }) else { return }
         guard version <= newest else {
-            // etcd panics from 3.6 on.
+            // The exit code is 2 from 3.6 on, because these releases of etcd panic here.
             throw BootstrapError(
                 description: "invalid downgrade; server version is lower than determined cluster "
                     + "version: this member runs as \(own), but the cluster version is "

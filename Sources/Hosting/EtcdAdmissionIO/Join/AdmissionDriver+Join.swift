@@ -1,4 +1,4 @@
-//  Executes the queries of `JoinProcedure`, and the check of a login that precedes a join.
+//  Performs the queries of `JoinProcedure`, and checks the member's credentials before a repair.
 
 import EtcdAdmission
 import EtcdConfig
@@ -36,7 +36,8 @@ extension AdmissionDriver {
         }.get()
     }
 
-    /// Throws unless this member could change the membership through one of these client URLs.
+    /// Throws unless one of these client URLs accepts this member's credentials for a membership
+    /// change.
     func checkLogin(at urls: [String]) async throws {
         var problem = BootstrapError(description: "no member has a client URL")
         for url in urls {
@@ -89,16 +90,19 @@ extension AdmissionDriver {
     private func clusterWithoutLeader(_ join: JoinSettings, attempt: Int) async -> RunningCluster? {
         try? await JoinClient.withClient(join, config, attempt: attempt, loop: queries.loop) {
             client -> RunningCluster? in
-            // A login needs the quorum as well.
+            // Authentication needs a quorum, too, so a client with a user cannot list the members.
             if !join.user.isEmpty { return await callingCluster(client) }
             guard try await client.status().leader == 0 else { return nil }
             return try await client.members(linearizable: false)
         }
     }
 
-    /// Returns the members of the cluster of `--join` from the peer port of one that has connected
-    /// to this process; `nil` if none has, or if the cluster has a leader. Another cluster may know
-    /// this address, too, so the list must contain the id that an endpoint reports itself.
+    /// Returns the member list of the leaderless cluster that `--join` names. The list comes from
+    /// the peer port of a member that has connected to this process. Returns `nil` if no member has
+    /// connected, or if the cluster has a leader.
+    ///
+    /// Another cluster may know this address, too. So a list counts only if it contains the member
+    /// ID that an endpoint of `--join` reports.
     private func callingCluster(_ client: JoinClient) async -> RunningCluster? {
         guard let endpoint = await client.memberWithoutLeader() else { return nil }
         return await queries.survey(Question(urls: local.callers)).reports

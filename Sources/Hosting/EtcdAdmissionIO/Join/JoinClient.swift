@@ -18,13 +18,14 @@ import Raft
 import RuntimeCore
 import RuntimePosix
 
-/// Calls one member, so that a decision rests on one view of one cluster. A write that fails may
-/// have taken effect: the caller reads the member list again, from the next member.
+/// A gRPC client for the cluster that this process joins. It calls only one member, so that each
+/// decision rests on one view of one cluster. A write that fails may still have taken effect, so
+/// the caller must then read the member list again, with a client for the next member.
 struct JoinClient: Sendable {
     private static let timeout = TimeAmount.seconds(10)
     private static let reportTimeout = TimeAmount.seconds(2)
     private let client: Client
-    /// For `/metrics` of the client ports.
+    /// An HTTP client that reads `/metrics` from the client ports of the members.
     private let metrics: ClusterQueries
     private let endpoints: [String]
     private let ownURLs: [String]
@@ -43,7 +44,8 @@ struct JoinClient: Sendable {
     /// The caller must close the client.
     ///
     /// - Parameters:
-    ///   - known: client URLs to try before those of `--join`, unless that would give up TLS.
+    /// - known: client URLs to try before those of `--join`. Plain-text URLs are left out if TLS is
+    ///   required.
     ///   - attempt: each attempt uses another endpoint.
     init(
         _ join: JoinSettings, _ config: ServerConfig, known: [String] = [], attempt: Int,
@@ -91,8 +93,9 @@ struct JoinClient: Sendable {
     func survey(
         peers: ClusterQueries, links: @Sendable (RunningCluster) async -> [MemberID: PeerLink]
     ) async throws(GRPCStatus) -> JoinSurvey {
-        // The endpoint may not have applied the removal that another one has acknowledged, or may
-        // still follow a lost leader. Before 3.5, only a read of a key waits for the cluster.
+        // The endpoint may be out of date: it may not have applied a removal yet, or still follow a
+        // lost leader. Before etcd 3.5, the member list is not linearizable, so a read of a key
+        // makes the endpoint catch up first.
         let endpoint = try await status()
         let release = SemanticVersion(endpoint.version) ?? .etcd37
         if release < .etcd35 {
@@ -114,7 +117,8 @@ struct JoinClient: Sendable {
         if release.addsOnlyWithAllVoters, survey.reports.count < cluster.members.count - 1 {
             let states = await peers.survey(Question(urls: cluster.members.flatMap(\.peerURLs)))
                 .reports
-            // This program reports the release that it emulates, but needs only a quorum.
+            // An endpoint that runs etcd-swift reports the release that it emulates, but it needs
+            // only a quorum to add a member.
             survey.needsAllVoters = !cluster.members.contains { member in
                 let isCalled =
                     member.id.rawValue == endpoint.header?.memberID
@@ -158,7 +162,8 @@ struct JoinClient: Sendable {
         }
     }
 
-    /// Returns the member at the first endpoint that responds, if it has no leader. Needs no login.
+    /// Returns the ID of the member at the first endpoint that responds, if that member has no
+    /// leader. Needs no credentials.
     func memberWithoutLeader() async -> MemberID? {
         await metrics.memberWithoutLeader(at: endpoints, timeout: Self.reportTimeout)
     }
@@ -184,11 +189,11 @@ struct JoinClient: Sendable {
             MemberPromoteRequest(id: id.rawValue))
     }
 
-    /// Throws unless this client may change the membership. The call needs the same role, and
-    /// changes nothing.
+    /// Throws unless this client may change the membership. It lists the users, which needs the
+    /// same permission and changes nothing.
     func checkPermission() async throws(GRPCStatus) { try await call(AuthUserListRequest()) }
 
-    /// Returns the status of a voter.
+    /// Returns the status of the endpoint. Throws if the endpoint is a learner.
     func status() async throws(GRPCStatus) -> StatusResponse {
         let response = try await call(StatusRequest())
         if response.isLearner { throw GRPCStatus(.learnerNotSupported, of: .etcd37) }
@@ -204,7 +209,7 @@ struct JoinClient: Sendable {
 }
 
 extension ClientSettings {
-    /// The settings with which this member calls the advertised client URLs of another one.
+    /// Creates the settings with which this member calls the advertised client URLs of a peer.
     init(_ urls: [String], asMemberWith config: ServerConfig) throws {
         let permitted = urls.filter(TLSRequirement(config.joining, config).permits)
         if permitted.isEmpty {
@@ -229,7 +234,7 @@ extension ClientSettings {
 }
 
 extension JoinFailure {
-    /// Recognises errors by their texts, which are those of etcd.
+    /// Classifies the error of a request by comparing its message with the messages of etcd.
     init(_ status: GRPCStatus) {
         self.init(
             status.message, isUnavailable: [.unavailable, .deadlineExceeded].contains(status.code)
@@ -238,7 +243,9 @@ extension JoinFailure {
 }
 
 extension TLSRequirement {
-    /// Without endpoints, a member that serves its clients with TLS sends no password without it.
+    /// Requires TLS if the URLs of `--join` use it. If there are none but a user is set, the
+    /// member's own client URLs decide, so that the password is not sent in plain text in a TLS
+    /// cluster.
     init(_ join: JoinSettings, _ config: ServerConfig) {
         let usesOwn = join.endpoints.isEmpty && !join.user.isEmpty
         self.init(given: usesOwn ? config.advertiseClientURLs.map(\.text) : join.endpoints)

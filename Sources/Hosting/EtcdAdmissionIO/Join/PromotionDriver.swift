@@ -1,4 +1,4 @@
-//  Makes a voter of a learner that has added itself to its cluster.
+//  Promotes a learner that has added itself to its cluster to a voter.
 
 import EtcdAdmission
 import EtcdConfig
@@ -15,7 +15,7 @@ import Raft
 import RuntimeCore
 import RuntimePosix
 
-/// Executes the queries of `PromotionProcedure`, and reports how far the member has caught up.
+/// Performs the requests of `PromotionProcedure`, and reports how far the learner has caught up.
 package struct PromotionDriver: Sendable {
     private let procedure: PromotionProcedure
     private let config: ServerConfig
@@ -25,7 +25,8 @@ package struct PromotionDriver: Sendable {
     private let systemd: ServiceManager
     private let logger: Logger
 
-    /// Returns `nil` if the member cannot have added itself.
+    /// Returns `nil` if the member has not added itself to the cluster, and so must not promote
+    /// itself.
     package init?(_ admission: AdmissionDriver, transport: PeerTransport) {
         let local = admission.local
         guard let procedure = PromotionProcedure(local), let opened = local.opened else {
@@ -88,9 +89,11 @@ package struct PromotionDriver: Sendable {
         return links
     }
 
-    /// Reports the progress, more often on a terminal than in a log file.
+    /// Reports the progress to systemd, and logs it: every 2 seconds on a terminal, otherwise every
+    /// 10.
     private func report(_ applied: LogIndex, _ cluster: StatusResponse, after seconds: Int) {
-        // The leader sends its database first if its log no longer begins with the first entry.
+        // If the leader has compacted its Raft log, it sends its database first. Until then, the
+        // received bytes are the progress.
         let received = transport.snapshots.receivedBytes.total
         let (done, all) =
             applied > 0

@@ -14,12 +14,14 @@ import Raft
 import RuntimeCore
 import RuntimePosix
 
+/// Computes the findings that the web console shows, from the status of all members and two samples
+/// of this member's metrics.
 struct ConsoleFindings: FindingsSource {
     let handler: RequestHandler
     let peers: any PeerStatusSource
     let metrics: any MetricsSource
     let config: ServerConfig
-    /// For parsing the metrics and reading the certificates.
+    /// The threads that parse the metrics and read the certificates, so that no event loop blocks.
     let background: NIOThreadPool
 
     func json(on loop: any EventLoop) -> EventLoopFuture<[UInt8]> {

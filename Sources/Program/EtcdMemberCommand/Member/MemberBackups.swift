@@ -16,7 +16,7 @@ import Raft
 import RuntimeCore
 import RuntimePosix
 
-/// Connects `BackupTask` to the member.
+/// Runs the scheduled backups: gives `BackupTask` access to the member's database and state.
 struct MemberBackups: Sendable {
     let settings: BackupSettings
     let metrics: BackupMetrics
@@ -29,7 +29,8 @@ struct MemberBackups: Sendable {
 
     private var queries: MemberQueries { MemberQueries(handler: handler, loop: loop) }
 
-    /// Returns when the calling task is cancelled, without waiting for a backup in progress.
+    /// Makes backups until the calling task is cancelled. Does not wait for a backup in progress
+    /// then.
     ///
     /// - Parameter isPublished: whether the member has joined its cluster.
     func run(isPublished: @escaping @Sendable () -> Bool) async {
@@ -40,7 +41,8 @@ struct MemberBackups: Sendable {
             return report(error)
         }
         _ = await unlessCancelled { () -> Void? in
-            // The first backup of this member may be due only when the others have failed.
+            // Test the store now. Otherwise a wrong setting might show only when the other members
+            // fail, and this one must make its first backup.
             do throws(BackupError) { try await store.probe() } catch { report(error) }
             var task = BackupTask(
                 settings, store: store,

@@ -179,7 +179,7 @@ struct MemberComponents: Sendable {
             servesV2: config.enableV2, isV2Open: config.isV2Open)
     }
 
-    /// Returns what the listeners serve.
+    /// Returns the HTTP handlers for the peer, client and metrics listeners.
     func listenerHandlers() -> MemberListeners.Handlers {
         let router = HTTPRouter(settings: routerSettings, surface: .clients, services: services)
         var clients: any HTTPHandler = router
@@ -249,7 +249,8 @@ struct MemberComponents: Sendable {
         ])
     }
 
-    /// Writes whether the others would refuse this member as a client, if they have its settings.
+    /// Writes the gauge `etcd_swift_repair_login_missing`. It is 1 if peers with the same settings
+    /// would reject this member's request to rejoin after a repair.
     private static func writeLogin(
         of handler: RequestHandler, _ config: ServerConfig, into text: inout MetricsText
     ) {
@@ -266,8 +267,8 @@ struct MemberComponents: Sendable {
             isRefused && config.repairsItself && handler.members.list.count > 1 ? 1 : 0)
     }
 
-    /// Reads the database into the page cache, since a start reads little of it. Returns early if
-    /// the task is cancelled.
+    /// Reads the whole database into the page cache, because the startup itself reads little of it.
+    /// Returns early if the task is cancelled.
     func preloadDatabase() async {
         let views = replica.v3.backend
         var next: Int? = 0
@@ -276,14 +277,15 @@ struct MemberComponents: Sendable {
         }
     }
 
-    /// Returns when another member leads, or after the request timeout.
+    /// Transfers the leadership if this member has it. Returns when another member leads, or after
+    /// the request timeout.
     func transferLeadership(logger: Logger) async {
         let heartbeat = replica.configuration.heartbeatMilliseconds
         await procedures.run(
             LeadershipTransfer(handler: handler, heartbeatMilliseconds: heartbeat, logger: logger))
     }
 
-    /// Whether all roles make progress.
+    /// Returns whether the consensus, apply and WAL roles all make progress.
     func areRolesAlive() -> Bool {
         Liveness.isAlive(
             lastProgress: replica.status.lastProgressAt, waiting: mailboxes.consensus.count,

@@ -9,19 +9,20 @@ import Logging
 import RuntimeCore
 import RuntimePosix
 
+/// The peer, metrics and client listeners of a member. The client listeners open last.
 final class MemberListeners: Sendable {
     /// What the listeners serve.
     struct Handlers: Sendable {
         let peers: any HTTPHandler
         let clients: any HTTPHandler
         let metrics: any HTTPHandler
-        /// Know the open streams of clients.
+        /// The dispatchers know the open client streams, and end them when the member stops.
         let dispatchers: ReplyDispatchers
         let memoryMonitor: ClientMemoryMonitor
     }
 
     private let peers: Listeners
-    /// Opened when the member can serve requests.
+    /// The client listeners; `nil` until the member can serve requests.
     private let openedClients = Locked<Listeners?>(nil)
     private let waiting: WaitingPorts
     private let openClients: @Sendable () async throws -> Listeners
@@ -96,8 +97,8 @@ final class MemberListeners: Sendable {
         await clients?.stopAccepting()
     }
 
-    /// Waits for requests to finish. Ends open streams only after their connections have announced
-    /// their own end, so that clients reconnect to another member.
+    /// Waits for client requests to finish. Open streams are ended only after their connections
+    /// have sent GOAWAY, so that the clients reconnect to another member.
     func drainClients(graceMilliseconds: UInt64) async {
         clients?.startDraining()
         dispatchers.memberStops()
@@ -106,6 +107,7 @@ final class MemberListeners: Sendable {
     }
 
     /// Closes the connections of peers. Call it after the transport has ended their streams. The
-    /// grace period is for a long response, such as the times of leases for the next leader.
+    /// grace period lets a long response finish, such as the remaining lease times for the next
+    /// leader.
     func drainPeers() async { await peers.drain(graceMilliseconds: 1_000) }
 }

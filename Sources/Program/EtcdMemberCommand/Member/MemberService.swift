@@ -27,6 +27,7 @@ import RuntimePosix
 import Synchronization
 import UnixSignals
 
+/// A member from startup to shutdown. It owns the components, and runs the background tasks.
 final class MemberService: Sendable {
     /// The grace period for responses in progress when the member stops.
     private static let drainMilliseconds: UInt64 = 5_000
@@ -42,8 +43,8 @@ final class MemberService: Sendable {
     private let stops: AsyncStream<StopReason>
     private let stop: AsyncStream<StopReason>.Continuation
 
-    /// Starts the roles and serves the peer port. Clients are accepted after the member has joined
-    /// its cluster.
+    /// Starts the replica and serves the peer port. Clients are accepted later, when the member has
+    /// joined its cluster.
     init(
         starting config: ServerConfig, systemd: ServiceManager, clock: SystemClock, log: LogSink,
         logger: Logger
@@ -102,7 +103,7 @@ final class MemberService: Sendable {
         }
     }
 
-    /// Adds what runs beside the roles of every member, until it is cancelled.
+    /// Adds the background tasks that every member runs. They end when they are cancelled.
     private func addTasks(to group: inout TaskGroup<Void>) {
         let (versionTerms, versionTerm) = AsyncStream.makeStream(of: Void.self)
         let (leaseTerms, leaseTerm) = AsyncStream.makeStream(of: Void.self)
@@ -175,6 +176,8 @@ final class MemberService: Sendable {
         }
     }
 
+    /// Handles the events of the replica until the task is cancelled.
+    ///
     /// - Parameters:
     ///   - terms: each receives a value whenever a term starts.
     ///   - publication: receives a value when the cluster has applied the URLs of this member.
@@ -197,9 +200,10 @@ final class MemberService: Sendable {
         }
     }
 
-    /// Accepts clients, once the cluster has applied the name and the URLs of this member.
+    /// Opens the client ports. Called when the cluster has applied the name and the client URLs of
+    /// this member.
     private func published() async {
-        // The timeline needs a record from before the first write, to give that write a time.
+        // The timeline, which maps revisions to times, needs a record from before the first write.
         parts.recorder.observe()
         parts.admission.local.noteServing()
         do {
@@ -227,11 +231,11 @@ final class MemberService: Sendable {
         if systemd.isPresent { logger.info("successfully notified init daemon") }
     }
 
-    /// Logs the last line of the start. A new cluster first logs how it decides its version.
+    /// Logs the last line of the startup, once the member serves and the cluster has a version.
     private func logEndOfStart() async {
         var wasReady = false
         while (try? await Task.sleep(for: .milliseconds(200))) != nil {
-            // One period later, for the lines about the storage version.
+            // Wait one more interval, so that the lines about the storage version come first.
             if wasReady { return StartLog.finished(config, logger: logger) }
             wasReady = listeners.acceptsClients && parts.replica.members.clusterVersion != nil
         }
@@ -305,7 +309,8 @@ final class MemberService: Sendable {
             parts.replica.v3.backend.corruption == nil
             ? parts.replica.status.corruption?.part : .database
         if let part, parts.admission.local.record.corruption == nil {
-            // Report it now, because the next start may read too few pages to notice the damage.
+            // Log the remedy now, because the next startup may read too few pages to notice the
+            // corruption.
             let remedy = Remedy(
                 DataDirectory(config),
                 in: PosixFileSystem(),

@@ -1,4 +1,5 @@
-//  The phases of a member's start. The initializer of `MemberService` has their order (Startup.md).
+//  The phases of a member's startup. The initializer of `MemberService` calls them in order
+//  (Startup.md).
 
 import EtcdAdmission
 import EtcdAdmissionIO
@@ -24,13 +25,14 @@ import Raft
 import RuntimeCore
 import RuntimePosix
 
-/// Holds what the first phase has acquired, and does for `Admission` what needs all components.
+/// A member during its startup. It holds the ports, TLS contexts and event loops, and opens the
+/// files and creates the components when `Admission` asks for that.
 struct MemberStart: AdmissionHost {
     let admission: AdmissionDriver
     /// Set by `open`.
     private(set) var opened:
         (files: OpenedFiles, parts: MemberComponents, listeners: MemberListeners)?
-    /// Those that serve while no replica exists.
+    /// The temporary peer and metrics listeners that serve before the replica exists.
     private var earlyListeners: [Listeners] = []
     private let onRemoval: @Sendable (String) -> Void
     private let log: LogSink
@@ -44,13 +46,13 @@ struct MemberStart: AdmissionHost {
     private let storage: MemberStorage
     private let tokens: TokenKind
     private let audit: MemberAudit?
-    /// For the transport and the requests of the running member.
+    /// The HTTP client of the peer transport, and of other requests of the running member.
     private let client: HTTPClient
 
     /// Binds the ports, checks the data directory, and opens every file that the settings name.
     ///
-    /// Creates no log and contacts no other member, so that a start that fails here leaves nothing
-    /// that would take precedence over the corrected settings.
+    /// Creates no WAL and contacts no other member. So a failure here leaves nothing behind that
+    /// would override the corrected settings.
     ///
     /// - Parameter onRemoval: called when a peer says that this member was removed.
     init(
@@ -101,11 +103,12 @@ struct MemberStart: AdmissionHost {
             logger: logger)
     }
 
-    /// Returns when the roles may start. Throws `ProcessRestart` if the files have changed.
+    /// Runs `Admission`, and returns when the replica may start. Throws `ProcessRestart` if the
+    /// data directory has changed, for example by a repair.
     mutating func awaitAdmission() async throws {
         let local = admission.local
         let systemd = systemd
-        // The watchdog of systemd stays active when the process restarts itself.
+        // After a repair the process restarts itself, and systemd's watchdog is still active then.
         let keepAlives = Task { await systemd.sendKeepAlives { local.state != .member } }
         let extensions = Task { await systemd.extendStart { local.isRepairing } }
         defer { for task in [keepAlives, extensions] { task.cancel() } }
@@ -115,7 +118,7 @@ struct MemberStart: AdmissionHost {
             if case .failed(let error) = reason { throw error }
             throw ProcessRestart(ignoresForce: local.ignoresForce)
         } catch let full as DiscoveryClusterFull {
-            // A proxy may use the same ports.
+            // Release the ports, because the process continues as a proxy on the same addresses.
             ports.release()
             throw full
         }
@@ -141,8 +144,8 @@ struct MemberStart: AdmissionHost {
     mutating func open(_ mode: BootstrapMode, joined: SemanticVersion?) async throws -> OpenedMember
     {
         for early in exchange(&earlyListeners, with: []) { await early.drain(graceMilliseconds: 0) }
-        // Only listening proves that the ports are free, so it must precede the first log.
-        // Peers that start meanwhile wait for a response, as they do while etcd opens its files.
+        // Only `listen` proves that the ports are free, so call it before a new WAL is created.
+        // Peers that connect meanwhile wait for a response, as they do while etcd opens its files.
         if case .restart = mode { try ports.listenForPeers() } else { try ports.listen() }
         CrashReport.markBusError(at: admission.local.files.busErrorMark)
         let files = try storage.open(mode, joined: joined, tokens: tokens)
@@ -194,7 +197,7 @@ struct MemberStart: AdmissionHost {
             admission: admission, log: log, logger: logger)
     }
 
-    /// Serves the peer and metrics ports, and warns about weak protection of the users.
+    /// Serves the peer and metrics ports, and warns about settings that weaken authentication.
     private func listen(_ parts: MemberComponents) async throws -> MemberListeners {
         let listeners = try await MemberListeners(
             ports, clients: admission.clients, config, handlers: parts.listenerHandlers(),
@@ -218,8 +221,8 @@ struct MemberStart: AdmissionHost {
         let replica = parts.replica
         let transport = parts.transport
         let committed = member.summary.cluster
-        // The replay of the log must not connect to members that a later entry removes: after
-        // `--force-new-cluster` on a copy, they are the peers of the original.
+        // While the WAL is replayed, do not connect to members that a later entry removes. After
+        // `--force-new-cluster` on a copied directory, these are the peers of the original member.
         let add: @Sendable (Member) -> Void = {
             if !committed.isRemoved($0.id) { transport.add($0) }
         }

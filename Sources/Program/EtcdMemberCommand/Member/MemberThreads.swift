@@ -10,21 +10,22 @@ import RuntimePosix
 
 /// One pool for each kind of work, so that slow work of one kind does not delay the others.
 struct MemberThreads: Sendable {
-    /// For work that only computes. At least two, so that one long task does not block the others.
+    /// The size of the pools for CPU-bound work. At least 2, so that one long task does not block
+    /// all others.
     private static let computingThreadsMax = max(2, Processors.current.count)
 
-    /// Sends, receives and preloads databases, and derives the console's findings. Of SwiftNIO's
-    /// type, which the transport needs.
+    /// Sends, receives and preloads databases, and computes the console's findings. It is a
+    /// SwiftNIO pool, because the transport needs that type.
     let background = NIOThreadPool(numberOfThreads: 2)
     let passwords = ThreadPool(name: "passwords", threadsMax: computingThreadsMax)
-    /// Also for defragmentation.
+    /// Runs scans of the whole database, and defragmentation.
     let scans = ThreadPool(name: "scans", threadsMax: 1)
     let reads = ThreadPool(name: "reads", threadsMax: computingThreadsMax)
-    /// Encodes long responses. Apart from `reads`, whose work may take seconds.
+    /// Encodes long responses. It is separate from `reads`, whose work may take seconds.
     let responses = ThreadPool(name: "responses", threadsMax: computingThreadsMax)
-    /// Even with few processors, because they wait for the disk.
+    /// Runs reads that must wait for the disk. They use little CPU, so it has at least 16 threads.
     let coldReads = ThreadPool(name: "coldReads", threadsMax: max(16, computingThreadsMax))
-    /// For syncs of the database, one per commit.
+    /// Runs the fsync of each database commit.
     let syncs = ThreadPool(name: "syncs", threadsMax: 1)
 
     init() { background.start() }
@@ -62,12 +63,12 @@ extension NIOThreadPool: BackgroundPool {
     }
 }
 
-/// The audit log with a thread of its own, so that no client can delay it by slow work.
+/// The audit log with its own writer thread, so that slow client requests cannot delay it.
 struct MemberAudit: Sendable {
     let log: AuditLog
     private let writer: ThreadPool
 
-    /// - Parameter loop: runs the timer of the log.
+    /// - Parameter loop: runs the audit log's timer, once a second.
     init(
         _ settings: ServerConfig.AuditSettings, loop: any EventLoop, clock: any Clock,
         logger: Logger
@@ -78,7 +79,7 @@ struct MemberAudit: Sendable {
         self.log = log
     }
 
-    /// Writes the remaining records. Does not wait for a thread that the file blocks.
+    /// Writes the remaining records. If the file blocks the writer thread, does not wait for it.
     func finish() async {
         if await log.finish() { await writer.shutdown() }
     }

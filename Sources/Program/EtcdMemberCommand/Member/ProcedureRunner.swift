@@ -8,6 +8,7 @@ import EtcdTransport
 import NIOCore
 import RuntimeCore
 
+/// Lets an async task run a `CoordinatedProcedure`, such as a hash comparison, on an event loop.
 struct ProcedureRunner: Sendable {
     let handler: RequestHandler
     let dispatchers: ReplyDispatchers
@@ -25,7 +26,7 @@ struct ProcedureRunner: Sendable {
     {
         let loop = loops.next()
         let dispatcher = dispatchers.dispatcher(of: loop)
-        // A relay of its own, so that queries do not wait behind forwarded renewals.
+        // Use a separate relay, so that its queries do not wait behind forwarded keep-alives.
         let relay = PeerRelay(
             queries: queries, transport: transport, handler: handler, loops: loops)
         let (outcomes, outcome) = AsyncStream.makeStream(of: Body.Outcome.self)

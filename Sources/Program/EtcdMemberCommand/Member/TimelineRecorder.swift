@@ -12,10 +12,12 @@ import Raft
 import RuntimeCore
 import Synchronization
 
+/// Records regularly which revision is the newest, so that `Timeline` can map revisions to times.
 final class TimelineRecorder: Sendable {
-    /// The time from one barrier to the next.
+    /// The interval between read barriers, which confirm that the member has caught up with the
+    /// cluster.
     private static let barrierNanoseconds: UInt64 = 1_000_000_000
-    /// How far an observation may be behind the cluster.
+    /// How old the last read barrier may be for a revision to be recorded.
     private static let lagNanosecondsMax: UInt64 = 2_000_000_000
 
     private let timeline: Timeline
@@ -36,15 +38,16 @@ final class TimelineRecorder: Sendable {
         self.logger = logger
     }
 
-    /// Observes until the task is cancelled, but only while a recent barrier proves that the member
-    /// keeps up: otherwise it would give old revisions the present time. Its own indexes prove
-    /// nothing, because the commit index of a follower whose log lags stays low as well.
+    /// Records revisions until the task is cancelled. It records only while a recent read barrier
+    /// proves that the member keeps up, because a lagging member would give old revisions the
+    /// current time. The member's own indexes prove nothing: a follower that lags also has a low
+    /// commit index.
     ///
     /// - Parameter isServing: whether the member accepts clients.
     func run(isServing: @Sendable () -> Bool) async {
         let status = handler.status
         let clock = handler.clock
-        // The member has all that the cluster had committed at this time.
+        // The member has applied everything that the cluster had committed at this time.
         var confirmed: Instant?
         func lag() -> UInt64 { confirmed.map { clock.monotonic().nanoseconds(since: $0) } ?? .max }
         repeat {
@@ -61,7 +64,8 @@ final class TimelineRecorder: Sendable {
         background.submit { self.save() }
     }
 
-    /// Call only while the member has caught up.
+    /// Records the current revision with the current time. Call it only while the member has caught
+    /// up.
     func observe() {
         let revision = handler.v3.reader.currentRevision
         if timeline.observe(revision, at: handler.clock.now()) { background.submit { self.save() } }

@@ -5,11 +5,13 @@ import NIOPosix
 import RuntimePosix
 import Synchronization
 
-/// The event loops that may borrow a role. Usable from any thread.
+/// Lets an event loop run the consensus role on its own thread after it has posted a message to
+/// that role, which saves a thread switch. Callable from any thread.
 final class BorrowingLoops: Sendable {
     private final class Borrower: Sendable {
         let loop: any EventLoop
-        /// Whether a task of the loop will run the role. Only that loop uses it.
+        /// Whether the loop has already scheduled a task that runs the role. Only that loop uses
+        /// it.
         let isScheduled = Atomic(false)
 
         init(_ loop: any EventLoop) { self.loop = loop }
@@ -17,7 +19,8 @@ final class BorrowingLoops: Sendable {
 
     private let role: RoleThread
     private let borrowers: [Borrower]
-    /// Identifies the loops of `borrowers`, so that a search changes no shared reference count.
+    /// The identities of the loops in `borrowers`. Searching these touches no shared reference
+    /// count.
     private let loopIDs: [ObjectIdentifier]
 
     init(_ loops: [any EventLoop], role: RoleThread) {
@@ -26,8 +29,9 @@ final class BorrowingLoops: Sendable {
         loopIDs = loops.map { ObjectIdentifier($0) }
     }
 
-    /// Has the role run after a post. An event loop runs it when it has handled the events at hand,
-    /// so that it holds no lock and their messages form one batch. Other threads wake the role's.
+    /// Makes the role run after a message was posted to it. An event loop runs the role itself
+    /// after its current events, so that it holds no lock and their messages form one batch. Any
+    /// other thread wakes the role's own thread.
     func notePost() {
         guard let loop = MultiThreadedEventLoopGroup.currentEventLoop,
             let position = loopIDs.firstIndex(of: ObjectIdentifier(loop))

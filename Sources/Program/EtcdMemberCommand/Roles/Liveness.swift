@@ -2,11 +2,15 @@
 
 import RuntimeCore
 
+/// The rule by which a member counts as hung, so that systemd's watchdog restarts it.
 enum Liveness {
-    /// Longer than any heartbeat interval, and than a role is usually busy with the disk. A full
-    /// disk does not count as a stall, nor does reading a received database.
+    /// How long the roles may make no progress. It is longer than any heartbeat interval, and than
+    /// usual disk operations. A full disk and the reading of a received database do not count as a
+    /// stall.
     private static let silenceMaxMilliseconds: UInt64 = 30_000
 
+    /// Returns false if the roles have stalled.
+    ///
     /// - Parameters:
     ///   - lastProgress: `ReplicaStatus.lastProgressAt`.
     ///   - waiting: the number of messages for consensus. That role takes them all at once, so a

@@ -18,7 +18,8 @@ extension RoleThread {
             let hosted = HostedRole(build())
             return Step {
                 mailbox.drain(into: &hosted.inputs)
-                // After the messages, so that none of them is later than the time of its run.
+                // Read the clock after the messages, so that no message is newer than the time of
+                // the run.
                 let now = clock.now()
                 if hosted.inputs.isEmpty, hosted.wakeAt > now.monotonic.nanoseconds {
                     return hosted.wakeAt

@@ -9,8 +9,9 @@ import Raft
 import RuntimeCore
 import RuntimePosix
 
-/// Runs the three roles of one replica, each on a thread of its own. An event loop or an idle role
-/// that has a message for consensus borrows that role (Threads.md).
+/// Runs the three roles of one replica (consensus, apply and WAL), each on its own thread. An event
+/// loop or an idle role that has a message for consensus runs the consensus role itself, which
+/// saves a thread switch (Threads.md).
 final class RoleWiring: Sendable {
     private let mailboxes: RoleMailboxes
     private let consensus: RoleThread
@@ -36,8 +37,8 @@ final class RoleWiring: Sendable {
         self.apply = apply
         self.log = log
 
-        /// A role that has further work does not borrow consensus, because the slowest role bounds
-        /// the writes.
+        /// Runs consensus on the calling role's thread only if that role is idle. A busy role wakes
+        /// the consensus thread instead, because the slowest role limits the write throughput.
         @Sendable func runConsensus(isIdle: Bool) {
             if mailboxes.consensus.isEmpty { return }
             if isIdle { consensus.runOnCallingThread() } else { consensus.wake() }
@@ -75,8 +76,8 @@ final class RoleWiring: Sendable {
         for thread in [log, apply, consensus] { thread.start() }
     }
 
-    /// Replies to all waiting requests, closes the database and the log, and ends the threads. Each
-    /// role ends after those that give it work. Blocks, so do not call it on an event loop.
+    /// Replies to all waiting requests, closes the database and the WAL, and ends the threads. Each
+    /// role ends after the roles that give it work. Blocks, so do not call it on an event loop.
     func stop() {
         consensus.stop()
         mailboxes.apply.postReserved(.stop)

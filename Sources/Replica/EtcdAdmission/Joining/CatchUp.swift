@@ -10,11 +10,11 @@ struct CatchUp: Sendable {
     private var goal: LogIndex?
     private var successes = 0
 
-    /// Call once a second.
+    /// Records one check, and returns whether the learner has caught up. Call it once a second.
     ///
     /// - Parameters:
-    ///   - applied: the index of this member.
-    ///   - committed: the index of another member.
+    /// - applied: the applied index of this member.
+    /// - committed: the commit index of another member.
     mutating func check(applied: LogIndex, committed: LogIndex) -> Bool {
         if let goal, applied >= goal { successes += 1 } else { successes = 0 }
         goal = committed

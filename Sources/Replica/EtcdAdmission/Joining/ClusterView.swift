@@ -1,15 +1,16 @@
-//  Which members run, according to the cluster, and whether a newcomer is connected to them.
+//  Which members are running, as far as a joining process can tell, and whether it is connected to
+//  them.
 
 package import EtcdMembership
 package import Raft
 package import RuntimeCore
 
-/// What a newcomer observes of the cluster at one time.
+/// One observation of a cluster by a process that wants to join it.
 package struct JoinSurvey: Sendable {
-    /// The reports were read between these two times.
+    /// The reports were read between `began` and `time`.
     package var began: Instant
     package var time: Instant
-    /// The result of a linearizable read.
+    /// The member list, from a linearizable read.
     package var cluster: RunningCluster
     package var leader: MemberID
     /// The reports of the members that have responded.
@@ -22,7 +23,8 @@ package struct JoinSurvey: Sendable {
     package var databaseBytes = 0
     /// Whether the endpoints add a member only while all voters run, as older releases of etcd do.
     package var needsAllVoters = false
-    /// The members that are about to remove themselves; known only with `needsAllVoters`.
+    /// The members that are about to remove themselves for a repair. Filled only if
+    /// `needsAllVoters`.
     package var leaving: [MemberID] = []
 
     var members: [Member] { cluster.members }
@@ -42,19 +44,20 @@ package struct JoinSurvey: Sendable {
     }
 }
 
-/// Derives from successive surveys which members run. Has no clock and no I/O.
+/// Derives from successive surveys which members are running. Has no clock and no I/O.
 ///
-/// That the newcomer cannot reach a member proves nothing. A member is lost if the leader, to which
-/// every running member responds at each heartbeat, has received nothing from it for some time.
-/// The gauge of active peers is not used: etcd can leave it at 1 for a member that is down.
+/// A member may be running although the joining process cannot reach it. So a member counts as lost
+/// only if the leader has received nothing from it for some time; a running member responds to
+/// every heartbeat. etcd's gauge of active peers is not used, because it can stay at 1 for a member
+/// that is down.
 struct ClusterView: Sendable {
     enum State: Sendable, Hashable {
         case running, lost
-        /// The member is silent, but the leader has not confirmed that for long enough.
+        /// The member does not respond, but the leader has not confirmed that for long enough.
         case unknown
     }
 
-    /// The time for which a lost member must be silent.
+    /// How long the leader must receive nothing from a member before that member counts as lost.
     let silenceMilliseconds: UInt64
     private var survey = JoinSurvey(
         time: Instant(nanoseconds: 0), cluster: RunningCluster(members: [], clusterID: 0),
@@ -65,7 +68,8 @@ struct ClusterView: Sendable {
     /// The time of the first report of the current leader.
     private var observedSince: Instant?
 
-    /// At least five seconds, the interval by which etcd judges the health of a member.
+    /// The time until a member counts as lost is the election timeout, but at least five seconds,
+    /// the interval by which etcd judges the health of a member.
     init(electionMilliseconds: UInt64) { silenceMilliseconds = max(5_000, electionMilliseconds) }
 
     mutating func add(_ new: JoinSurvey) {
@@ -78,7 +82,7 @@ struct ClusterView: Sendable {
             for member in new.members.map(\.id) {
                 let growth = (report.receivedBytes[member] ?? 0) - (old.receivedBytes[member] ?? 0)
                 if growth > 0 { active.insert(member) }
-                // The reporting member has restarted.
+                // A counter that decreases means that the reporting member has restarted.
                 if growth < 0 { observedSince = nil }
             }
         }
@@ -86,17 +90,18 @@ struct ClusterView: Sendable {
         if observedSince == nil, new.reports[new.leader] != nil { observedSince = new.time }
     }
 
-    /// The state at the time of the last survey.
+    /// Returns the state of a member at the time of the last survey.
     func state(of id: MemberID) -> State {
         if lastActive[id] == survey.time { return .running }
         guard let observedSince, survey.reports[survey.leader] != nil else { return .unknown }
-        // Only the time from the end of one survey to the beginning of another is surely silent.
+        // Count only from the end of one survey to the beginning of another. A message may have
+        // arrived at any time during a survey.
         let silentSince = max(observedSince, lastActive[id] ?? observedSince)
         let end = silentSince.advanced(byMilliseconds: silenceMilliseconds)
         return survey.began < end ? .unknown : .lost
     }
 
-    /// Explains the state `unknown` of a member.
+    /// Returns the message for the operator about a member whose state is `unknown`.
     func doubt(about member: Member) -> String {
         survey.reports[survey.leader] == nil
             ? "--replace: cannot ask the leader whether member \(member.title) is lost. Make the "
@@ -105,8 +110,8 @@ struct ClusterView: Sendable {
             : "--replace: checking that the cluster receives nothing from member \(member.title)"
     }
 
-    /// Returns why the newcomer could not work as a voter, or `nil` if it could. It needs
-    /// connections in both directions to all voters that run, and must form a majority with them.
+    /// Returns why the joining process could not work as a voter, or `nil` if it could. It needs
+    /// connections in both directions to all running voters, and must have a quorum with them.
     ///
     /// - Parameter lost: the member that it replaces.
     func linkProblem(replacing lost: MemberID?) -> String? {

@@ -5,13 +5,13 @@ package import EtcdDataDirectory
 package import EtcdStateMachine
 import RuntimeCore
 
-/// The error of a request of a newcomer.
+/// An error that the cluster has returned to a joining process, classified and with advice.
 package struct JoinFailure: Sendable, CustomStringConvertible {
     static let otherLearner =
         "the cluster has as many learners as --max-learners allows. Wait until the current "
         + "learner has become a voter; see troubleshooting.md#a-member-cannot-join"
 
-    /// The error with the next step of the operator.
+    /// The message of the error, followed by the next step for the operator.
     package let description: String
     /// Whether the request may succeed some seconds later, or on another member.
     let isTemporary: Bool
@@ -22,14 +22,15 @@ package struct JoinFailure: Sendable, CustomStringConvertible {
 
     /// - Parameters:
     ///   - isUnavailable: whether the member is unavailable, or has not responded in time.
-    ///   - reports: returns whether the response stands for an error, apart from ids in it.
+    /// - reports: returns whether the response is the given error, ignoring any IDs in it.
     package init(_ message: String, isUnavailable: Bool, reports: (ServerError) -> Bool) {
         let advice = Self.advice.first { $0.errors.contains(where: reports) }?.text
         description =
             "\(message): "
             + (advice ?? "check the TLS files, and that --join lists client URLs of running "
                 + "members")
-        // Another member is joining, the member list was outdated, or this is a learner.
+        // These errors end by themselves or with another endpoint: another member is joining, the
+        // member list was outdated, or the endpoint is a learner.
         let temporary: [ServerError] = [
             .tooManyLearners, .memberNotFound(0), .peerURLExists, .learnerNotSupported,
         ]

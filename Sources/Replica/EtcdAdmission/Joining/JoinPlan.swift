@@ -5,8 +5,8 @@ import EtcdMembership
 import Raft
 import RuntimeCore
 
-/// Decides the next step from surveys of the cluster, so that any start continues an interrupted
-/// one. Has no clock and no I/O.
+/// Decides the next step of a join from surveys of the cluster. It relies on what the cluster
+/// shows, so a later startup can continue an interrupted join. Has no clock and no I/O.
 ///
 /// No step changes the cluster before the newcomer and the running voters have connected to each
 /// other, and before the member to replace is known to be lost.
@@ -14,34 +14,37 @@ struct JoinPlan: Sendable {
     enum Step: Sendable, Hashable {
         /// Make another survey; the text says why.
         case wait(String)
-        /// Like `wait`: the cluster would not add this member while other ones are down.
+        /// Like `wait`, but because the cluster adds no member while a voter is down.
         case waitForVoters(String)
-        /// Remove a member that stands in the way of this one.
+        /// Remove a member first: the lost member, or the learner of an earlier attempt.
         case remove(Member)
         /// Add this member as a learner.
         case add
-        /// Add this member as a voter in place of the removed one: there is no room for a learner.
+        /// Add this member as a voter in place of the removed one, because `--max-learners` is
+        /// reached.
         case addVoter
         /// Start as this member, which an operator or an earlier start has added as a voter.
         case start(Member)
     }
 
     /// How much longer than `ClusterView.silenceMilliseconds` a join waits for its connections. A
-    /// voter that has just failed counts as running for that time, and must not make the join fail.
+    /// voter that has just failed still counts as running for that time, and must not make the join
+    /// fail.
     private static let linkGraceMilliseconds: UInt64 = 3_000
-    /// Another learner that has not become a voter within this time is assumed to be a permanent
-    /// one. If it is in fact catching up to replace the same member, it later finds the vacancy
-    /// filled.
+    /// How long to watch another learner. If it has not become a voter by then, it is assumed to be
+    /// a permanent learner. If it is in fact replacing the same lost member, it later finds the
+    /// place taken.
     private static let learnerObservationMilliseconds: UInt64 = 10_000
 
     private let name: String
     private let peerURLs: [String]
-    /// Name or id of the lost member; empty for none.
+    /// Name or ID of the lost member; empty for none.
     private let replaces: String
     private let maxLearners: Int
     /// Whether this member is to become a voter.
     private let promotes: Bool
-    /// Must be durable before a step changes the cluster.
+    /// The replacement in progress. The caller must store it durably before a step changes the
+    /// cluster.
     private(set) var replacement: Replacement?
     private var view: ClusterView
     private var unlinkedSince: Instant?
@@ -50,7 +53,8 @@ struct JoinPlan: Sendable {
     /// Successive surveys in which the leader could be reached, but gave no report.
     private var missingReports = 0
     private var removesFirst = false
-    /// See `Newcomer.isDryRun`. The plan does not wait for the lost member to be silent then.
+    /// Whether the plan only checks that a replacement is possible. It then does not wait until the
+    /// member to replace counts as lost.
     var isDryRun = false
 
     /// - Parameter replacement: the record of an earlier start.
@@ -67,7 +71,7 @@ struct JoinPlan: Sendable {
         view = ClusterView(electionMilliseconds: electionMilliseconds)
     }
 
-    /// Reports that the cluster adds no learner while a member is down.
+    /// Tells the plan that the cluster has refused to add a learner, because a member is down.
     ///
     /// - Returns: true if the plan changes: it now removes the lost member first.
     mutating func additionWasRejected() -> Bool {
@@ -134,8 +138,8 @@ struct JoinPlan: Sendable {
         return mustRemove || lost.isLearner || hasOwnAddress(lost) ? .remove(lost) : .add
     }
 
-    /// Returns why this member cannot join while `learners` leave no room for a further one; `nil`
-    /// if it can take the place of a lost voter without having been a learner.
+    /// Returns why this member must wait while `learners` reach `--max-learners`. Returns `nil` if
+    /// it may skip being a learner, and directly take the place of a lost voter.
     private mutating func situation(
         _ learners: [Member], replacing lost: Member?, _ survey: JoinSurvey
     )
@@ -177,9 +181,9 @@ struct JoinPlan: Sendable {
                 description: "--replace: several members have the name \(replaces). Set --replace "
                     + "to the ID of the lost one: \(list(found))")
         }
-        // An unknown name is an error, unless the member has been removed already. If a voter has
-        // the peer URLs of this member, it either has filled the vacancy or is reported by
-        // `checkUnique`.
+        // An unknown name is an error, unless the lost member has been removed already. A voter
+        // with this member's peer URLs is no error here: either it has replaced the lost member, or
+        // `checkUnique` reports it.
         if found.isEmpty, replaces != name,
             !members.contains(where: { !$0.isLearner && hasOwnAddress($0) }),
             !Replacement.hasVacancy(among: members, after: replacement)
@@ -215,8 +219,9 @@ struct JoinPlan: Sendable {
         member.isStarted && !member.isLearner && hasOwnAddress(member)
     }
 
-    /// Whether an earlier start has added this learner. Its data is lost, and its id must not be
-    /// used again: the leader may already have sent it entries that it will not send twice.
+    /// Whether an earlier attempt of this process has added this learner. Its data is lost, and its
+    /// ID must not be used again: the leader does not resend entries that the learner has
+    /// acknowledged.
     private func isAbandonedLearner(_ member: Member) -> Bool {
         member.isLearner && hasOwnAddress(member)
     }

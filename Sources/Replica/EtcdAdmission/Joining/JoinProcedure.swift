@@ -1,4 +1,4 @@
-//  The decisions of a start without data that joins a running cluster with `--join`.
+//  The decisions of a member without data that joins a running cluster.
 
 package import EtcdDataDirectory
 package import EtcdMembership
@@ -6,23 +6,24 @@ import Logging
 package import Raft
 package import RuntimeCore
 
-/// Executes the steps of `JoinPlan`, and tries one endpoint after the other while errors are
-/// temporary.
+/// A state machine that adds this process to a running cluster. It executes the steps of
+/// `JoinPlan`, and tries the next endpoint after a temporary error.
 ///
-/// No log exists until the procedure has finished: if the start fails, the next one continues.
+/// No WAL exists until the procedure has finished, so the next startup continues a failed join.
 package struct JoinProcedure: Procedure {
     package typealias Step = ProcedureStep<Query, Result<Entry, BootstrapError>>
 
     package enum Query: Sendable {
-        /// Send the following requests to the first of `endpoints`. Response: `done`.
+        /// Connect to the endpoint for this attempt, which receives all later requests. Response:
+        /// `done`.
         case connect(attempt: Int)
-        /// Response: `survey`.
+        /// Read the member list, the leader and the traffic of each member. Response: `survey`.
         case survey
         /// Check that this release can join the members at these peer URLs. Response: `done`.
         case checkRelease([String])
-        /// Response: `done`.
+        /// Remove a member from the cluster. Response: `done`.
         case remove(MemberID)
-        /// Add a member with the own peer URLs. Response: `added`.
+        /// Add a member with the peer URLs of this process. Response: `added`.
         case add(isLearner: Bool)
         /// Read the members of a cluster that has no leader. Response: `leaderless`.
         case readLeaderless(attempt: Int)
@@ -38,11 +39,11 @@ package struct JoinProcedure: Procedure {
         case failed(JoinFailure)
     }
 
-    /// The member as which this process starts.
+    /// The result of a join: the member that this process becomes, and its cluster.
     package struct Entry: Sendable {
         package let member: Member
         package let cluster: RunningCluster
-        /// Whether no survey has shown that no other process runs as this member.
+        /// True if nothing has ruled out yet that another process runs as this member.
         package var mayBeRunning = false
     }
 
@@ -54,8 +55,9 @@ package struct JoinProcedure: Procedure {
         case readingLeaderless(after: String, JoinFailure)
     }
 
-    /// At one a second, enough for an election, for the five seconds for which etcd requires
-    /// members to be connected before a change, and for the check that a member is lost.
+    /// The number of one-second pauses before the join fails. It is enough for an election, for the
+    /// five seconds that etcd requires members to be connected before a change, and for the check
+    /// that a member is lost.
     private static let pausesMax = 25
 
     package private(set) var wakeAt: Instant?
@@ -70,7 +72,8 @@ package struct JoinProcedure: Procedure {
     /// The reason of the last pause.
     private var lastReason = ""
 
-    /// Continues the replacement in the record of `local`, if that is for the same member.
+    /// Continues the replacement that the admission record names, if `--replace` still has the same
+    /// value.
     package init(_ newcomer: Newcomer, _ local: LocalMember) {
         self.newcomer = newcomer
         self.local = local
@@ -168,7 +171,8 @@ package struct JoinProcedure: Procedure {
         }
     }
 
-    /// Throws unless this is the expected cluster, and the member may return to it.
+    /// Throws if this is not the expected cluster, or if an operator has removed the member that
+    /// wants to rejoin.
     private func check(_ cluster: RunningCluster) throws(BootstrapError) {
         guard cluster.clusterID == newcomer.clusterID ?? cluster.clusterID else {
             throw .settings(
@@ -182,12 +186,14 @@ package struct JoinProcedure: Procedure {
         if !isListed { throw .removed }
     }
 
-    /// Makes durable what a later start needs to continue, before the cluster changes.
+    /// Stores durably what a later startup needs to continue the join. Call it before the cluster
+    /// is changed.
     private func recordBeginning() throws {
         try local.update { record in
             record.replacement = plan.replacement ?? record.replacement
             record.rejoin?.hasBegun = true
-            // The files that were given up may have been a copy of a learner's.
+            // The replaced member is a voter, even if the old files were a copy of a learner's
+            // directory.
             if replacesVoter { record.rejoin?.isLearner = false }
         }
     }
@@ -229,24 +235,25 @@ package struct JoinProcedure: Procedure {
         return .ask(.checkRelease(reachable.flatMap(\.peerURLs)))
     }
 
-    /// Returns the voter at this address that has never run. A cluster without a leader may need it
-    /// for its quorum, and until then no survey succeeds.
+    /// Returns the voter with this process's peer URLs that has been added but has never run. The
+    /// cluster may need it for a quorum, and no survey succeeds until it starts.
     private func awaitedVoter(in cluster: RunningCluster) -> Member? {
         cluster.members.first {
             Set($0.peerURLs) == Set(newcomer.peerURLs) && !$0.isStarted && !$0.isLearner
         }
     }
 
-    /// Whether a voter without a name may be the lost member, whose publication the list lacks. Its
-    /// id must not be used again, because it has voted and acknowledged entries. Only the record of
-    /// an earlier start tells the two apart.
+    /// Whether a voter without a name may be the lost member, and not a newly added one: the list
+    /// may just lack the entry that published its name. The ID of a lost member must not be used
+    /// again, because it has voted and acknowledged entries. Only the record of an earlier attempt
+    /// tells the two apart.
     private func mayBeLost(_ member: Member) -> Bool {
         !newcomer.replaces.isEmpty && plan.replacement?.lost ?? member.id == member.id
     }
 
-    /// Waits a second, or ends the start if it has waited too often.
+    /// Waits a second and logs the reason. Throws if the join has paused too often.
     ///
-    /// - Parameter obstacle: `nil` while the wait may be an ordinary part of the join.
+    /// - Parameter situation: `nil` while the wait may be an ordinary part of the join.
     private mutating func pause(
         _ next: Phase, _ situation: Situation?, because reason: String, topic: AdviceTopic? = nil,
         at now: Instant
@@ -259,7 +266,8 @@ package struct JoinProcedure: Procedure {
             throw BootstrapError(description: reason, situation: situation, adviceTopic: topic)
         }
         local.status.withLock { status in
-            // An ordinary pause does not replace the reason of an obstacle.
+            // An ordinary pause must not hide the reason of an earlier pause that named a
+            // situation.
             if situation != nil || status.situation == nil {
                 status.situation = situation
                 status.reason = reason

@@ -3,22 +3,23 @@
 package import EtcdDataDirectory
 import EtcdMembership
 
-/// A process, and how it would join a running cluster.
+/// The name and peer URLs of this process, with its settings for joining a running cluster.
 package struct Newcomer: Sendable, Hashable {
     package var name: String
     package var peerURLs: [String]
     /// Client URLs of members of the cluster.
     package var endpoints: [String]
-    /// The cluster of the peers that have named the endpoints; `nil` if they are those of `--join`.
+    /// The ID of the cluster that the endpoints must belong to, if peers have named them. `nil` if
+    /// the endpoints come from `--join`.
     package var clusterID: UInt64?
-    /// Name or id of the lost member; empty for none.
+    /// Name or ID of the lost member; empty for none.
     package var replaces: String
     /// Whether it becomes a voter as soon as it has caught up.
     package var promotes: Bool
     package var maxLearners: Int
     let electionMilliseconds: UInt64
-    /// Whether the join only checks that it could replace the former member of this process. It
-    /// ends with that member before its first change.
+    /// Whether the join only checks that it could replace this process's former member. It then
+    /// ends before its first change to the cluster, and returns that member.
     var isDryRun = false
 
     package init(
@@ -34,10 +35,11 @@ package struct Newcomer: Sendable, Hashable {
         self.electionMilliseconds = electionMilliseconds
     }
 
-    /// Returns the client URLs of other members. Each attempt begins with another one.
+    /// Returns the client URLs of the other members, rotated so that each attempt begins with a
+    /// different URL.
     ///
     /// - Parameters:
-    ///   - known: those to try before the ones of `--join`.
+    /// - known: URLs to try before those of `--join`.
     ///   - own: the client URLs of this process.
     package func endpoints(attempt: Int, known: [String], own: [String]) throws(BootstrapError)
         -> [String]

@@ -4,7 +4,8 @@ import EtcdDataDirectory
 import EtcdMembership
 import Raft
 
-/// Decides the next step from surveys of the cluster. Has no clock and no I/O.
+/// Decides the next step of a learner's promotion from surveys of the cluster. Has no clock and no
+/// I/O.
 ///
 /// The lost member is removed first, because it counts for the quorum: with it, three running
 /// members of four would all be needed for a write.
@@ -28,7 +29,7 @@ struct PromotionPlan: Sendable {
 
     mutating func nextStep(_ survey: JoinSurvey) -> Step {
         view.add(survey)
-        // A learner also catches up over connections in one direction.
+        // Catching up works with connections in one direction, but a voter needs both directions.
         if let problem = view.linkProblem(replacing: replacement?.lost) { return .wait(problem) }
         guard let replacement else { return .promote }
         guard let lost = survey.members.first(where: { $0.id == replacement.lost }) else {

@@ -1,4 +1,4 @@
-//  The decisions on the way of a learner that has joined with `--join` to a voter.
+//  The decisions that turn a learner that has added itself to a cluster into a voter.
 
 package import EtcdDataDirectory
 import EtcdMembership
@@ -8,25 +8,26 @@ import Logging
 package import Raft
 package import RuntimeCore
 
-/// Waits until the member has caught up, and then executes the steps of `PromotionPlan`. A restart
-/// continues: only learners have anything left to do.
+/// A state machine that waits until this learner has caught up, and then executes the steps of
+/// `PromotionPlan`. After a restart it begins again, if the member is still a learner.
 ///
 /// It finishes when the member is a voter, or has caught up and is to remain a learner.
 package struct PromotionProcedure: Procedure {
     package typealias Step = ProcedureStep<Query, Void>
 
     package enum Query: Sendable {
-        /// Send the following requests to the first of `Newcomer.endpoints`. Response: `done`.
+        /// Connect to the first of `Newcomer.endpoints`, which receives all later requests.
+        /// Response: `done`.
         case connect(attempt: Int, known: [String])
         /// Request the status of a voter. Response: `status`.
         case status
-        /// Response: `survey`.
+        /// Read the member list, the leader and the traffic of each member. Response: `survey`.
         case survey
-        /// Response: `done`.
+        /// Remove the lost member from the cluster. Response: `done`.
         case remove(MemberID)
-        /// Response: `done`.
+        /// Promote this learner to a voter. Response: `done`.
         case promote(MemberID)
-        /// The member has not caught up after so many seconds. No response.
+        /// Report that the member is still catching up after this many seconds. No response.
         case progress(applied: LogIndex, StatusResponse, seconds: Int)
     }
 
@@ -42,9 +43,10 @@ package struct PromotionProcedure: Procedure {
     private enum Phase {
         case starting, disconnected, connecting
         case catchingUp(CatchUp, seconds: Int)
-        /// The leader may have changed while the member caught up.
+        /// Connects again after catching up, because the leader may have changed meanwhile.
         case reconnecting
-        /// The reason of the last pause is logged once.
+        /// `situation` is the reason of the last pause. It is kept so that each reason is logged
+        /// once.
         case surveying(PromotionPlan, situation: String)
         case removing(Member, PromotionPlan, situation: String)
         case promoting
@@ -63,7 +65,7 @@ package struct PromotionProcedure: Procedure {
     private var failures = 0
     private var lastFailure = ""
 
-    /// Returns `nil` unless the member has added itself. Its files must be open.
+    /// Returns `nil` unless the member has added itself to the cluster. Its files must be open.
     package init?(_ member: LocalMember) {
         let settings = member.settings
         let rejoin = member.record.rejoin
@@ -87,12 +89,14 @@ package struct PromotionProcedure: Procedure {
         if member.settings.joins, record.rejoin == nil {
             return replacement.setting == newcomer.replaces ? replacement : nil
         }
-        // No other member competes for the place of a former self, even if the cluster has grown.
+        // This member replaces its own former ID. No other member competes for that place, so the
+        // replacement is done once that ID is removed, even if the cluster has grown.
         return replica.members.isRemoved(replacement.lost) ? nil : replacement
     }
 
     private func finish() -> Step {
-        // What remains does no harm, because a removed id is never used again.
+        // If this write fails, the old record does no harm, because a removed ID is never used
+        // again.
         try? member.update {
             $0.rejoin = nil
             $0.replacement = nil
@@ -171,15 +175,16 @@ package struct PromotionProcedure: Procedure {
         return .wait
     }
 
-    /// Makes a query, or ends if the log shows that the member is a voter: an operator may have
-    /// promoted it, and a cluster without learners has added it as one.
+    /// Makes a query, or finishes if the member is a voter already. An operator may have promoted
+    /// it, and a cluster that has no learners adds every member as a voter.
     private mutating func unlessVoter(_ query: Query, _ next: Phase) -> Step {
         if replica.members.local?.isLearner == false { return finish() }
         phase = next
         return .ask(query)
     }
 
-    /// Prefers the leader: other members of etcd cannot forward a promotion if there are users.
+    /// The query that connects to a running voter. It prefers the leader, because a follower that
+    /// runs etcd cannot forward a promotion if authentication is enabled.
     private var connection: Query {
         let leader = replica.status.leader
         let running = replica.members.list.filter {

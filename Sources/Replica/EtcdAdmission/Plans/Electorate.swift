@@ -1,5 +1,5 @@
-//  When a member that may have forgotten votes although it has not caught up (Admission.md, "A
-//  member that is behind").
+//  Decides when a member that may have lost entries votes although it has not caught up
+//  (Admission.md, "A member that is behind").
 
 import EtcdDataDirectory
 import EtcdMembership
@@ -8,16 +8,16 @@ import Raft
 
 /// The voters of a cluster, as one of its members sees them. Has no clock and no I/O.
 struct Electorate: Sendable {
-    /// How long a member with a torn tail waits for the voters that boot beside it, if those that
-    /// respond need its vote.
+    /// How long a member with a torn WAL tail waits for voters that boot at the same time, if the
+    /// responding voters need its vote.
     private static let bootSeconds = 3
-    /// How long it waits for a leader otherwise.
+    /// How long a member with a torn WAL tail waits for a leader if its vote is not needed.
     private static let electionSeconds = 15
 
     let localID: MemberID
     let own: DataSummary
     let members: [Member]
-    /// The responses of the members that have the same history.
+    /// The reports of the peers that have the same lineage.
     let peers: [PeerReport]
 
     private var others: [Member] { members.voters.filter { $0.id != localID } }
@@ -26,11 +26,12 @@ struct Electorate: Sendable {
 
     /// Returns whether a member that abstains, and has had no leader for so many seconds, may vote.
     ///
-    /// - Parameter isContradicted: whether a peer remembers more of it than its log has.
+    /// - Parameter isContradicted: whether a peer knows that the member has acknowledged more than
+    ///   its WAL has.
     func permitsVote(despite reason: AdmissionRecord.Abstention, isContradicted: Bool, seconds: Int)
         -> Bool
     {
-        // Nothing shows that a torn tail has cost a record, and etcd would have voted at once.
+        // A torn tail does not prove that a record was lost, and etcd would have voted at once.
         if reason == .tornTail {
             let responding = others.count { peers[$0] != nil }
             let isNeeded = voting.count < members.quorum && responding + 1 >= members.quorum
@@ -38,16 +39,17 @@ struct Electorate: Sendable {
         }
         // Of two voters, each has every committed entry, and is needed for every election.
         if members.voters.count == 2, others.count == 1, voting.count == 1 { return true }
-        // A member that is contradicted may have its real data elsewhere, and a peer with a damaged
-        // log may have the last copy of a write in its database.
+        // Do not vote if the member is contradicted, because its real data may be elsewhere. Nor if
+        // a peer has a corrupted WAL, because that peer's database may hold the last copy of a
+        // write.
         return !isContradicted && !peers.contains { $0.state == .needsNewID } && needsMember
     }
 
-    /// Whether the quorum needs this member, and its vote can lose no entry that any voter
-    /// still has. That is false while a voter is silent or empty, and so may have anything.
+    /// Whether the quorum needs this member, and its vote cannot lose an entry that any voter still
+    /// has. False while a voter is unreachable or empty, because its real data is unknown.
     ///
-    /// Of the members that may have forgotten, only as many vote as the quorum lacks, and those
-    /// with the most entries. Each of them is then needed for an election, which the longest log
+    /// Of the members that may have lost entries, only as many vote as the quorum lacks, and those
+    /// with the most entries. Each of them is then needed for an election, so the longest Raft log
     /// wins.
     var needsMember: Bool {
         var doubtful = [(id: localID, dataSummary: own)]

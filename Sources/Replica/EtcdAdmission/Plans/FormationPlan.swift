@@ -1,14 +1,15 @@
-//  Whether a member without data forms a cluster, joins one, or waits (Admission.md).
+//  Whether a member without data bootstraps a cluster, joins one, or waits (Admission.md).
 
 package import EtcdDataDirectory
 package import EtcdMembership
 package import Raft
 import RuntimeCore
 
-/// Decides the next step from the states of the peers. Has no clock and no I/O.
+/// Decides the next step of an empty member from the states of its peers. It is used with
+/// `--initial-cluster-state auto`, and to rejoin after a repair. Has no clock and no I/O.
 ///
-/// Only the first of the expected members forms a cluster, from the ids that all of them offer. The
-/// others then find their ids in its member list.
+/// Only the first of the expected members bootstraps a cluster, from the IDs that all of them
+/// offer. The other members then find their IDs in its member list.
 package struct FormationPlan: Sendable {
     package enum Step: Sendable, Hashable {
         /// Ask the peers again; the text says why.
@@ -22,12 +23,13 @@ package struct FormationPlan: Sendable {
     }
 
     package enum Origin: Sendable {
-        /// The directory shows no history. The id is derived from `AdmissionRecord.founder`.
+        /// The data directory has never been in a cluster. The ID is derived from
+        /// `AdmissionRecord.founder`.
         case empty(MemberID)
         case returning(Rejoin)
     }
 
-    /// What this member tells its peers; `nil` if it has had a cluster.
+    /// The offer to bootstrap that this member shows its peers; `nil` if it has been in a cluster.
     package let offer: FoundingOffer?
     /// The peer URLs to ask.
     package let peers: [String]
@@ -63,8 +65,10 @@ package struct FormationPlan: Sendable {
         clusterID(of: expected.map(\.id) + [member.id])
     }
 
-    /// - Parameter survey: of `peers`, and of processes that have called this one. A caller can
-    ///   prevent a new cluster, but is not trusted with a join.
+    /// Returns the next step.
+    ///
+    /// - Parameter survey: the reports of `peers`, and of other processes that have connected to
+    ///   this one. Such a process can prevent a bootstrap, but this member never joins its cluster.
     package mutating func nextStep(_ survey: Survey) -> Step {
         let previous = founders.take()
         let found = survey.reports.filter { peers.contains($0.url) }.compactMap { peer in
@@ -83,8 +87,9 @@ package struct FormationPlan: Sendable {
                 "the peers are in different clusters: \(list.joined(separator: ", ")). Stop the "
                     + "members of the wrong cluster")
         }
-        // A snapshot lacks the name of an initial member that has never served, so a peer that has
-        // started from one may take it for a member that was just added.
+        // Use the most complete member list. A snapshot lacks the name of an initial member that
+        // has never served, so a peer that started from a snapshot may take it for a newly added
+        // member.
         let newest = found.max { one, other in
             let first = one.cluster.members
             let second = other.cluster.members
@@ -103,7 +108,8 @@ package struct FormationPlan: Sendable {
         return form(as: offer.id, survey, previous: previous)
     }
 
-    /// An outdated host name can lead to a member of any other cluster.
+    /// Whether this is the cluster that the member belongs to. An outdated host name can lead to a
+    /// member of any other cluster.
     private func isOwn(_ cluster: RunningCluster) -> Bool {
         if let rejoin { return rejoin.clusterID == cluster.clusterID }
         return !Set(peers + peerURLs).isDisjoint(with: cluster.members.flatMap(\.peerURLs))
@@ -130,7 +136,8 @@ package struct FormationPlan: Sendable {
             }
             members.append(member)
         }
-        // No correction of these settings forms a cluster beside a member that has had one.
+        // If an expected member has data, correcting the settings would not allow a bootstrap, so
+        // the situation is not `wrongSettings`.
         if expected.contains(where: { survey.reports[$0].map { $0.state != .empty } == true }) {
             situation = .noMajority
         }
@@ -147,7 +154,7 @@ package struct FormationPlan: Sendable {
                 "all members are empty; waiting for \(members[0].name) to bootstrap the cluster")
         }
         // Responses come at different times. Two equal surveys show that all members were empty at
-        // one moment, because an id is not offered again after its member has had a log.
+        // one moment, because a member never offers an ID again after it has had a WAL.
         founders = members
         guard previous == members else {
             return .wait(
@@ -178,7 +185,8 @@ package struct FormationPlan: Sendable {
                 "\(peer.url) has another --name, --initial-cluster or --initial-cluster-token"))
     }
 
-    /// Returns `nil` if the cluster was not formed with this id, or has not applied that yet.
+    /// Returns how to start in a cluster that was bootstrapped with the offered `id`. Returns `nil`
+    /// if the cluster does not list that ID, or has not applied all its initial members yet.
     private static func step(asFounder id: MemberID, of cluster: RunningCluster) -> Step? {
         let members = cluster.members
         guard let local = members.first(where: { $0.id == id }) else { return nil }
@@ -198,7 +206,8 @@ package struct FormationPlan: Sendable {
             ?? members.first { $0.name == name && !$0.isLearner }
             ?? members.first { $0.isStarted && isHere($0) }
             ?? members.first { $0.isStarted && $0.name == name }
-        // The operator has replaced the member by hand, which needs no login here.
+        // The operator has replaced the member by hand, so this process needs no credentials to
+        // start.
         if former == nil, rejoin?.hasBegun == false,
             let added = members.first(where: { isHere($0) && !$0.isLearner })
         {
@@ -206,7 +215,7 @@ package struct FormationPlan: Sendable {
         }
         let voters = members.filter { !$0.isLearner && $0 != former }
         let running = voters.filter { $0.peerURLs.contains(where: responding.contains) }
-        // Those that respond may have missed the start of this member, and its votes.
+        // Too few members respond: they may have missed that this member has run and voted.
         if rejoin == nil, let unstarted = voters.first(where: isHere),
             running.count < voters.count - 1, running.count <= voters.count / 2
         {

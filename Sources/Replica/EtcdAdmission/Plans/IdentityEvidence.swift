@@ -3,10 +3,12 @@
 package import EtcdMembership
 import Raft
 
-/// What a process has found out by asking its cluster once (Admission.md, "Copies of a member").
+/// The evidence, from one survey of the cluster, on whether this process is the member or a copy of
+/// it (Admission.md, "Copies of a member").
 ///
-/// Two processes with one id would vote twice in a term, and acknowledge entries that only one of
-/// them has. But a member cannot always reach itself, so it needs no proof to start.
+/// Two processes with one ID would vote twice in a term, and acknowledge entries that only one of
+/// them has. But a member cannot always reach its own URL, so only evidence of a copy prevents a
+/// startup.
 package struct IdentityEvidence: Sendable {
     package enum Decision: Sendable, Hashable {
         /// This process responds at the member's URLs, and no other one does.
@@ -22,7 +24,7 @@ package struct IdentityEvidence: Sendable {
         case foreign
     }
 
-    /// The URLs at which the member may be.
+    /// The peer URLs of the member, according to the cluster and to the data directory.
     package let urls: [String]
     /// For each of `urls` at which the member has responded, whether that was this process.
     package var isThisProcess: [String: Bool] = [:]
@@ -30,6 +32,8 @@ package struct IdentityEvidence: Sendable {
     package var isHeard = false
     private let isForeign: Bool
 
+    /// Collects the URLs to ask. The caller fills in the responses afterwards.
+    ///
     /// - Parameters:
     ///   - local: the member according to the data directory.
     ///   - listed: the members according to a peer, if one responds. Either may be outdated.

@@ -1,16 +1,17 @@
-//  Recognises a member that has formed a part of its cluster a second time (Admission.md, "A second
-//  cluster").
+//  Detects that a member has lost its data and bootstrapped a second cluster (Admission.md, "A
+//  second cluster").
 
 import EtcdDataDirectory
 import EtcdMembership
 import Logging
 import Raft
 
-/// Members that call this address because their cluster has a member here, although the cluster of
-/// this process has never had them.
+/// Another cluster that has a member at this process's address, as shown by the members that
+/// connect to it. The cluster of this process has never had these members.
 ///
-/// For example, the first member of a cluster that has grown lists only itself. If it loses its
-/// data, it forms an empty cluster, and only the calls of the others show that.
+/// For example, a cluster has grown from one member, whose `--initial-cluster` still lists only
+/// itself. If that member loses its data, it bootstraps an empty cluster. Only the connections of
+/// its former peers reveal the mistake.
 struct OriginalCluster: Sendable {
     let callers: [PeerReport]
     /// Whether this member must serve no client. Otherwise the callers may be left over from a
@@ -18,11 +19,12 @@ struct OriginalCluster: Sendable {
     let excludesService: Bool
     let notice: Notice
 
-    /// Returns `nil` if no such member has responded to the survey.
+    /// Returns `nil` if no member of such a cluster has responded to the survey.
     init?(_ survey: Survey, of opened: OpenedMember, _ round: Round) {
         let own = opened.cluster
         let settings = round.settings
-        // Any other member may merely have missed the addition of the callers.
+        // Only a sole voter knows all its members. Any other member may just have missed that the
+        // callers were added.
         let knowsAllMembers =
             opened.startedAlone && own.members.voters.count == 1
             && round.record.abstention != .lostEntries
@@ -36,7 +38,8 @@ struct OriginalCluster: Sendable {
         guard let theirs = callers.first?.cluster, !own.members.isEmpty else { return nil }
         self.callers = callers
 
-        // Another token is etcd's way to ask for a separate cluster, but `auto` has random ids.
+        // In etcd, a different token asks for a separate cluster, and gives a different cluster ID.
+        // With `auto` the ID is random, so compare the member's name instead.
         let isSameCluster =
             theirs.clusterID == opened.clusterID
             || settings.clusterState == .auto && opened.beganEmpty

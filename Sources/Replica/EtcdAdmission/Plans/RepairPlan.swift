@@ -6,28 +6,29 @@ import EtcdReplica
 import Raft
 package import RuntimeCore
 
-/// Decides what a member does that has stopped with a finding.
+/// Decides how to repair a member that has stopped because its files are corrupted.
 ///
-/// It gives up files only for those of a running cluster that has the same history, as far as that
-/// is known, and at least as much of it.
+/// The member gives up its files only for those of a running cluster that, as far as is known, has
+/// the same lineage and at least as much data.
 package struct RepairPlan: Sendable {
     package enum Step: Sendable {
         /// Ask the peers again; the text says why.
         case wait(Situation, String)
-        /// Ask again, and tell the operator what these peers hold. They have another history, or
-        /// lack data of this member.
+        /// Keep the files and ask again, because these peers have another lineage, or lack data
+        /// that this member has. The operator is told what each side holds.
         case keepFiles(against: [PeerReport])
         /// An operator must decide; the text says why.
         case stop(Situation, String)
-        /// Stop: the quorum is lost for good, and one of these members must be recovered.
+        /// Exit: the quorum is lost for good, and the operator must run `recover` on one of these
+        /// members.
         case recover([Member])
-        /// Start with the short log, and receive the lost entries from the leader.
+        /// Start with the WAL that has lost its end, and receive the lost entries from the leader.
         case catchUp
-        /// No peer has better files: continue the short log from the database.
+        /// No peer has better files: continue the WAL that has lost its end from the database.
         case continueLog
-        /// Keep id and log, and take the database of one of these members.
+        /// Keep the ID and the WAL, and download the database of one of these members.
         case fetchDatabase(from: [Member])
-        /// Move all files aside, and return under a new id.
+        /// Move all files aside, and rejoin under a new ID.
         case rejoin(Rejoin)
     }
 
@@ -44,11 +45,13 @@ package struct RepairPlan: Sendable {
         self.peerURLs = peerURLs
     }
 
-    /// - Parameter responses: those of the other members that have responded.
+    /// Returns the next step of the repair.
+    ///
+    /// - Parameter responses: the reports of the other members that have responded.
     package func step(_ corruption: StorageCorruption, peers responses: [PeerReport]) -> Step {
         let all = responses.filter(isOwn)
         let lineage = origin.dataSummary.lineage
-        // A short log is intact, so its cluster id is right.
+        // A WAL that has only lost its end passes its checksums, so its cluster ID can be trusted.
         func isForeign(_ peer: PeerReport) -> Bool {
             peer.dataSummary.lineage.differs(from: lineage)
                 || corruption.evidence == .shortLog
@@ -97,7 +100,8 @@ package struct RepairPlan: Sendable {
         let voters = others.voters
         let intact = voters.filter { peers[$0]?.state != .needsNewID }
         guard intact.count >= members.quorum else {
-            // The operator may be putting back one member after the other.
+            // Wait instead of exiting: the operator may be putting back older copies on one member
+            // after the other.
             if corruption.evidence == .superseded {
                 return .wait(.lostQuorum, "the members with a current WAL are not a quorum")
             }
@@ -121,7 +125,8 @@ package struct RepairPlan: Sendable {
                 isLearner: local.isLearner && !origin.wasVoter))
     }
 
-    /// Needs no quorum: every database contains only committed entries, and the log stays.
+    /// Chooses the peers to download a database from. That needs no quorum: every database contains
+    /// only committed entries, and this member keeps its WAL.
     private func fetch(for local: Member, from others: [Member], _ peers: [PeerReport]) -> Step {
         let states = others.map { peers[$0]?.state }
         if states.allSatisfy({ $0 == .needsDatabase || $0 == .needsNewID }) {
@@ -131,13 +136,13 @@ package struct RepairPlan: Sendable {
         if let first { return .wait(.noMajority, "member \(first.title) must be repaired first") }
         let sources = others.filter { peers[$0]?.isRunning == true }
         if sources.isEmpty { return .wait(.noMajority, "no intact member responds") }
-        // Only this program has checksums in its database.
+        // Prefer voters that run etcd-swift, because etcd has no checksums in its database.
         let verified = sources.filter { !$0.isLearner && peers[$0]?.isEtcd == false }
         return .fetchDatabase(from: verified.isEmpty ? sources : verified)
     }
 
-    /// Returns why an intact database must stay although peers could replace it; `nil` if it need
-    /// not.
+    /// Returns the step that keeps an intact database because the peers may lack some of its data.
+    /// Returns `nil` if the peers' data may replace it.
     private func objection(_ peers: [PeerReport]) -> Step? {
         let own = origin.dataSummary.revision
         if own == 0 { return nil }
@@ -148,14 +153,15 @@ package struct RepairPlan: Sendable {
             return .wait(
                 .noMajority, "the revision of a member of etcd cannot be read from its peer port")
         }
-        // Changes of v2 keys, leases and users have no revisions.
+        // Also compare Raft indexes, because changes of v2 keys, leases and users have no
+        // revisions.
         let lacksEntries = theirs.allSatisfy { $0.end?.index ?? origin.applied < origin.applied }
         guard lacksRevision || lacksEntries || hasOwnKeys else { return nil }
         return .keepFiles(against: running)
     }
 
-    /// Returns whether the voters that have not stopped with damage are no majority. They then
-    /// cannot catch up, accept a login or begin to serve clients, and may never give a database.
+    /// Returns whether the voters without corruption are too few for a quorum. They then cannot
+    /// catch up, authenticate a client or begin to serve, and may never be able to send a database.
     func isMajorityCorrupted(_ peers: [PeerReport]) -> Bool {
         let members = peers.first { $0.isRunning && isOwn($0) }?.members ?? origin.members
         let others = members.filter { !$0.isLearner && $0.id != origin.localID }
@@ -163,14 +169,16 @@ package struct RepairPlan: Sendable {
         return states.count(where: { $0 != .needsDatabase && $0 != .needsNewID }) < members.quorum
     }
 
-    /// Either of the ids suffices, because the other one may be what is damaged.
+    /// Whether the peer may belong to this member's cluster. A matching cluster ID or member ID is
+    /// enough, because the other ID may be the corrupted one.
     func isOwn(_ peer: PeerReport) -> Bool {
         peer.members.isEmpty || peer.clusterID == origin.clusterID
             || !Set(origin.members.map(\.id)).isDisjoint(with: peer.members.map(\.id))
             || origin.clusterID == nil && origin.members.isEmpty
     }
 
-    /// The id in the files may be unreadable, or from before an earlier repair.
+    /// Finds this member in a member list: by ID, or else by name and peer URL. The ID in the files
+    /// may be unreadable, or from before an earlier repair.
     private func local(in members: [Member]) -> Member? {
         members.first { $0.id == origin.localID }
             ?? members.first { $0.name == name && $0.peerURLs.contains(where: peerURLs.contains) }

@@ -1,4 +1,4 @@
-//  The state `empty`: a member without a log forms a cluster, or joins one.
+//  The state `empty`: a member without a WAL bootstraps a cluster, or joins one.
 
 import EtcdDataDirectory
 import EtcdMembership
@@ -6,18 +6,21 @@ import Logging
 import Raft
 import RuntimeCore
 
-/// Creates no log until the member has an id, so that a start which fails here leaves nothing that
-/// would take precedence over corrected settings.
+/// The logic of a member with an empty data directory. It creates no WAL until the member has an
+/// ID, so a failure here leaves nothing behind that would override the corrected settings.
 struct FirstStart: AdmissionState {
     private static let pauseMilliseconds: UInt64 = 500
-    /// A failed join may have cost the cluster the check of a password.
+    /// The pause after a failed join. It is longer, because each attempt may make the cluster check
+    /// a password, which is expensive.
     private static let pauseAfterJoinMilliseconds: UInt64 = 3_000
-    /// Twice the interval at which members dial a peer that is down.
+    /// How long to wait for connections of peers: twice the interval at which members dial a peer
+    /// that is down.
     private static let callMilliseconds: UInt64 = 200
     /// Peers that were started at the same time as this member respond within this time.
     private static let startSeconds = 2
 
-    /// Set once the peers are to decide, with `auto` or for a return under a new id.
+    /// Set if the states of the peers decide the next step: with `auto`, or to rejoin under a new
+    /// ID.
     private var plan: FormationPlan?
     private var hasWaitedForCalls = false
     private var began: Instant?
@@ -46,7 +49,8 @@ struct FirstStart: AdmissionState {
         case .existing: return try take(own, configured, round)
         case .auto:
             try local.update { $0.founder = $0.founder ?? local.process }
-            // A copy of the record gives another id at another address.
+            // The ID also depends on the peer URLs, so a copy of the record at another address gets
+            // another ID.
             let token = "\(local.record.founder ?? local.process)"
             let id = Member(name: "", peerURLs: own.peerURLs, token: token, addedAt: nil).id
             return begin(.empty(id), among: configured, round)
@@ -72,10 +76,11 @@ struct FirstStart: AdmissionState {
         return (own, configured)
     }
 
-    // MARK: etcd's settings
+    // MARK: The states `new` and `existing`
 
-    /// A member that lists only itself may be the first one of a cluster that has grown. If a
-    /// quorum of that cluster calls, the member catches up with it. Returns `nil` if none calls.
+    /// Handles a member whose `--initial-cluster` lists only itself, but whose cluster may have
+    /// grown since. If a quorum of that cluster connects, the member catches up with it; if fewer
+    /// members connect, it throws. Returns `nil` if none connects.
     private mutating func returnToCallers(_ own: Member, _ round: Round) throws
         -> Admission.Transition?
     {
@@ -95,12 +100,13 @@ struct FirstStart: AdmissionState {
             as: own, among: cluster.members, of: cluster.clusterID, hasRun: true, round)
     }
 
-    /// Starts an initial member, unless a peer knows that its id has run.
+    /// Starts an initial member, unless a peer knows that its ID has run.
     private func create(_ own: Member, _ configured: [Member], _ round: Round) throws
         -> Admission.Transition
     {
         let advertised = round.settings.peerURLs
-        // The check of the settings skips hosts that have no address yet.
+        // Compare the URLs again, because the validation of the settings skips hosts that did not
+        // resolve yet.
         if !round.settings.discovers, Set(advertised) != Set(own.peerURLs),
             case .resolved(let isSame) = try round.ask(.resolve(advertised + own.peerURLs)),
             case let missing = own.peerURLs.filter({ url in !advertised.contains { isSame($0, url) }
@@ -172,7 +178,7 @@ struct FirstStart: AdmissionState {
         }
     }
 
-    // MARK: As the peers say
+    // MARK: The state `auto`, and joins
 
     private mutating func begin(
         _ origin: FormationPlan.Origin, among expected: [Member], _ round: Round
@@ -234,7 +240,7 @@ struct FirstStart: AdmissionState {
         return try enter(as: own, among: cluster.members, of: cluster.clusterID, round)
     }
 
-    /// Rejects settings that were copied from a running member, whose id this process would take.
+    /// Rejects settings that were copied from a running member, whose ID this process would take.
     private func checkNotRunning(_ member: Member, of clusterID: UInt64, _ round: Round) throws {
         let found = try round.processes(of: member.id, in: clusterID, at: member.peerURLs)
         guard let url = found.keys.min() else { return }
@@ -261,7 +267,7 @@ struct FirstStart: AdmissionState {
 }
 
 extension Survey {
-    /// Returns these URLs, each with the reason for which it has not responded.
+    /// Returns a text that lists these URLs, each with the reason why it has not responded.
     func problems(at urls: [String]) -> String {
         urls.map { url in failures[url].map { "\(url): \($0)" } ?? url }.joined(separator: ", ")
     }
@@ -272,7 +278,7 @@ extension BootstrapError {
         BootstrapError(description: text, situation: .wrongSettings)
     }
 
-    /// The member was started as a new one, but has run before.
+    /// Returns the error of a member that was started as a new one, but has run before.
     static func emptied(_ id: MemberID, _ settings: AdmissionSettings) -> BootstrapError {
         BootstrapError(
             description: "member \(id) has already been bootstrapped: it has run before, but "

@@ -11,9 +11,10 @@ import Logging
 import Raft
 import RuntimeCore
 
-/// Completes repairs, follows a member that is behind, and tells the operator about members of
-/// another history (Lineage.md). The transport keeps histories apart, and connects again when a
-/// peer returns with other files.
+/// The logic of `Admission` while the replica runs. It completes repairs, watches a member that is
+/// catching up, and tells the operator about peers of another lineage (Lineage.md). It closes no
+/// connections: the transport itself rejects peers of another lineage, and reconnects when a peer
+/// returns with other files.
 struct MemberWatch: AdmissionState {
     /// How the keys of this member compare with those that its peers have had at its revision.
     private enum Comparison {
@@ -26,13 +27,13 @@ struct MemberWatch: AdmissionState {
 
     private static let pollMilliseconds: UInt64 = 100
     private static let surveyMilliseconds: UInt64 = 1_000
-    /// Connections may be older than the knowledge of a history, so the peers are asked now and
-    /// then in any case.
+    /// The interval of surveys when nothing seems wrong. They are needed because a connection may
+    /// have been opened before its lineage was known.
     private static let idleSurveySeconds = 15
     private static let reminderSeconds = 60
-    /// So long without a leader is no ordinary election.
+    /// After this time without a leader, the member reports that it waits for a quorum.
     private static let electionSeconds = 10
-    /// After so long without a leader, a member that is behind says that the quorum lacks it.
+    /// After this time without a leader, a member that is behind reports `lost-quorum`.
     private static let quorumSeconds = 5
 
     private let opened: OpenedMember
@@ -43,19 +44,23 @@ struct MemberWatch: AdmissionState {
     private var notice: Notice?
     private var leaderlessSince: Instant?
     private var lastWarning: (urls: [String], time: Instant)?
-    /// The callers that were no members at the last survey.
+    /// The peer URLs of processes that had connected at the last survey, but are not members.
     private var strangers: Set<String> = []
     private var lastTransfer: Instant?
     private var transfers = 0
-    /// Whether the log ends before the database, and the quorum that was to refill it is gone.
+    /// Whether the WAL ends before the database, and the quorum that should have sent the lost
+    /// entries is gone.
     private var needsRepair = false
     /// When a conflict with the leader was noticed.
     private var conflictSince: Instant?
-    /// The hash of this member's keys, while it takes nothing from its leader.
+    /// The hash of this member's keys, with its revision. Set only while the member accepts no
+    /// entries from its leader.
     private var ownHash: (revision: Int64, hash: HashKVResponse?)?
-    /// The result for `ownHash`, while the member waits for the next term.
+    /// The result of comparing `ownHash` with the peers, kept while the member waits for the next
+    /// term.
     private var comparison: Comparison?
-    /// Whether this process has found other keys in a conflict. A later compaction may hide that.
+    /// Whether this process has found that its keys differ from the peers'. It is kept because a
+    /// later compaction may hide the difference.
     private var hasFoundDifference = false
 
     init(_ opened: OpenedMember, _ local: LocalMember) {
@@ -71,7 +76,8 @@ struct MemberWatch: AdmissionState {
                 .failed(BootstrapError(description: corruption.description, corruption: corruption))
             )
         }
-        // A volume has been mounted over the directory with which the member waits.
+        // The record on disk has changed: a volume has been mounted over the directory of the
+        // waiting member.
         if round.record.abstention != nil, let record = try? local.files.readRecord(),
             record.abstention == nil, !local.isServing
         {
@@ -79,7 +85,8 @@ struct MemberWatch: AdmissionState {
             return .stop(.repaired)
         }
         if local.isServing, status.abstains {
-            // Its machine has been reverted with its memory. The next start catches up.
+            // A serving member has lost entries: its machine was reverted to a snapshot with its
+            // memory. It catches up after a restart.
             local.abstain(.lostEntries)
             return .stop(.repaired)
         }
@@ -102,7 +109,8 @@ struct MemberWatch: AdmissionState {
                 try local.update { $0.fetchedIndex = nil }
                 return .stop(.repaired)
             }
-            // A member that still lists this address calls again before the next survey.
+            // Forget the callers. A member that still lists this address connects again before the
+            // next survey.
             local.status.withLock { $0.callers = [] }
             nextSurvey = nil
         }
@@ -130,8 +138,8 @@ struct MemberWatch: AdmissionState {
 
     // MARK: Peers
 
-    /// Asks the peers if there is a reason. Returns the conflict for which this member must stop
-    /// serving clients, if there is one.
+    /// Surveys the peers if something seems wrong, or if the last survey is old. Returns the
+    /// conflict for which this member must stop serving clients, if there is one.
     private mutating func askPeers(_ round: Round) throws -> Notice? {
         let local = round.local
         let status = local.status.withLock { $0 }
@@ -143,7 +151,7 @@ struct MemberWatch: AdmissionState {
             try round.surveyCallers(except: opened.cluster.members), of: opened, round)
         if let original, original.excludesService { return original.notice }
         let conflictsWithLeader = opened.replica.status.conflictsWithLeader || lacksRestore
-        // A learner never campaigns, and so keeps the id of a leader that is gone.
+        // A learner never campaigns, and so keeps the ID of a leader that is gone.
         let leader = opened.replica.status.leader
         let hasLeader = leader == opened.id || opened.peers.activeSince(leader) != nil
         leaderlessSince = hasLeader ? nil : leaderlessSince ?? round.now
@@ -156,7 +164,7 @@ struct MemberWatch: AdmissionState {
                 || lastSurvey.map(round.seconds) ?? 0 >= Self.idleSurveySeconds
                 || original != nil || opened.replica.status.abstains
         else { return nil }
-        // The log of a member that is behind may not name its peers yet.
+        // The WAL of a member that is behind may not name its peers yet.
         let listed = round.settings.initialMembers.filter { $0.name != round.settings.name }
         let known = opened.others.isEmpty ? listed.flatMap(\.peerURLs) : []
         let further = status.abstention == nil ? [] : known + strangers
@@ -169,12 +177,13 @@ struct MemberWatch: AdmissionState {
                 || conflictsWithLeader && peer.isRunning
         }
         let voters = opened.cluster.members.voters
-        // A member that serves gives those that do not respond the benefit of the doubt.
+        // A serving member counts unreachable voters as agreeing with it.
         let allies = voters.count { voter in
             peers[voter].map { !differs($0) } ?? (status.isServing || voter.id == opened.id)
         }
         let others = peers.filter(differs)
-        // A member of etcd shows no history, and may follow a leader of the other one.
+        // A peer that runs etcd reports no lineage, so it counts as agreeing, but it may follow a
+        // leader of the other lineage.
         let isLeftOut =
             isLeaderless
             && others.contains { peer in
@@ -195,14 +204,18 @@ struct MemberWatch: AdmissionState {
         return nil
     }
 
-    /// Whether this member has started empty beside restored members of etcd 3.6 or later.
-    /// No entry sets the cluster version then, without which it never begins to serve.
+    /// Whether this member has started empty while its peers, which run etcd 3.6 or later, were
+    /// restored from a backup. No Raft entry sets the cluster version then, so this member would
+    /// never begin to serve.
     private var lacksRestore: Bool {
         opened.replica.members.clusterVersion == nil
             && opened.replica.status.differingMembers.contains(opened.id)
     }
 
-    /// - Parameter waiting: the peers that take no part while this member serves.
+    /// Logs, at most once a minute, the peers whose data conflicts with this member's.
+    ///
+    /// - Parameter waiting: the peers that wait because of such a conflict while this member
+    ///   serves.
     private mutating func warn(
         about waiting: [PeerReport], _ original: OriginalCluster?, _ round: Round
     ) {
@@ -242,7 +255,8 @@ struct MemberWatch: AdmissionState {
         return true
     }
 
-    /// Returns `nil` while a hash is missing.
+    /// Compares this member's keys with those of its running peers. Returns `nil` while a hash is
+    /// missing.
     private func compareKeys(with responses: [PeerReport], _ round: Round) throws -> Comparison? {
         let own = opened.dataSummary
         let peers = responses.filter(\.isRunning)
@@ -257,8 +271,8 @@ struct MemberWatch: AdmissionState {
         return latest.contains { $0.compactRevision == hash?.compactRevision } ? nil : .impossible
     }
 
-    /// Returns whether the member should restart, because nothing speaks against its leader any
-    /// more. Until then it refuses snapshots, and any leader that has the term of the conflict.
+    /// Returns whether the conflict with the leader has ended, so that the member should restart.
+    /// Until the restart, it refuses snapshots, and any leader with the term of the conflict.
     private mutating func hasConflictEnded(_ round: Round) throws -> Bool {
         let isRecorded = opened.replica.configuration.refusesSnapshots
         guard let since = conflictSince,
@@ -267,7 +281,8 @@ struct MemberWatch: AdmissionState {
         else { return false }
         let result = try compareKeys(with: try round.survey(around: opened).reports, round)
         if result == .different { hasFoundDifference = true }
-        // The conflict of an earlier process counts only if this one has found it again.
+        // Keys that cannot be compared end a conflict only if an earlier process recorded it, and
+        // this one has not found a difference itself.
         return result == .equal || result == .impossible && isRecorded && !hasFoundDifference
     }
 
@@ -279,7 +294,8 @@ struct MemberWatch: AdmissionState {
         if local.isServing {
             local.recordService()
         } else if opened.startedAlone, local.abstention == nil {
-            // The only voter has no leader but itself: that was one of an `OriginalCluster`.
+            // A sole voter has no leader but itself. The leader that found it behind belongs to an
+            // `OriginalCluster`, so do not record the abstention.
             status.abstains = status.hasLostEntries
         } else if status.hasLostEntries || status.abstains && local.abstention == nil,
             local.abstention != .lostEntries
@@ -288,7 +304,8 @@ struct MemberWatch: AdmissionState {
         }
     }
 
-    /// Returns what keeps a member that abstains from catching up, or lets it vote.
+    /// Returns the notice that says why a member that does not vote cannot catch up. Lets the
+    /// member vote again if that is safe and the quorum needs it.
     private mutating func waitBehind(_ responses: [PeerReport], _ round: Round) throws -> Notice? {
         let local = round.local
         let status = opened.replica.status
@@ -306,7 +323,8 @@ struct MemberWatch: AdmissionState {
             local.abstain(reason)
         }
         if round.record.phase == .idle, round.record.fetchedIndex ?? 0 > end.index {
-            // A leader that it elected with this short log could lack entries of its database.
+            // Do not vote: a leader elected against this short WAL could lack entries that the
+            // database has.
             needsRepair = electorate.voting.count < electorate.members.quorum
         } else if electorate.permitsVote(
             despite: reason, isContradicted: isContradicted, seconds: seconds)
@@ -322,7 +340,9 @@ struct MemberWatch: AdmissionState {
                 + "members")
     }
 
-    /// A leader never sends entries twice that were acknowledged to it. Any later one does.
+    /// Returns the `behind` notice, and asks for a leadership transfer if the settings permit it.
+    /// The current leader never resends entries that this member has acknowledged, but any later
+    /// leader does.
     private mutating func waitForNextTerm(_ electorate: Electorate, _ round: Round) throws -> Notice
     {
         let leaderID = opened.replica.status.leader
@@ -335,7 +355,8 @@ struct MemberWatch: AdmissionState {
         let candidates = electorate.voting.filter { $0.id != leaderID }
         var step = "restart the leader"
         if !candidates.isEmpty {
-            // One of them may be unable to win, for example with a full disk.
+            // Try the candidates in turn, because one may be unable to win, for example with a full
+            // disk.
             let successor = candidates[transfers % candidates.count]
             let endpoint = leader?.clientURLs.first ?? "LEADER"
             step =

@@ -1,4 +1,4 @@
-//  The state `corrupted`: the member gets intact files, while no role runs (Repair.md).
+//  The state `corrupted`: the member gets intact files before its replica starts (Repair.md).
 
 import EtcdDataDirectory
 import EtcdMVCC
@@ -8,20 +8,24 @@ import Logging
 import Raft
 import RuntimeCore
 
-/// Collects the evidence for `RepairPlan`, and executes its steps. The client ports stay closed
-/// meanwhile, because a gRPC client keeps using every endpoint that accepts its connection.
+/// Repairs a member with corrupted files: collects the evidence for `RepairPlan`, and executes its
+/// steps. The client ports stay closed meanwhile, because a gRPC client keeps using every endpoint
+/// that accepts its connection.
 struct Repair: AdmissionState {
     private static let surveyMilliseconds: UInt64 = 500
-    /// A failed login costs the cluster the check of a password.
+    /// The pause after an attempt that authenticates. It is longer, because checking a password is
+    /// expensive for the cluster.
     private static let loginMilliseconds: UInt64 = 2_000
-    /// Time for other damaged members to see this one before it exits, and to conclude the same.
+    /// The pause before an exit. Other corrupted members can see this one meanwhile, and reach the
+    /// same conclusion.
     private static let exitMilliseconds: UInt64 = 3_000
     private static let fetchMillisecondsMax: UInt64 = 60_000
-    /// After so many failed fetches, the databases of the peers do not merely lag.
+    /// After this many failed downloads, the repair no longer assumes that the peers just lag
+    /// behind.
     private static let fetchesMax = 4
 
     private var corruption: StorageCorruption
-    /// The error of the start, with the step for a member that is not repaired.
+    /// The error of the startup. It includes the manual remedy, in case the repair is impossible.
     private let failure: BootstrapError
     private let wasRecorded: Bool
     private var plan: RepairPlan
@@ -33,7 +37,7 @@ struct Repair: AdmissionState {
     /// The error with which the next round exits.
     private var verdict: BootstrapError?
 
-    /// - Parameter failure: must have damage.
+    /// - Parameter failure: an error whose `corruption` is set.
     init(_ failure: BootstrapError, in round: Round) {
         guard let corruption = failure.corruption else {
             preconditionFailure("there is no corruption")
@@ -55,7 +59,7 @@ struct Repair: AdmissionState {
         if let verdict { throw verdict }
         guard needsPeers else { return try repairAlone(round) }
         let local = round.local
-        // The operator has withdrawn the finding, or moved the files away.
+        // The operator has deleted the record of the corruption, or has moved the files away.
         if try wasRecorded && local.files.readRecord().corruption == nil
             || !Bootstrap.hasLog(round.settings.directory, in: local.fileSystem)
         {
@@ -66,7 +70,7 @@ struct Repair: AdmissionState {
             case let lists = peers.filter({ !$0.members.isEmpty }),
             !lists.isEmpty, lists.allSatisfy({ $0.members.contains { $0.id == localID } })
         {
-            // The others have been put back, too.
+            // The peers list this ID again, so they have been reverted to older copies, too.
             return .stop(.repaired)
         }
         urls.formUnion(peers.flatMap(\.members).flatMap(\.peerURLs))
@@ -79,12 +83,14 @@ struct Repair: AdmissionState {
                 local.status.withLock { $0.dataSummary = plan.origin.dataSummary }
                 return .wait(milliseconds: 0)
             }
-            // A request for a hash carries the id of one cluster.
+            // Ask only the peers of this member's cluster, because a hash request carries one
+            // cluster ID.
             peers =
                 try round.addingRevisions(to: peers.filter(plan.isOwn))
                 + peers.filter { !plan.isOwn($0) }
         }
-        // A compaction on the peers does not make a difference go away.
+        // If the hashes cannot be compared any more, as after a compaction, keep the earlier
+        // result.
         plan.hasOwnKeys =
             try round.hasOwnKeys(
                 plan.origin.dataSummary, hash: plan.origin.hash,
@@ -93,7 +99,8 @@ struct Repair: AdmissionState {
         return try execute(plan.step(corruption, peers: peers), peers, round)
     }
 
-    /// Takes the remedies that need no peer, or prepares for the others.
+    /// Rebuilds the database from the WAL if that is possible. Otherwise prepares for a repair with
+    /// peers, or throws if there are none.
     private mutating func repairAlone(_ round: Round) throws -> Admission.Transition {
         let local = round.local
         local.status.withLock { $0.hasFinding = true }
@@ -127,9 +134,9 @@ struct Repair: AdmissionState {
         return .stop(.repaired)
     }
 
-    /// Throws unless the settings permit what this finding needs.
+    /// Throws unless the settings permit the repair that this corruption needs.
     private func checkPermitted(_ local: LocalMember) throws {
-        // A short log keeps its files and its id.
+        // These repairs need no permission, because the member keeps its files and its ID.
         if corruption.evidence == .shortLog || local.record.isInterruptedRebuild(corruption) {
             return
         }
@@ -207,7 +214,8 @@ struct Repair: AdmissionState {
         return .wait(milliseconds: milliseconds, notice)
     }
 
-    /// Returns why a return under a new id would not finish; `nil` if it would.
+    /// Returns why a rejoin under a new ID would fail; `nil` if it would succeed. Changes nothing
+    /// in the cluster.
     private func failureOfReturn(_ rejoin: Rejoin, _ peers: [PeerReport], _ round: Round) throws
         -> BootstrapError?
     {
@@ -222,7 +230,8 @@ struct Repair: AdmissionState {
                 adviceTopic: problem.adviceTopic)
         }
         newcomer.clusterID = rejoin.clusterID
-        // A learner at this address gives way without being named.
+        // `--replace` must name only a voter. The join removes a learner with these peer URLs by
+        // itself.
         let isVoter = peers.contains { $0.members.voters.contains { $0.id == rejoin.formerID } }
         newcomer.replaces = isVoter ? "\(rejoin.formerID)" : newcomer.name
         newcomer.promotes = !rejoin.isLearner
@@ -240,7 +249,7 @@ struct Repair: AdmissionState {
 
     // MARK: Keys
 
-    /// Returns the members of this history that run, with their reports.
+    /// Returns the running members with this member's lineage, and their reports.
     private func running(in peers: [PeerReport]) -> [(member: Member, peer: PeerReport)] {
         let lineage = plan.origin.dataSummary.lineage
         let own = peers.filter {
@@ -249,13 +258,13 @@ struct Repair: AdmissionState {
         return (own.first?.members ?? []).compactMap { member in own[member].map { (member, $0) } }
     }
 
-    /// Returns the members whose keys no other one contradicts, or that a majority of the voters
-    /// confirms. Members that cannot be compared contradict nothing.
+    /// Returns the members whose keys no other member contradicts, or which a majority of the
+    /// voters confirms. A member whose hash cannot be compared contradicts nobody.
     private func agreeing(_ all: [PeerReport], _ round: Round) throws -> Set<MemberID> {
         let running = running(in: all)
         let ids = Set(running.map(\.member.id))
         let peers = running.map(\.peer)
-        // Without keys, the hash of etcd depends on its release.
+        // etcd's hash of an empty key space depends on its release, so it cannot be compared.
         let isAmbiguous =
             peers.contains(where: \.isEtcd) && peers.contains { $0.dataSummary.keys == 0 }
         guard peers.count > 1, !isAmbiguous,
@@ -263,7 +272,8 @@ struct Repair: AdmissionState {
                 .filter({ $0 > 0 }).min()
         else { return ids }
         var hashes = try round.hashes(of: peers, at: revision)
-        // A request for the revision of a compaction fails.
+        // A hash request fails if the revision is that of the last compaction. Ask for the latest
+        // one then.
         if hashes.count < 2 {
             hashes = try round.hashes(of: peers, at: 0).filter {
                 $0.value.header?.revision == revision
@@ -286,11 +296,13 @@ struct Repair: AdmissionState {
 
     // MARK: The database of a peer
 
-    /// Tries one of the sources, and another one in the next round.
+    /// Downloads and installs the database of one of `sources`. After a failure, the next round
+    /// tries another source.
     private mutating func replaceDatabase(
         from sources: [Member], _ peers: [PeerReport], _ round: Round
     ) throws -> Admission.Transition {
-        // The first attempt gives nothing up, and the database of a peer may be smaller.
+        // Check the free space only after a failure: the first attempt risks nothing, and the
+        // peer's database may be smaller.
         if failedFetches > 0, let lack = round.local.files.lackOfRoom() {
             return wait(Self.loginMilliseconds, .corrupted, lack)
         }
@@ -335,7 +347,8 @@ struct Repair: AdmissionState {
                     because: "the intact members are not a quorum, and cannot send a database"
                 )
             }
-            // Without v3 writes, the database of etcd 3.4 may never reach the snapshot.
+            // Without v3 writes, the applied index in a database of etcd 3.4 may never reach the
+            // snapshot. Rejoin under a new ID instead.
             var ofLog = corruption
             ofLog.part = .log
             if problem is StorageMismatch, peers[source]?.isEtcd == true,
@@ -380,7 +393,8 @@ extension BootstrapError {
         ).unrepaired(.lostQuorum, because: "the members with an intact WAL are not a quorum")
     }
 
-    /// Puts the reason first, because the commands of a remedy end the text.
+    /// Returns this error, prefixed with the reason why there is no repair. The reason comes first,
+    /// because the commands of a remedy must end the text.
     fileprivate func unrepaired(_ situation: Situation, because reason: String) -> BootstrapError {
         BootstrapError(
             description: "the member is not repaired, because \(reason): \(self)",

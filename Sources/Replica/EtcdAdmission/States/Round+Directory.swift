@@ -1,4 +1,4 @@
-//  The states `starting` and `stopping`, which do not wait.
+//  The states `starting` and `stopping` of `Admission`, which never wait.
 
 import EtcdDataDirectory
 import EtcdMembership
@@ -8,7 +8,7 @@ import Raft
 import RuntimeCore
 
 extension Round {
-    /// Completes a step that a crash has interrupted.
+    /// Completes a repair step that a crash has interrupted.
     func resume() throws -> Admission.Transition {
         try checkRecord()
         try local.change { files in
@@ -18,7 +18,7 @@ extension Round {
         return .enter(.starting(hasResumed: true))
     }
 
-    /// Chooses the state for what the directory holds.
+    /// Chooses the next state from the content of the data directory: empty, corrupted or usable.
     func examineDirectory() throws -> Admission.Transition {
         let directory = settings.directory
         guard try Bootstrap.hasLog(directory, in: local.fileSystem) else {
@@ -36,9 +36,9 @@ extension Round {
         }
     }
 
-    /// Creates the files.
+    /// Creates and opens the WAL and the database of a new member.
     ///
-    /// - Parameter hasRun: whether the id may have voted in a directory that is gone.
+    /// - Parameter hasRun: whether the ID may have voted in a directory that is gone.
     func create(_ mode: BootstrapMode, hasRun: Bool = false) throws -> Admission.Transition {
         try local.update { record in
             record.abstention = hasRun ? .lostEntries : nil
@@ -53,7 +53,8 @@ extension Round {
         }
         if opened.summary.cluster.isRemoved(opened.id) { throw BootstrapError.removed }
         let isForced = mode == .restart(forcesNewCluster: true)
-        // This also reads the record again, which a torn tail has changed.
+        // `change` also reloads the admission record, which opening a WAL with a torn tail has
+        // changed.
         try local.change { if isForced { try $0.continueAlone() } }
         try local.update { record in
             record.founder = nil
@@ -68,8 +69,9 @@ extension Round {
         return .enter(.unverified(Verification(opened, isForced: isForced)))
     }
 
-    /// A member with a log does without a record that fails its checksum, as etcd would. Without a
-    /// log, that record may have been all that kept it from forming an empty cluster.
+    /// Handles an admission record that fails its checksum. A member with a WAL continues without
+    /// the record, as etcd would. A member without a WAL throws, because the record may have been
+    /// all that kept it from bootstrapping an empty cluster.
     private func checkRecord() throws {
         let directory = settings.directory
         let files = local.fileSystem
@@ -84,12 +86,13 @@ extension Round {
         local.logger.warning(
             "ignoring a file that fails its checksum; check the disk",
             metadata: ["path": "\(directory.admission)"])
-        // It may have said that the member is behind.
+        // The lost record may have said that the member is behind, so do not vote at once.
         try local.update { $0.abstention = .tornTail }
     }
 
-    /// Returns the error of a start with recorded damage; `nil` if there is none, or if the
-    /// operator has chosen these files for a cluster of their own. The usual checks apply then.
+    /// Returns the error for corruption that an earlier run has recorded. Returns `nil` if there is
+    /// none, or if the member is, or is forced to become, a cluster of its own. The usual checks of
+    /// the files apply then.
     private func recordedFailure() throws -> BootstrapError? {
         guard var corruption = local.record.corruption else { return nil }
         let isAlone = local.forcesNewCluster || local.files.origin().members.count == 1
@@ -104,7 +107,8 @@ extension Round {
         return BootstrapError(description: "\(corruption). \(remedy)", corruption: corruption)
     }
 
-    /// Returns the error of a start whose last run has ended with its removal, if it may return.
+    /// Returns an error that starts a repair if the last run ended with the member's removal, and
+    /// the cluster has a newer member with its name and address. Only `auto` permits that.
     private func supersededFailure() throws -> BootstrapError? {
         guard record.wasRemoved, settings.mayHealItself, !local.forcesNewCluster else { return nil }
         let origin = local.files.origin()
@@ -115,8 +119,9 @@ extension Round {
         }
     }
 
-    /// Returns the finding if the directory is from before a return of the member under a new id,
-    /// as when a volume is mounted late: the cluster has a later member with its name and address.
+    /// Returns a corruption if the data directory is from before the member rejoined under a new
+    /// ID, as when a volume is mounted late. The cluster then has a later member with the same name
+    /// and address.
     private func supersession(of id: MemberID, in clusterID: UInt64, _ survey: Survey)
         -> StorageCorruption?
     {
@@ -135,8 +140,9 @@ extension Round {
         }
     }
 
-    /// A supervisor starts a damaged member with the flags that it had. It must not remove intact
-    /// members then, and an operator who means `--force-new-cluster` has stopped them.
+    /// Ignores `--force-new-cluster` for a corrupted member while its peers run. A supervisor
+    /// restarts the member with its old flags, which must not remove intact members. An operator
+    /// who really means the flag has stopped the peers.
     func ignoreForceBesidePeers() throws {
         guard local.forcesNewCluster, local.opened == nil else { return }
         let origin = local.files.origin()
@@ -152,7 +158,8 @@ extension Round {
 
     // MARK: At a stop
 
-    /// Records any corruption for the next start, and returns `corrupted` if it is to follow now.
+    /// Records any corruption for the next startup. Returns `corrupted` if the process should
+    /// restart now to repair it, and otherwise `reason`.
     func recordCorruption(behind reason: StopReason) throws -> StopReason {
         guard let opened = local.opened else { preconditionFailure("no roles have run") }
         local.status.withLock { $0.state = .stopping }

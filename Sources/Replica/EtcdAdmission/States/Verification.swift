@@ -8,16 +8,20 @@ import Logging
 import Raft
 import RuntimeCore
 
-/// The process opens no stream and runs no role meanwhile, so it changes nothing in its cluster.
+/// Asks the peers, before the replica starts, whether this process is a copy of a member, has lost
+/// entries, or has bootstrapped a second cluster. The process opens no Raft stream meanwhile, so it
+/// changes nothing in its cluster.
 struct Verification: AdmissionState {
-    /// Longer than the interval of the heartbeats of a stream.
+    /// The pause between two readings of a peer's traffic counter. It is longer than the heartbeat
+    /// interval of a stream.
     private static let identityPauseMilliseconds: UInt64 = 2_000
     private static let majorityPauseMilliseconds: UInt64 = 200
     private static let conflictPauseMilliseconds: UInt64 = 500
-    /// How long a new member waits for a majority that calls it, but does not respond. Names may
-    /// resolve late, but etcd also works with connections in one direction only.
+    /// How long a new member waits for a quorum whose members connect to it, but which it cannot
+    /// reach. Host names may resolve late, but etcd also works with connections in one direction
+    /// only.
     private static let oneWaySeconds = 30
-    /// Members that list this address call it within this time.
+    /// Members whose cluster lists this address connect to it within this time.
     private static let callSeconds = 2
 
     let opened: OpenedMember
@@ -26,7 +30,7 @@ struct Verification: AdmissionState {
     private var traffic: [UInt64: Double]?
     private var calledSince: Instant?
     private var began: Instant?
-    /// The cluster for which the member waits, if it has formed a part of it a second time.
+    /// The original cluster, if this member waits because it has bootstrapped a second one.
     private var original: OriginalCluster?
 
     init(_ opened: OpenedMember, isForced: Bool) {
@@ -50,7 +54,7 @@ struct Verification: AdmissionState {
             round.local.status.withLock { $0.isIdentified = true }
             return admit(among: [], round)
         }
-        // The members of a new log may all have been replaced by now, by those that call.
+        // Also ask the callers: all initial members in a new WAL may have been replaced by now.
         let survey = try round.survey(
             around: opened, and: opened.summary.isNew ? round.callers : [])
         let peers = survey.reports.filter { $0.clusterID == opened.clusterID }
@@ -59,8 +63,8 @@ struct Verification: AdmissionState {
         return admit(among: peers, round)
     }
 
-    /// Lets the roles start. The member abstains if its record says so, or if a peer knows that it
-    /// has had more than its log has.
+    /// Lets the replica start. The member does not vote yet if its admission record says so, or if
+    /// a peer knows that it has acknowledged more than its WAL has.
     private func admit(among peers: [PeerReport], hasRun: Bool = false, _ round: Round)
         -> Admission.Transition
     {
@@ -75,21 +79,24 @@ struct Verification: AdmissionState {
         return .admit
     }
 
-    /// Returns why the member waits if it is called by a cluster that it has formed a second time.
+    /// Returns the notice to wait with if this member has bootstrapped a second cluster, and
+    /// members of the original cluster connect to it.
     private mutating func checkCallers(_ round: Round) throws -> Notice? {
         let survey = try round.surveyCallers(except: opened.cluster.members)
         let found = OriginalCluster(survey, of: opened, round)
         if found?.excludesService == true {
             original = found
         } else if !opened.beganEmpty || found == nil && !survey.reports.isEmpty {
-            // An empty cluster does not begin to serve merely because the others are restarted.
+            // Keep waiting otherwise: an empty second cluster must not begin to serve just because
+            // the original members are being restarted.
             original = nil
         }
         return original?.notice
     }
 
-    /// Rejects data that a single member of another cluster has left, such as a service that was
-    /// started before `--join` was set. All other members ignore `--join` when they restart.
+    /// Throws if `--join` is set, but the data is that of the only member of another cluster. That
+    /// happens when the service was started before `--join` was set. All other members ignore
+    /// `--join` when they restart.
     private func checkJoinedCluster(_ round: Round) throws {
         guard round.settings.joins, case .clusterID(let id?) = try round.ask(.clusterOfJoin),
             id != opened.clusterID
@@ -102,8 +109,9 @@ struct Verification: AdmissionState {
                 + "\(directory.member)\(hasOwnLog ? " and \(directory.log)" : "") aside")
     }
 
-    /// A member that has joined, but has received nothing yet, opens no stream that could be
-    /// rejected. So it asks the members of its settings.
+    /// Throws if the cluster has removed this member. A member that has joined but has received
+    /// nothing yet knows no peers that could tell it, so it asks the members of
+    /// `--initial-cluster`.
     private func checkNotRemoved(_ round: Round) throws {
         let listed = round.settings.initialMembers.filter { $0.name != round.settings.name }
         let peers = try round.survey(around: opened, and: listed.flatMap(\.peerURLs)).reports
@@ -114,7 +122,8 @@ struct Verification: AdmissionState {
         }
     }
 
-    /// Returns `nil` unless there is evidence that the member is another process.
+    /// Returns a wait if there is evidence that this process is a copy of the member, or has moved.
+    /// Returns `nil` if the startup may continue.
     private mutating func checkIdentity(_ peers: [PeerReport], _ round: Round) throws
         -> Admission.Transition?
     {
@@ -151,8 +160,9 @@ struct Verification: AdmissionState {
         return .wait(milliseconds: Self.identityPauseMilliseconds, notice)
     }
 
-    /// The id of a new log follows from the settings, so it may have voted in a directory that is
-    /// gone. The member has no use without a majority, and so loses nothing by waiting for one.
+    /// Waits for a quorum before a member with a new WAL may vote. Its ID follows from the
+    /// settings, so it may have voted before, with a data directory that is gone, and only peers
+    /// know that. The member could not serve without a quorum anyway.
     private mutating func checkNewLog(_ responding: [PeerReport], _ round: Round) throws
         -> Admission.Transition
     {
@@ -175,7 +185,8 @@ struct Verification: AdmissionState {
             }
             return admit(among: witnesses, hasRun: true, round)
         }
-        // The transport rejects and reports the members of other clusters.
+        // Members of other clusters count as responding. The transport rejects and reports them
+        // later.
         let silent = others.filter { (survey.reports[$0]?.clusterID ?? 0) == 0 }
         if 2 * silent.count < voters.count { return admit(among: [], round) }
         let isCalled = 2 * silent.count { !$0.hasAny(of: round.callers) } < voters.count

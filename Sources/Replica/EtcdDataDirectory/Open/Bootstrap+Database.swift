@@ -1,4 +1,4 @@
-//  The database at start: selects the file, checks that it matches the log, and adds missing
+//  The database at start: selects the file, checks that it matches the WAL, and adds missing
 //  membership records (Protocol/peer-and-disk.md 4.3).
 
 import EtcdBackend
@@ -13,14 +13,14 @@ extension DataDirectory {
 }
 
 extension Bootstrap {
-    /// Opens the database that belongs to the newest snapshot of the log, or creates an empty one.
+    /// Opens the database that belongs to the newest snapshot of the WAL, or creates an empty one.
     ///
     /// - Parameters:
     ///   - snapshot: the newest usable snapshot, or one of index 0.
-    ///   - committed: the committed entries after it, which may show the identity of the history.
+    /// - committed: the committed entries after it, from which the lineage may be derived.
     ///   - cluster: the membership of that snapshot, for a database of an older release that has
     ///     none.
-    ///   - savesIndex: whether the key index is saved for the next start, and used.
+    ///   - savesIndex: whether the key index is saved for the next startup, and used.
     ///   - willReplace: called if a received database is about to replace the current one, with the
     ///     applied index of the latter.
     package static func openV3State(
@@ -102,10 +102,10 @@ extension Bootstrap {
                 memoryBytes: settings.memoryBytes))
     }
 
-    /// Rejects the database of a member without a log.
+    /// Throws if a member without a WAL has a database that has been used.
     ///
-    /// A new log numbers its entries from 1 on, and those up to the database's applied index would
-    /// never take effect. Changes nothing.
+    /// A new WAL numbers its entries from 1, so all entries up to the database's applied index
+    /// would be skipped. Changes nothing.
     package static func checkUnused(
         _ directory: DataDirectory, in fileSystem: any FileSystem & Sendable
     ) throws(BootstrapError) {
@@ -130,7 +130,7 @@ extension Bootstrap {
             situation: .missingFiles)
     }
 
-    /// Removes files of an interrupted transfer or defragmentation.
+    /// Deletes the files that an interrupted transfer or defragmentation has left.
     private static func removeLeftOvers(
         _ directory: DataDirectory, _ fileSystem: any FileSystem
     ) throws(FileError) {

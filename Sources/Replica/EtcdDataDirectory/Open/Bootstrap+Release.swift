@@ -8,12 +8,12 @@ import Raft
 package import RuntimeCore
 
 extension DataDirectory {
-    /// The file with the release as which this program has run last.
+    /// The file that names the release of etcd that this program last emulated in the directory.
     package var release: String { "\(member)/release" }
 }
 
 extension Bootstrap {
-    /// No entry that sets the cluster version is longer, so that longer ones need no decoding.
+    /// The maximum size of an entry that sets the cluster version. Longer entries need no decoding.
     private static let versionEntryBytesMax = 128
 
     /// Returns the cluster version that a member keeps if it starts from these files; `nil` for a
@@ -28,11 +28,11 @@ extension Bootstrap {
             SemanticVersion($0)
         }
         if let version = logged?.settled { return version }
-        // A database that cannot be opened ends the start later, with its reason.
+        // Ignore errors here. The startup opens the database again later, and reports them then.
         let backend = try? Backend.openReadOnly(
             path: directory.database, in: fileSystem, buckets: V3State.buckets)
         defer { backend?.close() }
-        // A restored database has the version of its backup, until the new log sets one.
+        // A restored database has the version of its backup, until the new WAL sets one.
         if let backend, let version = DatabaseRecords.clusterVersion(in: backend)?.settled {
             return version
         }
@@ -40,13 +40,14 @@ extension Bootstrap {
         if opened.snapshot == nil, opened.entries.allSatisfy({ $0.kind == .confChange }) {
             return nil
         }
-        // An etcd of an unknown release has stopped before all members had responded to it. Every
-        // release that writes this schema can return to this version.
+        // An unknown release of etcd stopped before its cluster had a version. Choose the schema
+        // version, because every release that writes this schema can run with it.
         return backend.flatMap { DatabaseRecords.schemaVersion(in: $0) } ?? .etcd33
     }
 
-    /// Includes entries that are not known to be committed, because the log's commit index may lag.
-    /// A version is proposed only if this member has run as it, or as the target of a downgrade.
+    /// Returns the cluster version that the last such entry sets. It includes entries that are not
+    /// known to be committed, because the WAL's commit index may lag. That is safe: a version is
+    /// proposed only if this member has run as it, or as the target of a downgrade.
     private static func lastVersion(in entries: [Entry]) -> String? {
         for entry in entries.reversed()
         where entry.kind == .normal && entry.data.count <= versionEntryBytesMax {
@@ -57,7 +58,8 @@ extension Bootstrap {
         return nil
     }
 
-    /// Returns the release as which this program has run last in the directory, if it has.
+    /// Returns the release that this program last emulated in the directory; `nil` if it never ran
+    /// there.
     package static func lastRelease(in directory: DataDirectory, _ fileSystem: any FileSystem)
         -> SemanticVersion?
     {
@@ -65,7 +67,8 @@ extension Bootstrap {
         return SemanticVersion(String(decoding: bytes, as: UTF8.self).prefix { $0 != "\n" })
     }
 
-    /// Saves the result of `lastRelease`, for starts before the cluster has a version.
+    /// Saves the release that `lastRelease` returns. It is needed for restarts before the cluster
+    /// has a version.
     package static func setLastRelease(
         _ release: SemanticVersion, in directory: DataDirectory, _ fileSystem: any FileSystem
     ) throws(FileError) {

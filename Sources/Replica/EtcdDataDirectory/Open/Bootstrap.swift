@@ -14,7 +14,7 @@ package struct DataDirectory: Sendable, Hashable {
     package let root: String
     package let log: String
 
-    /// - Parameter walDirectory: a dedicated log directory, or empty for the default one.
+    /// - Parameter walDirectory: the value of `--wal-dir`; empty for the default `member/wal`.
     package init(root: String, walDirectory: String) {
         self.root = root
         log = walDirectory.isEmpty ? "\(root)/member/wal" : walDirectory
@@ -28,13 +28,15 @@ package struct DataDirectory: Sendable, Hashable {
     package var times: String { "\(root)/member/times" }
 }
 
-/// The replica cannot start from its data directory. The text names the file and the remedy.
+/// An error that prevents a member from starting, or a tool from using a data directory. Its text
+/// says what is wrong, and gives one next step.
 package struct BootstrapError: AdvisableError, Sendable, CustomStringConvertible {
     package let description: String
     package let exitCode: Int32
-    /// The row of start.md that has the next step; `nil` for an error of the machine.
+    /// The situation, whose section of the manual has all steps. `nil` for an error of the machine,
+    /// such as a missing permission.
     package var situation: Situation?
-    /// The damage that is the cause, if any.
+    /// The corruption that is the cause, if any.
     package let corruption: StorageCorruption?
     package let adviceTopic: AdviceTopic?
 
@@ -63,7 +65,7 @@ package struct BootstrapError: AdvisableError, Sendable, CustomStringConvertible
             + "by this member must be removed", exitCode: 3, situation: .removed)
 }
 
-/// The opened log and its content. Not Sendable, because the log role takes ownership of the files.
+/// An opened WAL and its content. Not Sendable, because the WAL role takes ownership of the files.
 package struct OpenedWAL {
     package let wal: WAL
     package let snapshotter: Snapshotter
@@ -72,9 +74,9 @@ package struct OpenedWAL {
     package var hardState: HardState
     package var entries: [Entry]
     package let snapshot: Snapshot?
-    /// The incomplete write that was removed from the end of the log.
+    /// The incomplete write that was removed from the end of the WAL.
     package var tear: (path: String, offset: Int)?
-    /// See `StartPlan.isBehindDatabase`.
+    /// Whether the database has applied entries that the WAL has yet to receive, as after a repair.
     package var isBehindDatabase = false
 
     package var snapshotMetadata: SnapshotMetadata {
@@ -91,8 +93,11 @@ extension Replica.ConsensusStart {
     }
 }
 
+/// The operations on the data directory of a member that is not running: create, open, restore and
+/// copy.
 package enum Bootstrap {
-    /// Whether the member has run before. Throws if the log's directory cannot be read.
+    /// Returns whether there is a WAL, which means that the member has run before. Throws if the
+    /// WAL directory cannot be read.
     package static func hasLog(_ directory: DataDirectory, in fileSystem: any FileSystem)
         throws(BootstrapError) -> Bool
     {
@@ -107,8 +112,8 @@ package enum Bootstrap {
     ///
     /// - Parameters:
     ///   - initialMembers: the members of a new cluster; empty when joining an existing one, whose
-    ///     leader then sends the log.
-    ///   - release: the release of etcd whose first entries the log gets.
+    ///     leader then sends the WAL.
+    /// - release: the release of etcd whose encoding the first entries have.
     package static func create(
         _ directory: DataDirectory, in fileSystem: any FileSystem & Sendable, localID: MemberID,
         clusterID: UInt64, initialMembers: [Member], release: SemanticVersion = .etcd37,
@@ -129,8 +134,8 @@ package enum Bootstrap {
         vote: MemberID = .none,
         segmentBytes: Int = Limits.walSegmentBytes
     ) throws(BootstrapError) -> OpenedWAL {
-        // The log contains them from its creation on: a later start uses an existing log as it is,
-        // and a cluster without members cannot elect a leader.
+        // The WAL must contain these entries from its creation on: a later startup uses an existing
+        // WAL as it is, and a cluster without members cannot elect a leader.
         let entries = foundingEntries(initialMembers, of: release)
         let hardState = entries.last.map { HardState(term: 1, vote: vote, commit: $0.index) }
         do {
@@ -151,12 +156,12 @@ package enum Bootstrap {
         }
     }
 
-    /// The entries that add the initial members. Every one of them writes these itself, with the
-    /// same bytes as etcd: ordered by member id, term 1.
+    /// Returns the entries that add the initial members. Each initial member writes them itself,
+    /// with the same bytes as etcd: ordered by member ID, in term 1.
     private static func foundingEntries(_ initialMembers: [Member], of release: SemanticVersion)
         -> [Entry]
     {
-        // From 3.7 on, etcd omits the request id, which is 0 and the first field.
+        // From 3.7 on, etcd omits the request ID, which is 0 and the first field.
         let omitted = release >= .etcd37 ? ProtobufSize.field(1, UInt64(0)) : 0
         return initialMembers.sorted { $0.id < $1.id }.enumerated().map { position, member in
             let change = ConfChange(
@@ -167,11 +172,12 @@ package enum Bootstrap {
         }
     }
 
-    /// Opens the log of a member that has run before. Changes no file unless log, snapshots and
+    /// Opens the WAL of a member that has run before. Changes no file unless WAL, snapshots and
     /// database fit together.
     ///
-    /// Truncates a torn tail, and keeps a copy. If that has invalid bytes, which may have replaced
-    /// records, it first records that the member abstains.
+    /// Truncates an incomplete write at the end of the WAL, and keeps a copy. If the end has
+    /// invalid bytes, which may have overwritten records, it first records that the member must not
+    /// vote yet.
     package static func open(
         _ directory: DataDirectory, in fileSystem: any FileSystem & Sendable,
         segmentBytes: Int = Limits.walSegmentBytes
@@ -210,7 +216,8 @@ package enum Bootstrap {
             let tear = examined.tear
             let wal = try WAL.open(examined, segmentBytes: segmentBytes)
             if plan.isSnapshotRebuilt, let snapshot = plan.snapshot {
-                // Later starts must replay the v2 requests that follow from now on.
+                // Save the rebuilt snapshot, because later startups must replay the v2 requests
+                // that follow it.
                 try wal.raiseCommit(to: snapshot.metadata.index)
                 try snapshotter.save(snapshot)
                 try wal.saveSnapshot(WALSnapshot(snapshot.metadata))
@@ -225,7 +232,7 @@ package enum Bootstrap {
         }
     }
 
-    /// Returns the text of an error, with the next step if files are damaged or do not fit
+    /// Returns the text of an error, with the next step if files are corrupted or do not fit
     /// together.
     static func explanation(
         of error: any Error, in directory: DataDirectory, _ fileSystem: any FileSystem & Sendable

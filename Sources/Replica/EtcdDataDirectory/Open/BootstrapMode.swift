@@ -1,22 +1,23 @@
-//  The files that a start opens or creates, as `Admission` has decided.
+//  The files that a startup opens or creates, as `Admission` has decided.
 
 package import EtcdMembership
 import Raft
 package import RuntimeCore
 
-/// Which files a member starts with.
+/// Whether a member opens existing files, or creates them for a new or a running cluster.
 package enum BootstrapMode: Sendable, Hashable {
-    /// Those in the data directory.
+    /// Open the existing files in the data directory.
     case restart(forcesNewCluster: Bool)
     case newCluster(local: Member, initialMembers: [Member])
-    /// `known` are the members according to the running cluster, including this one.
+    /// Create files to join a running cluster. `known` are its members, including this one.
     case existingCluster(local: Member, known: [Member], clusterID: UInt64)
 }
 
 extension Bootstrap {
-    /// Opens or creates the log.
+    /// Opens or creates the WAL.
     ///
-    /// - Parameter release: the release of etcd whose first entries the log of a new cluster gets.
+    /// - Parameter release: the release of etcd whose encoding the first entries of a new cluster
+    ///   have.
     package static func open(
         _ directory: DataDirectory, in fileSystem: any FileSystem & Sendable, mode: BootstrapMode,
         release: SemanticVersion, segmentBytes: Int = Limits.walSegmentBytes

@@ -1,11 +1,12 @@
-//  The membership that follows from a log, before the log is applied.
+//  The membership that follows from a WAL, before the WAL is applied.
 
 package import EtcdMembership
 import EtcdProto
 package import Raft
 
 extension Cluster {
-    /// Returns the membership after its changes among `entries` up to the index `committed`.
+    /// Returns this membership with the membership changes in `entries` applied, up to the index
+    /// `committed`.
     package func applying(_ entries: [Entry], upTo committed: LogIndex) -> Cluster {
         var cluster = self
         for entry in entries where entry.kind == .confChange && entry.index <= committed {

@@ -7,9 +7,10 @@ import EtcdStateMachine
 package import Raft
 package import RuntimeCore
 
+/// The check of a database that a leader has sent with a snapshot.
 package enum SnapshotDatabaseCheck {
-    /// Throws unless the file is a database with everything up to `index`, because the member could
-    /// not start from another one. Opens and closes the file; call it on a background thread.
+    /// Throws unless the file is an intact database that has applied all entries up to `index`. The
+    /// member could not restart from any other file. Blocks; call it on a background thread.
     package static func check(
         _ path: String, index: LogIndex, in fileSystem: any FileSystem
     ) throws {
@@ -29,7 +30,8 @@ package enum SnapshotDatabaseCheck {
                 description: "the received database holds entries up to \(applied), but belongs "
                     + "to a snapshot at \(index)")
         }
-        // For a database from etcd. The apply role would otherwise have to wait for this.
+        // A database from etcd has no checksums. Add them here, so that the apply role need not
+        // wait for that.
         try database.addChecksums()
     }
 }

@@ -1,4 +1,4 @@
-//  Decides, without changing a file, whether log, snapshots and database fit together, and from
+//  Decides, without changing a file, whether WAL, snapshots and database fit together, and from
 //  which snapshot a member starts (StorageEngine.md, "What a start checks").
 
 import EtcdBackend
@@ -13,29 +13,31 @@ package import RuntimeCore
 package struct StorageMismatch: Error, Sendable, CustomStringConvertible {
     package let path: String
     package let description: String
-    /// What a repair must replace. In doubt that is the log, whose repair replaces all files.
+    /// The part that a repair must replace. In doubt it is the WAL, whose repair replaces all
+    /// files.
     var part = StorageCorruption.Part.log
     var evidence = StorageCorruption.Evidence.mismatch
 }
 
-/// The state that a start finds in a data directory.
+/// What a startup finds in a data directory: the snapshot to start from, and the WAL entries after
+/// it. Creating a plan changes no file, and throws if the files do not fit together.
 package struct StartPlan {
-    /// `nil` if the log is read from its beginning.
+    /// `nil` if the WAL is read from its beginning.
     private(set) var snapshot: Snapshot?
     /// Whether `snapshot` has no file, and was made from the membership in the database.
     private(set) var isSnapshotRebuilt = false
-    /// Whether the log has yet to reach `AdmissionRecord.fetchedIndex`, and so its database. The
-    /// last entries of the log may then be ones that were never committed.
+    /// Whether the database is ahead of the WAL after a repair (`AdmissionRecord.fetchedIndex`).
+    /// The last entries of the WAL may then be ones that were never committed.
     private(set) var isBehindDatabase = false
-    /// The log after `snapshot`.
+    /// The WAL after `snapshot`.
     private(set) var contents: WALContents
     /// Whether the member needs snapshot files. From cluster version 3.6 on, they contain nothing
     /// but the membership, which the database has, too; etcd 3.8 writes none.
     package let needsSnapshotFiles: Bool
 
-    /// Reads the files as a start does.
+    /// Reads the files as a startup does.
     ///
-    /// - Throws: `StorageMismatch`, or the error of a file that is damaged or cannot be read.
+    /// - Throws: `StorageMismatch`, or the error of a file that is corrupted or cannot be read.
     package init(_ directory: DataDirectory, in fileSystem: any FileSystem & Sendable) throws {
         let snapshotter = Snapshotter(fileSystem: fileSystem, directory: directory.snapshots)
         try self.init(directory, in: fileSystem, snapshotter) { start in
@@ -43,7 +45,8 @@ package struct StartPlan {
         }
     }
 
-    /// - Parameter readLog: returns the log from a snapshot on. Its last result is the one in use.
+    /// - Parameter readLog: returns the WAL from a snapshot on. It may be called twice, and the
+    ///   plan uses the last result.
     init(
         _ directory: DataDirectory, in fileSystem: any FileSystem & Sendable,
         _ snapshotter: Snapshotter, readLog: (WALSnapshot) throws -> WALContents
@@ -51,15 +54,15 @@ package struct StartPlan {
         let (record, file) = try snapshotter.loadNewest(recordedIn: directory.log)
         let newest = record ?? WALSnapshot(index: 0, term: 0)
         var start = file.map { WALSnapshot($0.metadata) } ?? WALSnapshot(index: 0, term: 0)
-        // The log comes first, because its lock shows that another process uses the directory.
+        // The WAL comes first, because its lock shows that another process uses the directory.
         var log = Result { try StartPlan.read(from: start, through: newest, directory, readLog) }
         if case .failure(let error) = log,
             start.index == newest.index || (error as? WALError)?.isCorruption == false
         {
             throw error
         }
-        // A missing database is rebuilt from the whole log only if there is no snapshot file. A
-        // later start would use that file, although the rebuilt database may have saved older v2
+        // A missing database is rebuilt from the whole WAL only if there is no snapshot file. A
+        // later startup would use that file, although the rebuilt database may have saved older v2
         // keys.
         let rebuilds =
             file == nil && newest.index > 0 && StoredDatabase.isMissing(in: directory, fileSystem)
@@ -88,7 +91,8 @@ package struct StartPlan {
             // What the database has applied was committed, even if a crash has lost that record.
             contents.hardState.commit = max(contents.hardState.commit, database.applied)
         }
-        // A single member would go on without its v2 keys, and record that in its log.
+        // If a single member has corrupted v2 keys, have the database rebuilt from the WAL. The
+        // member would otherwise continue without these keys, and record that loss in its WAL.
         if let corruption = database.v2KeysCorruption, newest.index > 0,
             StartPlan.wholeLog(of: directory, in: fileSystem) != nil
         {
@@ -105,7 +109,7 @@ package struct StartPlan {
         rebuildSnapshot(at: start, from: database)
     }
 
-    /// Returns whether the only fault of the files is a log that ends before the database.
+    /// Returns whether the only fault of the files is a WAL that ends before the database.
     static func hasShortLog(_ directory: DataDirectory, in fileSystem: any FileSystem & Sendable)
         -> Bool
     {
@@ -117,8 +121,9 @@ package struct StartPlan {
         }
     }
 
-    /// Returns the entries if they are intact, and rebuild the database from nothing; otherwise
-    /// `nil`. The log of a restored cluster does not: its first snapshot, of term 1, is the backup.
+    /// Returns the entries of the WAL if they are intact and can rebuild the database from nothing;
+    /// otherwise `nil`. The WAL of a restored cluster cannot: its first snapshot, of term 1, stands
+    /// for the backup.
     static func wholeLog(of directory: DataDirectory, in fileSystem: any FileSystem) -> (
         entries: [Entry], hasSnapshots: Bool
     )? {
@@ -135,8 +140,8 @@ package struct StartPlan {
         return (log.entries, !snapshots.isEmpty)
     }
 
-    /// Returns the log from `start` on if it leads to the `newest` snapshot. One that was received
-    /// from a leader has replaced the entries before it.
+    /// Returns the WAL from `start` on. Throws if its entries do not lead to the `newest` snapshot,
+    /// as happens when a snapshot from a leader has replaced the entries before it.
     private static func read(
         from start: WALSnapshot, through newest: WALSnapshot, _ directory: DataDirectory,
         _ readLog: (WALSnapshot) throws -> WALContents
@@ -161,10 +166,10 @@ package struct StartPlan {
         return (try? file?.content.get())?.data.isEmpty == true
     }
 
-    /// Makes a snapshot as of the saved v2 keys, which contain the membership of their time. A
-    /// later one would skip v2 requests that they lack.
+    /// Makes a snapshot at the index of the saved v2 keys, which include the membership at that
+    /// index. A later snapshot would skip v2 requests that the saved keys lack.
     ///
-    /// - Returns: false if the keys are outdated, or not of this log.
+    /// - Returns: false if the keys are outdated, or not of this WAL.
     private mutating func rebuildSnapshot(
         at record: WALSnapshot, from keys: (status: V2KeysStatus, store: Bytes)
     ) -> Bool {
@@ -180,8 +185,9 @@ package struct StartPlan {
         return true
     }
 
-    /// Makes a snapshot with the membership in the database. It is that of the last membership
-    /// change which the database contains, because a replay would judge that change by its result.
+    /// Makes a snapshot with the membership in the database. The snapshot is placed at the last
+    /// membership change that the database has applied. A replay of that change would otherwise be
+    /// validated against its own result.
     private mutating func rebuildSnapshot(at record: WALSnapshot, from database: StoredDatabase) {
         var cluster = database.cluster
         var metadata = SnapshotMetadata(
@@ -200,7 +206,7 @@ package struct StartPlan {
     }
 }
 
-/// The records of a database that relate it to a log.
+/// The records of a database that show which WAL it belongs to: applied index, term and membership.
 struct StoredDatabase {
     private(set) var path: String
     /// Whether the file was received from a leader, and has not replaced the previous one yet.
@@ -218,8 +224,9 @@ struct StoredDatabase {
         read(backend)
     }
 
-    /// Reads the database that a start uses. Throws unless it contains everything up to `snapshot`:
-    /// the log may no longer have these entries, and that of a restored cluster never had them.
+    /// Reads the database that a startup uses. Throws unless it has applied everything up to
+    /// `snapshot`: the WAL may no longer have these entries, and the WAL of a restored cluster
+    /// never had them.
     init(
         for snapshot: WALSnapshot, of directory: DataDirectory,
         in fileSystem: any FileSystem & Sendable
@@ -273,7 +280,7 @@ struct StoredDatabase {
         v2KeysCorruption = cluster.members.count == 1 ? V2KeysRecords.corruption(in: backend) : nil
     }
 
-    /// Throws unless the database is the result of entries of this log.
+    /// Throws unless the database is the result of entries of this WAL.
     func check(against log: WALContents, from start: WALSnapshot) throws {
         if isReceived { return }
         let end = log.entries.last?.index ?? start.index
@@ -283,13 +290,14 @@ struct StoredDatabase {
         throw error
     }
 
-    /// Whether the database proves that a log, which begins with entry 1, has lost its end.
+    /// Whether the database proves that a WAL, which begins with entry 1, has lost its end.
     func isAhead(of entries: [Entry]) -> Bool {
         applied > entries.last?.index ?? 0
             && (try? checkOrigin(entries, from: WALSnapshot(index: 0, term: 0))) != nil
     }
 
-    /// Throws if the database has another history than these entries, which may have gaps.
+    /// Throws if the term or the members in the database show that it does not result from these
+    /// entries. The entries may have gaps.
     func checkOrigin(_ entries: [Entry], from start: WALSnapshot) throws {
         // Restores by etcd before 3.5 keep the term and the members of the original cluster.
         if applied == 0 || applied == start.index && start.term == 1 { return }
@@ -322,7 +330,7 @@ struct StoredDatabase {
 }
 
 extension WALContents {
-    /// Returns `nil` unless the entry is among `entries`.
+    /// Returns the term of the entry at `index`, or `nil` if it is not among `entries`.
     fileprivate func term(at index: LogIndex) -> Term? {
         guard let first = entries.first, index >= first.index, index - first.index < entries.count
         else { return nil }

@@ -1,4 +1,4 @@
-//  Tells damage from the other reasons for which a start cannot use its files.
+//  Distinguishes corruption from the other reasons why a startup cannot use its files.
 
 import EtcdAuth
 import EtcdBackend
@@ -8,7 +8,7 @@ import EtcdWAL
 import RuntimeCore
 
 extension StorageCorruption {
-    /// Returns `nil` unless the error proves damage.
+    /// Returns `nil` unless the error proves corruption.
     init?(found error: any Error) {
         guard let part = Self.part(of: error) else { return nil }
         let evidence =

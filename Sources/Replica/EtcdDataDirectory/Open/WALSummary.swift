@@ -1,4 +1,4 @@
-//  What the opened files of a member say about it, before any entry is applied again.
+//  What the opened files of a member say about it, before the WAL is replayed.
 
 package import EtcdMembership
 import EtcdProto
@@ -7,6 +7,8 @@ package import EtcdStateMachine
 package import Raft
 import RuntimeCore
 
+/// The membership and the position in the Raft log that a member's WAL and database show at
+/// startup.
 package struct WALSummary: Sendable {
     /// The membership after the last committed entry, with the names and client URLs.
     package private(set) var cluster: Cluster
@@ -14,20 +16,20 @@ package struct WALSummary: Sendable {
     package let end: LogEnd
     /// The term of the last entry.
     let lastTerm: Term
-    /// Whether the log is that of an initial member which has never heard of an election. Initial
-    /// entries have the term 1, and every election has a higher one.
+    /// Whether this is the WAL of an initial member that has never seen an election. The initial
+    /// entries have term 1, and every election has a higher term.
     package let isNew: Bool
-    /// Whether the log is new, and `snapshot restore` has created it.
+    /// Whether the WAL is new, and `snapshot restore` has created it.
     package let isRestored: Bool
-    /// The last entry in the database.
+    /// The index of the last entry that the database has applied.
     package let applied: LogIndex
-    /// Whether etcd has applied that entry.
+    /// Whether etcd, and not this program, has applied that last entry.
     package let wasUsedByEtcd: Bool
 
     /// - Parameters:
     ///   - snapshot: the membership in the newest snapshot.
     ///   - stored: the membership in the database, whose last entry is `applied`.
-    ///   - history: the record in that database.
+    /// - lineage: the lineage record in that database.
     package init(
         _ log: borrowing OpenedWAL, snapshot: Cluster, stored: Cluster, applied: LogIndex,
         lineage: LineageRecord
@@ -42,7 +44,8 @@ package struct WALSummary: Sendable {
         isNew = end.term == 1
         isRestored = isNew && log.snapshot != nil
         cluster = snapshot.applying(log.entries, upTo: commit)
-        // The tools of older releases leave the members of the original in a restored database.
+        // Do not take names from the database of a new WAL: older restore tools leave the members
+        // of the original cluster in it.
         if isNew { return }
         let logged = log.committed.drop { $0.index <= applied }.compactMap(\.publishedMember)
         for member in stored.members + logged where member.isStarted {
@@ -52,7 +55,7 @@ package struct WALSummary: Sendable {
 }
 
 extension Entry {
-    /// The id, name and client URLs that this entry publishes, if it does.
+    /// The ID, name and client URLs that this entry publishes, if it does.
     fileprivate var publishedMember: Member? {
         guard hasRequest else { return nil }
         let request: V2Request

@@ -1,4 +1,4 @@
-//  Continues a log that has lost entries which its database has applied.
+//  Continues a WAL that has lost entries which its database has applied.
 
 import EtcdBackend
 import EtcdMembership
@@ -9,15 +9,15 @@ package import Raft
 package import RuntimeCore
 
 extension Bootstrap {
-    /// Ends the log with a snapshot of the database, as if a leader had sent it. The member keeps
-    /// its ids, its peers and all v3 keys; it lacks the v2 writes of the lost entries.
+    /// Ends the WAL with a snapshot of the database, as if a leader had sent it. The member keeps
+    /// its IDs, its peers and all v3 keys; it lacks the v2 writes of the lost entries.
     ///
-    /// The member may have voted or acknowledged entries after that snapshot. So it must abstain,
-    /// unless the others have no majority without it. A crash leaves the log as short as it
-    /// was.
+    /// The member may have voted or acknowledged entries after that snapshot. So it must not vote,
+    /// unless the other members have no quorum without it. After a crash, the WAL is as short as
+    /// before.
     ///
     /// - Returns: the last entry in the database.
-    /// - Throws: unless the log is intact, belongs to the database, and ends before it.
+    /// - Throws: unless the WAL is intact, belongs to the database, and ends before it.
     package static func continueLog(
         of directory: DataDirectory, in fileSystem: any FileSystem & Sendable,
         segmentBytes: Int = Limits.walSegmentBytes
@@ -56,7 +56,7 @@ extension Bootstrap {
     private static func snapshot(
         of directory: DataDirectory, lastTerm: Term, in fileSystem: any FileSystem & Sendable
     ) throws -> Snapshot {
-        // The v2 keys since the last snapshot are only in the log.
+        // The v2 keys since the last snapshot are only in the WAL.
         _ = try replay(directory, into: directory.database, in: fileSystem)
         let backend = try Backend.open(
             path: directory.database, in: fileSystem, buckets: V3State.buckets,
@@ -69,10 +69,12 @@ extension Bootstrap {
         var data = ClusterRecords.saved(database.cluster)
         if let keys = try V2KeysRecords.load(from: backend) {
             let v2State = V2State()
-            // The replay has skipped the membership, whose records are among the keys.
+            // Set the membership explicitly: the v2 store contains it, but the replay has skipped
+            // its changes.
             try v2State.replace(by: keys.store, at: metadata.index, membership: database.cluster)
             if database.cluster.version.flatMap({ SemanticVersion($0) }).hasV2KeysEntries {
-                // Members may have lost different requests. They then agree on the newest copy.
+                // Mark the keys as outdated. Members may have lost different requests, and then
+                // agree on the newest copy.
                 v2State.updateStatus {
                     $0.outdate()
                     $0.lastChange = keys.status.lastChange

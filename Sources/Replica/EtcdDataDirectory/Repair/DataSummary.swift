@@ -8,25 +8,27 @@ import EtcdStateMachine
 package import Raft
 import RuntimeCore
 
-/// How much data a member has, and of which history.
+/// How much data a member has, and of which lineage. Peers compare it, and log messages show it.
 package struct DataSummary: Sendable, Hashable, CustomStringConvertible {
     package var lineage = LineageID.unknown
     /// The number of v3 keys; `nil` if it is not known.
     package var keys: Int?
-    /// 0 if it is not known.
+    /// The newest revision; 0 if it is not known.
     package var revision: Int64 = 0
     /// When the member first saw its last revision, in milliseconds since 1970; 0 if it is not
     /// known.
     package var changedAt: Int64 = 0
-    /// How far its log is known to reach; `nil` for a member of etcd.
+    /// How far the member's Raft log is known to reach; `nil` for a member that runs etcd.
     package var end: LogEnd?
-    /// The term of the last entry that it has had at its start; 0 if it is not known.
+    /// The term of the last entry that the member had at startup; 0 if it is not known.
     package var lastTerm = Term(0)
 
     package init() {}
 
-    /// - Parameter start: where the log ended when the member started. Its commit index may be
-    ///   lower.
+    /// Summarizes the data of a running replica.
+    ///
+    /// - Parameter start: the state of the WAL at startup. The replica's commit index may still be
+    ///   lower than the end of that WAL.
     package init(_ replica: Replica, start: WALSummary, changedAt: Int64) {
         let reader = replica.v3.reader
         let status = replica.status

@@ -1,5 +1,6 @@
-//  The step that loses least when files of a member are damaged or missing. A start, `check`,
-//  `recover` and `diagnose` all name this one (StorageEngine.md, "What an error advises").
+//  The step that loses the least data when files of a member are corrupted or missing. A startup,
+//  `check`, `recover` and `diagnose` all name this step (StorageEngine.md, "What an error
+//  advises").
 
 import EtcdBackend
 import EtcdMembership
@@ -9,7 +10,8 @@ import EtcdWAL
 import Raft
 package import RuntimeCore
 
-/// Advice for an operator. If it has commands for a shell, they follow "run: " at its end.
+/// The next step for an operator whose member has corrupted or missing files. If the text has shell
+/// commands, they are at its end, after "run: ".
 package struct Remedy: Sendable, CustomStringConvertible {
     /// Whether the member starts with its files as they are.
     package private(set) var canStart = false
@@ -20,15 +22,16 @@ package struct Remedy: Sendable, CustomStringConvertible {
     private let directory: DataDirectory
     private static let section = Situation.corrupted.section
 
-    /// Reads all files, and changes none.
+    /// Chooses the step by reading all files of the data directory. Changes none.
     ///
-    /// - Parameter isDatabaseCorrupted: true if the caller has found that it is.
+    /// - Parameter isDatabaseCorrupted: true if the caller already knows that the database is
+    ///   corrupted.
     package init(
         _ directory: DataDirectory, in fileSystem: any FileSystem & Sendable,
         isDatabaseCorrupted: Bool = false
     ) {
         self.directory = directory
-        // The running member may have found what the files alone do not show.
+        // The running member may have recorded corruption that reading the files now does not show.
         let recorded = RepairFiles(directory, in: fileSystem).record.corruption?.part
         let isDatabaseCorrupted = isDatabaseCorrupted || recorded == .database
         var database: StoredDatabase?
@@ -73,9 +76,10 @@ package struct Remedy: Sendable, CustomStringConvertible {
         }
     }
 
-    /// Returns the advice to restore the database, or a backup in its place.
+    /// Sets the advice for files that only a replacement of the member or a restore can repair.
     ///
-    /// - Parameter log: `nil` if the database cannot be used.
+    /// - Parameter log: the readable part of the WAL; `nil` if the database cannot be used, so that
+    ///   a backup is needed.
     private mutating func adviseRestore(
         of database: StoredDatabase?, with log: ReadableWAL?,
         in fileSystem: any FileSystem & Sendable
@@ -137,14 +141,15 @@ package struct Remedy: Sendable, CustomStringConvertible {
         "etcd-swift recover --from database \(flags(of: directory))"
     }
 
-    /// Returns the flags by which a command names these directories, for a shell.
+    /// Returns `--data-dir`, and `--wal-dir` if it is needed, quoted for a shell.
     package static func flags(of directory: DataDirectory) -> String {
         let isUsual = directory == DataDirectory(root: directory.root, walDirectory: "")
         return "--data-dir \(quoted(directory.root))"
             + (isUsual ? "" : " --wal-dir \(quoted(directory.log))")
     }
 
-    /// Returns the local member if it is known, and whether it is certainly the only one.
+    /// Returns the local member if it is known, whether it is certainly the only member, and
+    /// whether it is known to have peers.
     private func membership(_ database: StoredDatabase?, in fileSystem: any FileSystem) -> (
         local: Member?, isAlone: Bool, hasPeers: Bool
     ) {
@@ -154,7 +159,7 @@ package struct Remedy: Sendable, CustomStringConvertible {
         return (local, isAlone, cluster.members.count > 1)
     }
 
-    /// Returns the membership in the database or else in a snapshot file, and the log after it.
+    /// Returns the membership in the database or else in a snapshot file, and the WAL after it.
     static func salvage(
         _ directory: DataDirectory, _ database: StoredDatabase?, in fileSystem: any FileSystem
     ) -> (Cluster, WALSalvage) {

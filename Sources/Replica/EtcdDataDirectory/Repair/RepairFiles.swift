@@ -9,11 +9,11 @@ import EtcdWAL
 package import Raft
 package import RuntimeCore
 
-/// Each method is durable on return, and a crash may interrupt it anywhere. Only `record`,
-/// `update`, `rebuilds`, `setAside` and `finish` may be used while the member runs, one call at a
-/// time.
+/// The file operations of a repair. Each method's changes are durable when it returns, and it
+/// tolerates a crash at any point. While the member runs, only `record`, `update`, `rebuilds`,
+/// `setAside` and `finish` may be used, one call at a time.
 package struct RepairFiles: Sendable {
-    /// The number of repairs whose damaged databases are kept.
+    /// The number of repairs whose corrupted databases are kept.
     private static let keptCount: UInt32 = 2
     private static let readBytes = 1 << 20
 
@@ -27,9 +27,9 @@ package struct RepairFiles: Sendable {
 
     /// The file that a process leaves when it crashes with SIGBUS.
     package var busErrorMark: String { "\(directory.member)/bus-error" }
-    /// Where the database of a peer is received. A start removes such a file.
+    /// The path at which the database of a peer is received. A startup deletes any file there.
     package var receivedDatabase: String { "\(directory.snapshots)/db.tmp.repair" }
-    /// The folder with the files of the last repair; `nil` if it has moved none.
+    /// The folder to which the last repair has moved files; `nil` if it has moved none.
     package var lastAside: String? {
         let folders =
             [aside] + [directory.log, directory.snapshots].map { "\($0)/damaged/\(record.count)" }
@@ -37,13 +37,14 @@ package struct RepairFiles: Sendable {
     }
     private var aside: String { aside(record.count) }
 
-    /// An empty record if there is none, or if it cannot be read.
+    /// The admission record; an empty one if there is none, or if it cannot be read.
     package var record: AdmissionRecord { (try? readRecord()) ?? AdmissionRecord() }
 
     /// Returns an empty record if there is none, or if it fails its checksum.
     package func readRecord() throws(FileError) -> AdmissionRecord {
         var record = try AdmissionRecord.read(from: directory, in: files) ?? AdmissionRecord()
-        // The finding ends when the damaged files are moved away, also by an operator.
+        // A recorded corruption no longer applies once the corrupted files are gone, even if an
+        // operator has moved them.
         if let part = record.corruption?.part,
             (try? Bootstrap.hasLog(directory, in: files)) == false
                 || part == .database && StoredDatabase.isMissing(in: directory, files)
@@ -65,9 +66,9 @@ package struct RepairFiles: Sendable {
 
     package func origin() -> RepairOrigin { RepairOrigin(directory, in: files) }
 
-    /// Completes an interrupted step. Call it at every start, before any other file is read.
+    /// Completes an interrupted step. Call it at every startup, before any other file is read.
     package func resume() throws(FileError) {
-        // A finding that has ended must not apply to the files that this start creates.
+        // Write the record back, so that a corruption that has ended does not apply to new files.
         guard try readRecord().phase == .emptying else { return try update { _ in } }
         try move(from: directory.log, as: "wal") { _ in true }
         try move(from: directory.snapshots, as: "snap") { _ in true }
@@ -82,7 +83,7 @@ package struct RepairFiles: Sendable {
         }
     }
 
-    /// Reads the whole database if `busErrorMark` exists, and records damage if that fails.
+    /// Reads the whole database if `busErrorMark` exists, and records corruption if that fails.
     ///
     /// An unreadable sector raises SIGBUS when it is reached through the mapping. The signal alone
     /// is no proof, because it has other causes, too.
@@ -103,11 +104,12 @@ package struct RepairFiles: Sendable {
         try files.remove(busErrorMark)
     }
 
-    /// Returns why new files would not fit beside the present ones; `nil` if they would.
+    /// Returns a message if the volume has too little space for new files in addition to the
+    /// current ones; otherwise `nil`.
     ///
     /// - Parameters:
     ///   - databaseBytes: the size of the new database; by default that of the present one.
-    ///   - segmentBytes: the size of the two segments with which a new log begins; 0 for no log.
+    ///   - segmentBytes: the size of the two segments with which a new WAL begins; 0 for no WAL.
     package func lackOfRoom(databaseBytes: Int? = nil, segmentBytes: Int = 0) -> String? {
         let database = databaseBytes ?? (try? files.info(directory.database))?.size ?? 0
         let log = 2 * segmentBytes
@@ -126,8 +128,8 @@ package struct RepairFiles: Sendable {
 
     // MARK: Without peers
 
-    /// Returns whether the member can rebuild its database from its own log, and nothing suggests
-    /// that an operator has put that database there.
+    /// Returns whether the member can rebuild its database from its own WAL. False if an operator
+    /// may have put that database there on purpose.
     package func rebuilds(after corruption: StorageCorruption) -> Bool {
         guard corruption.part == .database,
             corruption.evidence == .unreadable || record.isInterruptedRebuild(corruption),
@@ -141,14 +143,14 @@ package struct RepairFiles: Sendable {
         return !StoredDatabase(backend).isAhead(of: log.entries)
     }
 
-    /// Moves the database and the snapshot files aside, so that the next start applies the whole
-    /// log.
+    /// Moves the database and the snapshot files aside, so that the next startup applies the whole
+    /// WAL.
     package func rebuildDatabase(for corruption: StorageCorruption, at unixSeconds: Int)
         throws(FileError)
     {
         try update { begin(.rebuilding, corruption, in: &$0, at: unixSeconds) }
         try move(from: directory.savedIndex, as: "index") { _ in true }
-        // The database is last, because the finding ends with it.
+        // Move the database last, because the recorded corruption ends as soon as it is gone.
         try move(from: directory.snapshots, as: "snap") { $0 != directory.database }
         try move(from: directory.snapshots, as: "snap") { _ in true }
         try update {
@@ -157,8 +159,8 @@ package struct RepairFiles: Sendable {
         }
     }
 
-    /// Moves a damaged segment that the running member no longer needs aside, with all before it. A
-    /// start of etcd reads all segments, and accepts no gap between them.
+    /// Moves aside a corrupted WAL segment that the running member no longer needs, and all older
+    /// segments. etcd reads all segments at startup, and accepts no gap between them.
     package func setAside(_ healed: WALHealing.Finding, at unixSeconds: Int) throws(FileError) {
         let old = try WAL.segments(through: healed.segment, in: directory.log, fileSystem: files)
         try update { count(&$0, at: unixSeconds) }
@@ -167,21 +169,23 @@ package struct RepairFiles: Sendable {
 
     // MARK: From peers
 
-    /// Lets the next start use a log that ends before its database, which has applied the entries
-    /// up to `applied`. The leader sends the lost ones again, and the member abstains meanwhile.
+    /// Lets the next startup use a WAL that ends before its database, which has applied the entries
+    /// up to `applied`. The leader sends the lost entries again, and the member does not vote
+    /// meanwhile.
     package func acceptShortLog(applied: LogIndex, segmentBytes: Int) throws {
         try update { record in
             record.fetchedIndex = applied
             record.abstention = .lostEntries
         }
-        // Without snapshot files, as after etcd 3.8, a start needs the log up to the database.
+        // Without snapshot files, as after etcd 3.8, a startup needs the WAL up to the database.
         guard StartPlan.hasShortLog(directory, in: files) else { return }
         _ = try Bootstrap.continueLog(of: directory, in: files, segmentBytes: segmentBytes)
     }
 
-    /// Throws unless `receivedDatabase` is intact, and of the cluster that has `member`. It must
-    /// not be older than the newest snapshot in the log. The error for that is `StorageMismatch` if
-    /// it has the schema of a release before 3.5, whose applied index counts only v3 writes.
+    /// Throws unless `receivedDatabase` is intact, lists `member`, and has reached the newest
+    /// snapshot in the WAL. If it is too old and from a release before 3.5, the error is a
+    /// `StorageMismatch`: the applied index of these releases counts only v3 writes, so waiting may
+    /// not help.
     package func checkReceived(member: MemberID) throws {
         let backend = try openReceived()
         defer { backend.close() }
@@ -198,9 +202,9 @@ package struct RepairFiles: Sendable {
     }
 
     /// Moves the database and unreadable snapshot files aside, and puts `receivedDatabase`, which
-    /// must be durable, in their place. Does not change the log.
+    /// must be durable, in their place. Does not change the WAL.
     ///
-    /// - Returns: false if the member cannot start from the result, and needs a new id.
+    /// - Returns: false if the member cannot start from the result, and needs a new ID.
     package func installDatabase(for corruption: StorageCorruption, at unixSeconds: Int) throws
         -> Bool
     {
@@ -232,7 +236,7 @@ package struct RepairFiles: Sendable {
         return true
     }
 
-    /// Moves log and database aside, so that the next start joins under a new id.
+    /// Moves WAL and database aside, so that the next startup joins under a new ID.
     package func setAllAside(
         for corruption: StorageCorruption, as rejoin: Rejoin, at unixSeconds: Int
     )
@@ -251,10 +255,11 @@ package struct RepairFiles: Sendable {
     /// Moves intact files aside at the request of an operator, so that the member returns with the
     /// data of its peers.
     ///
-    /// - Parameter asVoter: whether it returns as a voter among the members of its settings,
-    ///   whatever its files say. Those of a member that was removed during its join name nobody.
+    /// - Parameter asVoter: whether the member rejoins as a voter, through the peers in its
+    ///   settings, whatever its files say. The files of a member that was removed during its join
+    ///   list no peers.
     package func giveUp(at unixSeconds: Int, asVoter: Bool = false) throws {
-        // The files are gone already, and the cluster has removed the member that waited to return.
+        // The files are gone already: the cluster has removed the member while it waited to rejoin.
         if record.rejoin != nil, try !Bootstrap.hasLog(directory, in: files) {
             return try update {
                 $0.rejoin?.hasBegun = true
@@ -282,7 +287,8 @@ package struct RepairFiles: Sendable {
         try setAllAside(for: corruption, as: rejoin, at: unixSeconds)
     }
 
-    /// Returns this member as the log has had it last. The database may have applied its removal.
+    /// Returns this member as the WAL last listed it. The database may already have applied its
+    /// removal.
     private func memberBeforeRemoval() -> Member? {
         let (cluster, log) = Remedy.salvage(directory, nil, in: files)
         guard let id = log.localID else { return nil }
@@ -290,7 +296,8 @@ package struct RepairFiles: Sendable {
         return cluster.applying(entries, upTo: LogIndex(.max)).member(id)
     }
 
-    /// Withdraws all findings, because an operator has made these files a cluster of their own.
+    /// Clears all recorded problems, because an operator has made these files a cluster of their
+    /// own.
     package func continueAlone() throws(FileError) {
         try update {
             $0.corruption = nil
@@ -304,8 +311,8 @@ package struct RepairFiles: Sendable {
 
     /// Ends the repair. The member must have caught up.
     ///
-    /// Removes the databases of older repairs that fail their checksums, because a failing disk
-    /// would fill up with them. All other files stay: an intact one may be the only copy of its
+    /// Deletes the databases of older repairs that fail their checksums, because a failing disk
+    /// would fill up with them. All other files stay: an intact file may hold the only copy of some
     /// writes.
     package func finish() throws(FileError) {
         try update {
@@ -345,7 +352,8 @@ package struct RepairFiles: Sendable {
 
     private func aside(_ number: UInt32) -> String { "\(directory.member)/damaged/\(number)" }
 
-    /// Beside members of etcd, the damaged database may have the only copy of the v2 keys.
+    /// Copies the v2 keys from the corrupted database into the received one, if they are readable.
+    /// If the peers run etcd, the corrupted database may have the only copy of them.
     private func keepV2Keys() throws {
         guard
             let old = try? Backend.openReadOnly(
@@ -380,8 +388,9 @@ package struct RepairFiles: Sendable {
         record.times = record.recentTimes(at: now) + [now]
     }
 
-    /// Moves single files, because `source` may be a mount point. If it is on another file system,
-    /// they go to a folder inside it.
+    /// Moves the chosen files of `source` to the folder of this repair, one by one, because
+    /// `source` may be a mount point. If `source` is on another file system, they go to a folder
+    /// inside `source`.
     private func move(from source: String, as folder: String, where isChosen: (String) -> Bool)
         throws(FileError)
     {
@@ -401,12 +410,13 @@ package struct RepairFiles: Sendable {
     private func move(_ name: String, from source: String, to target: String) throws(FileError) {
         try files.createDirectory(target, permissions: 0o700)
         var parent = target
-        // At most three directories are new.
+        // Fsync the three parent directories, which may all be new.
         for _ in 0..<3 {
             parent = parentPath(of: parent)
             try files.syncDirectory(parent)
         }
-        // If the name is taken, that is the damaged file, and this one has come from a peer.
+        // If the name is taken, the corrupted file is there already, and this file has come from a
+        // peer.
         let suffix = try files.info("\(target)/\(name)") == nil ? "" : ".fetched"
         try files.rename("\(source)/\(name)", to: "\(target)/\(name)\(suffix)")
         try files.syncDirectory(target)

@@ -1,4 +1,4 @@
-//  Reads from damaged files which member they belong to, and where its peers are.
+//  Reads from corrupted files which member they belong to, and where its peers are.
 
 import EtcdBackend
 import EtcdMVCC
@@ -10,23 +10,27 @@ import EtcdWAL
 package import Raft
 package import RuntimeCore
 
-/// What is left of a member's identity. Each part may be missing or outdated.
+/// What can still be read from corrupted files about the member and its cluster. Each part may be
+/// missing or outdated.
 package struct RepairOrigin: Sendable {
     package var localID: MemberID?
     package var clusterID: UInt64?
     package var members: [Member] = []
     /// Whether the member is a voter in these files, or was about to take the place of one.
     package var wasVoter = false
-    /// Without the keys and the revision until `countKeys` has been called.
+    /// The summary of the data. It lacks the number of keys and the revision until `countKeys` is
+    /// called.
     package var dataSummary = DataSummary()
-    /// Of the newest revision; `nil` until `countKeys` has found the database intact.
+    /// The hash of the keys at the newest revision; `nil` until `countKeys` has found the database
+    /// intact.
     package var hash: HashKVResponse?
     /// The applied index of the database; 0 if it cannot be read.
     package var applied = LogIndex(0)
 }
 
 extension RepairOrigin {
-    /// Changes no file. The member must not be running.
+    /// Reads what it can from the data directory, and changes no file. The member must not be
+    /// running.
     package init(_ directory: DataDirectory, in files: any FileSystem & Sendable) {
         var database: StoredDatabase?
         var dataSummary = DataSummary()

@@ -9,14 +9,14 @@ package import Raft
 package import RuntimeCore
 
 extension Bootstrap {
-    /// Copies the log, its newest snapshot and the database. A member that starts with
+    /// Copies the WAL, its newest snapshot and the database. A member that starts with
     /// `--force-new-cluster` continues the copy as a new cluster.
     ///
     /// Entries keep their indexes: those that are left out become empty.
     ///
     /// - Parameters:
-    ///   - copy: must not have a log.
-    ///   - localID: the id of the new member.
+    ///   - copy: must not have a WAL.
+    ///   - localID: the ID of the new member.
     ///   - includesV3: whether to copy the keys of the v3 API. The member must not run then.
     ///     Otherwise it may, and the copy has all writes that it had committed before the call.
     package static func copy(
@@ -65,7 +65,7 @@ extension Bootstrap {
         }
     }
 
-    /// Returns the last committed entry.
+    /// Writes the snapshot and the WAL of the copy, and returns its last committed entry.
     private static func copyLog(
         _ state: SourceState, to copy: DataDirectory, localID: MemberID, clusterID: UInt64,
         includesV3: Bool, in fileSystem: any FileSystem
@@ -127,12 +127,13 @@ extension Bootstrap {
 
 /// The parts of a data directory that a copy needs, read while its member may run.
 private struct SourceState {
-    /// An attempt fails if the member saves a snapshot or removes a file at the wrong moment.
+    /// The number of attempts to read. One fails if the running member saves a snapshot or deletes
+    /// a file at the wrong moment.
     private static let attemptsMax = 20
 
     let snapshot: Snapshot?
     let start: WALSnapshot
-    /// Snapshots of clusters from version 3.6 on do not contain the keys.
+    /// The v2 keys from the database. From cluster version 3.6 on, snapshots do not contain them.
     private(set) var v2Keys: (status: V2KeysStatus, store: Bytes)?
     private(set) var log: WALContents
 
@@ -145,8 +146,9 @@ private struct SourceState {
         return try SourceState(source, withV2Keys, fileSystem)
     }
 
-    /// Reads the snapshot first and the log last. A member saves its keys before a snapshot, so
-    /// they are not older than it, and the log has all entries after them.
+    /// Reads the snapshot first, then the v2 keys, and the WAL last. A member saves its v2 keys
+    /// before a snapshot, so they are not older than the snapshot, and the WAL has all entries
+    /// after them.
     private init(_ source: DataDirectory, _ withV2Keys: Bool, _ fileSystem: any FileSystem) throws {
         let files = Snapshotter(fileSystem: fileSystem, directory: source.snapshots)
         let snapshot = try files.loadNewest(recordedIn: source.log).file
@@ -163,7 +165,7 @@ private struct SourceState {
             }
         }
         var log = try WAL.read(fileSystem: fileSystem, directory: source.log, at: start)
-        // The keys contain only committed entries, which the log may not show as such yet.
+        // The keys contain only committed entries, which the WAL may not show as such yet.
         if let status = keys?.status,
             log.entries.contains(where: { $0.index == status.index && $0.term == status.term })
         {
@@ -182,7 +184,8 @@ private struct SourceState {
 }
 
 extension EntryPayload {
-    /// Whether a copy contains the request: not those that change the membership.
+    /// Whether a copy keeps this request. It omits the requests that publish a member's attributes,
+    /// and v3 requests unless `includesV3`.
     fileprivate func isCopied(includesV3: Bool) -> Bool {
         switch self {
         case .empty: return false
@@ -190,7 +193,8 @@ extension EntryPayload {
         case .internalRequest(let request):
             switch request.kind {
             case .v2(let request): return ClusterRecords.member(publishingTo: request.path) == nil
-            // Without the cluster version before them, these entries would have no effect.
+            // Keep the cluster version, too: without it, the entries with v2 keys would have no
+            // effect.
             case .v2Keys, .clusterVersionSet: return true
             case .clusterMemberAttributesSet: return false
             default: return includesV3

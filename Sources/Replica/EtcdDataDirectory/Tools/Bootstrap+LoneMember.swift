@@ -18,26 +18,27 @@ extension Bootstrap {
         package var uncommitted = 0
         /// Whether the member was a learner; it is a voter now.
         package var wasLearner = false
-        /// The last entry of the log. Everything up to it is committed now.
+        /// The last entry of the WAL. Everything up to it is committed now.
         package var last = LogIndex(0)
     }
 
-    /// Turns the opened log into that of a cluster with this member alone: appends the removals of
-    /// the other members, and the end of its line of backups, as committed entries. One write,
-    /// durable on return.
+    /// Turns the opened WAL into that of a cluster with only this member. It appends committed
+    /// entries that remove the other members and end the backup line, in one write that is durable
+    /// on return.
     ///
     /// Entries that are not known to be committed stay. A follower only learns from a later message
     /// that an acknowledged write was committed, and no other member will return with a different
-    /// log. Only the removal of this member itself is dropped, with all entries after it. A log
+    /// WAL. Only the removal of this member itself is dropped, with all entries after it. A WAL
     /// that ends before the database's applied index is rejected and not changed, because it would
     /// have a gap.
     ///
     /// - Parameters:
     ///   - applied: the last entry whose effects the database contains. It was committed, even if
-    ///     the log does not contain that commit index yet.
-    ///   - peerURLs: the peer URLs of this member, in case the log does not contain it.
+    ///     the WAL does not contain that commit index yet.
+    ///   - peerURLs: the peer URLs of this member, in case the WAL does not contain it.
     ///   - movesTo: new peer URLs of this member; `nil` keeps the present ones.
-    ///   - requestID: a random number. Right after a restore, it gives the history its identity.
+    /// - requestID: a random number. Right after a restore, the ID of the lineage is derived from
+    ///   it.
     package static func forceNewCluster(
         _ opened: inout OpenedWAL, applied: LogIndex, peerURLs: [String],
         movesTo: [String]? = nil, requestID: UInt64 = 0
@@ -73,8 +74,9 @@ extension Bootstrap {
                     id: 0, kind: .addNode, node: local,
                     context: Bytes(ConfChangeContext.promotionJSON(of: local))))
         } else if isUnknown {
-            // The URLs follow after the removals: a backup has a new member id, but perhaps the
-            // URLs of its original member, which are in use until that one is removed.
+            // Add the member without URLs, and set them after the removals. A copy has a new member
+            // ID, but may have the URLs of its original member, which are taken until that member
+            // is removed.
             changes.append(
                 ConfChange(
                     id: 0, kind: .addNode, node: local,

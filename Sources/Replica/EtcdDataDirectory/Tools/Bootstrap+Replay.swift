@@ -1,5 +1,5 @@
-//  Updates a copied database to the end of the log in its data directory: a database is committed
-//  ten times a second, the log with every write.
+//  Brings a copied database up to the end of the WAL in its data directory. The database lags,
+//  because it is committed ten times a second, and the WAL with every write.
 
 import EtcdBackend
 import EtcdMembership
@@ -11,7 +11,7 @@ import Raft
 package import RuntimeCore
 
 extension Bootstrap {
-    /// Applies the requests of a log that `database` does not contain yet, as far as the log can be
+    /// Applies the requests of a WAL that `database` does not contain yet, as far as the WAL can be
     /// read, including entries that are not known to be committed, as `forceNewCluster` does. Skips
     /// the membership, which a restore creates from scratch. Never changes `source`.
     ///
@@ -57,7 +57,7 @@ extension Bootstrap {
         return log
     }
 
-    /// Restores the v2 keys as a start does, and returns the cluster version.
+    /// Restores the v2 keys as a startup does, and returns the cluster version.
     private static func restoreV2Keys(
         before log: ReadableWAL, from backend: Backend, into v2State: V2State
     ) throws -> String? {
@@ -70,7 +70,7 @@ extension Bootstrap {
         let applied = DatabaseRecords.appliedIndex(in: backend)
         let isWhole = log.corruption == nil && log.entries.last?.index ?? log.start.index >= applied
         if isWhole, v2State.followsFromLog(beside: backend) { return cluster.version }
-        // The log may have the keys of a damaged record.
+        // Ignore a corrupted record of v2 keys, because the WAL may still have these keys.
         if let record = try? V2KeysRecords.load(from: backend) {
             try v2State.restore(record, databaseIndex: applied, membership: cluster)
         }

@@ -19,7 +19,7 @@ extension Bootstrap {
     /// - Parameters:
     ///   - initialMembers: include at least the local member.
     ///   - revisionBump: the amount by which the newest revision is raised; may be 0.
-    /// - Returns: the reason if the v2 keys are missing because they are damaged.
+    /// - Returns: the reason if the v2 keys are missing because they are corrupted.
     @discardableResult
     package static func restore(
         _ directory: DataDirectory, in fileSystem: any FileSystem & Sendable, localID: MemberID,
@@ -67,13 +67,14 @@ extension Bootstrap {
 
     /// Makes the v2 keys in the database those of the new cluster at its first snapshot.
     ///
-    /// - Returns: the store, if that snapshot must have it: before 3.6, etcd reads the keys there.
+    /// - Returns: the saved v2 store if the snapshot must contain it, because etcd before 3.6 reads
+    ///   the keys from there; otherwise `nil`.
     private static func adoptV2Keys(
         at metadata: SnapshotMetadata, _ cluster: Cluster, in backend: Backend
     ) throws -> Bytes? {
         guard let record = try V2KeysRecords.load(from: backend) else { return nil }
         let v2State = V2State()
-        // A member with the same id must not inherit client URLs, which show that it has run.
+        // A member with the same ID must not inherit client URLs, which show that it has run.
         try v2State.replace(by: record.store, at: metadata.index, membership: Cluster())
         v2State.change { ClusterRecords.match(cluster, in: $0) }
         var records = V2KeysRecords()

@@ -1,30 +1,33 @@
-//  The part of a log, intact or damaged, that a restore applies to a database.
+//  The part of a WAL, intact or corrupted, that a restore applies to a database.
 
 import EtcdProto
 import EtcdWAL
 package import Raft
 import RuntimeCore
 
-/// The entries that complete a database: those that it lacks, up to the first lost one, and the
-/// earlier ones, whose v2 requests it may lack, too.
+/// The WAL entries that a restore applies to a database. These are the entries that the database
+/// lacks, up to the first unreadable one. Earlier entries are included, because the database may
+/// lack their v2 requests.
 package struct ReadableWAL {
     /// The snapshot before `entries`, and its file if that is usable.
     private(set) var start = WALSnapshot(index: 0, term: 0)
     private(set) var snapshot: Snapshot?
     private(set) var entries: [Entry] = []
-    /// The last entry that the database contains with them.
+    /// The index of the last entry that the database contains after `entries` are applied.
     package private(set) var last = LogIndex(0)
-    /// Why writes may be missing nevertheless; `nil` if the log is complete.
+    /// Why some writes may be missing even then; `nil` if the WAL is complete.
     package private(set) var corruption: String?
-    /// Whether the log began with a restore. The backup of that restore, or an earlier one, can
-    /// have the same members, terms and indexes as a later state, so that nothing shows a mix-up.
+    /// Whether the WAL began with a restore. The backup of that restore, or an earlier one, can
+    /// have the same members, terms and indexes as a later state, so a wrong database cannot be
+    /// detected.
     package private(set) var beginsWithRestore = false
     /// The number of lost entries before `last`. The database has their v3 writes.
     private var gaps = 0
     /// The last intact entry, which may follow a lost one.
     private var end = LogIndex(0)
 
-    /// Changes nothing. Has no entries if the log belongs to another database.
+    /// Reads the WAL, and changes nothing. The result has no entries if the WAL belongs to another
+    /// database.
     init(_ directory: DataDirectory, for database: StoredDatabase, in fileSystem: any FileSystem) {
         let applied = database.applied
         let survey = try? Snapshotter(fileSystem: fileSystem, directory: directory.snapshots)
@@ -68,7 +71,7 @@ package struct ReadableWAL {
         gaps = Int(clamping: last.rawValue - start.index.rawValue) - entries.count
     }
 
-    /// What a restore with this log keeps and loses.
+    /// A phrase for the operator that says which writes a restore with this WAL keeps and loses.
     package var outcome: String {
         if corruption == nil { return "it keeps every write" }
         return "it keeps the writes up to entry \(last) and loses any later ones"
