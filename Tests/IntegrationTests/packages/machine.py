@@ -14,6 +14,8 @@ ADDRESSES = {"infra0": "10.0.0.1", "infra1": "10.0.0.2", "infra2": "10.0.0.3", "
              "alone": "10.0.0.5"}
 BLOCKS = {name: block.commands for name, block in documents.NAMED.items() if block.kind == "runbook"}
 ENVIRONMENT = BLOCKS["environment"]
+# The manual shows the outputs of Debian 11. Other releases of etcdctl, openssl and systemd print other texts.
+SHOWS_THIS_SYSTEM = debian_root.SUITE == "bullseye"
 # A change of the membership is refused until members have been connected for some seconds: whoever
 # types the commands repeats them.
 PATIENCE = """etcdctl() {
@@ -45,7 +47,14 @@ class Machine:
         text = re.sub(r"(?m)^name=infra\d", f"name={about or self.name}", BLOCKS[block])
         text = re.sub(r"(?m)^(name=\w+ address=).*$", rf"\g<1>{self.address}", text)
         printed = self.ask("exec 2>&1\n" + (PATIENCE if patience else "") + text)
-        if as_shown:
+        if as_shown and SHOWS_THIS_SYSTEM:
+            documents.assert_shows(block, printed)
+        return printed
+
+    def do_alone(self, block):
+        """A block for a single member with the default configuration, typed without the cluster's variables."""
+        printed = self.shell("exec 2>&1; export ETCDCTL_API=3\n" + BLOCKS[block])
+        if SHOWS_THIS_SYSTEM:
             documents.assert_shows(block, printed)
         return printed
 

@@ -147,7 +147,10 @@ def test_three_members(docker, network, tmp_path):
 def test_example_of_the_manual(docker, tmp_path):
     volume = tmp_path / "volume"
     volume.mkdir()
-    docker(documents.NAMED["docker"].commands.strip().replace("etcd-data", str(volume))).wait_healthy()
+    container = docker(documents.NAMED["docker"].commands.strip().replace("etcd-data", str(volume)))
+    container.wait_healthy()
+    check = documents.NAMED["docker-check"].commands.replace("docker exec etcd ", "")
+    documents.assert_shows("docker-check", container.run("sh", "-ec", "exec 2>&1\n" + check).stdout)
 
 
 def test_chinese_tutorial(image, docker, network, tmp_path):

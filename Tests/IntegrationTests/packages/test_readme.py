@@ -102,8 +102,16 @@ def test_examples_about_monitoring(example):
 def test_examples_about_security(example):
     example("authority")
     example("application")
-    assert "app.crt: OK" in example.shell.run("cd ~/tls; openssl verify -purpose sslclient -CAfile ca.crt app.crt")
-    example("users")
-    assert "permission denied" in example.shell.run("etcdctl --user app:second-secret put /other/message hello")
-    example("revoke")
-    assert "authentication failed" in example.shell.run("etcdctl --user app:second-secret get /app/message")
+    assert "app.crt: OK" in example("tls-application-check")
+    example("security-origin")
+    for name in ("users-root", "users-app", "users"):
+        example(name)
+    assert "permission denied" in example("users-check")
+    assert "authentication failed" in example("revoke")
+
+
+@pytest.mark.long
+def test_example_of_the_grpc_proxy(example):
+    example.shell.run(documents.NAMED["grpc-proxy-start"].commands.rstrip() + " >proxy.log 2>&1 &")
+    harness.eventually(lambda: '"true"' in example.shell.run("curl http://127.0.0.1:23790/health"), 40, "the proxy")
+    example("grpc-proxy-check")

@@ -11,6 +11,7 @@ import threading
 
 import pytest
 
+import documents
 import harness
 import image_engine
 import test_packages
@@ -67,6 +68,7 @@ def machines(set_up):
         each.do("install")
     three[0].do("authority")
     three[0].do("certificates")
+    three[0].do("tls-verify")
     for each in three:
         copy_certificate(three[0], each)
         each.do("configure")
@@ -141,9 +143,13 @@ def alone(wire, deb, closing):
 
 @pytest.mark.long
 def test_one_machine(alone):
-    alone.shell(BLOCKS["one-machine"])
+    for block in ("install-version", "one-machine", "install-first-key", "service-status", "service-restart"):
+        alone.do_alone(block)
     assert alone.shell("systemctl is-enabled etcd-swift").strip() == "enabled"
     assert "is healthy" in alone.shell(tutorial.NAMED["systemd"] + "etcdctl endpoint health")
+    for block in ("audit-enable", "audit-check", "audit-rotate"):
+        alone.do_alone(block)
+    harness.eventually(alone.file("/var/log/etcd-swift/audit.log").exists, 20, "a new audit log")
 
 
 # Settings and unit of the package etcd of CentOS 7, whose program has the version that Debian 11 has.
@@ -204,7 +210,7 @@ def test_without_a_package(alone, tmp_path_factory):
     shutil.copy(test_packages.build("tarball", tmp_path_factory), alone.file("/root"))
     alone.shell(BLOCKS["unpack"])
     alone.shell(BLOCKS["service"])
-    alone.shell("etcd healthcheck")
+    alone.do_alone("install-tarball-check")
     assert alone.shell("readlink /proc/$(systemctl show -p MainPID --value etcd-swift)/exe") == (
         "/usr/local/bin/etcd\n")
 
@@ -212,6 +218,10 @@ def test_without_a_package(alone, tmp_path_factory):
 @pytest.mark.long
 def test_form_a_cluster(machines):
     assert "Hello world" in machines[0].do("check")
+    for block in ("cluster-health", "cluster-members", "members-leader", "tls-required", "tls-inspect",
+                  "security-check", "production-service", "production-fsync", "production-compaction",
+                  "production-diagnose"):
+        machines[0].do(block)
     assert "peer-port" not in machines[0].ask("etcd-swift diagnose --write-out=json || :")
 
 
@@ -231,6 +241,7 @@ def test_rotate_certificates(machines):
     for machine in machines:
         machine.do("rotate")
     machines[0].wait_healthy()
+    machines[0].do("tls-expiry")
     assert all(a != b for a, b in zip(before, [served_certificate(m) for m in machines]))
     for machine in machines:
         for name in names:
@@ -250,9 +261,11 @@ def test_add_a_member(machines, set_up):
     fourth.do("configure")
     fourth.do("join")
     machines[0].wait_healthy(4)
+    machines[0].do("members-added")
     assert everything(fourth) == everything(machines[0])
     # It goes as it came: one of three again.
-    machines[0].do("remove", about="infra3", patience=True)
+    attempts = machines[0].do("remove", about="infra3", patience=True, as_shown=False)
+    documents.assert_shows("remove", attempts.splitlines()[-1])
     harness.eventually(lambda: "removed" in fourth.log(), 60, "the removed member says so")
     machines[0].wait_healthy()
 
@@ -266,6 +279,7 @@ def test_replace_a_member(machines):
     lost.do("replace")
     lost.do("join")
     machines[0].wait_healthy()
+    machines[0].do("members-replaced")
     assert everything(lost) == everything(machines[0])
 
 
@@ -287,6 +301,7 @@ def test_upgrade(machines, deb, tmp_path):
     finally:
         kept = writer.stop()
     machines[0].wait_healthy()
+    machines[0].do("upgrade-check")
     assert [m.file(CONF).read_text() for m in machines] == settings
     found = machines[1].ask("etcdctl get --prefix writer/ --print-value-only").split()
     assert set(kept) <= set(found), "acknowledged, and lost"
