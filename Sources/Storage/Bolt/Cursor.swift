@@ -31,7 +31,8 @@ package struct Cursor: Sendable {
     private var leafAddress: UInt = 0
     private var leafExtent = 0
     private var leafCount = 0
-    /// Invariant: in `0..<leafCount` while there is a current element.
+    /// The position of the current element in its leaf. It is in `0..<leafCount` while there is
+    /// one.
     private var index = 0
     private var keyAddress: UInt = 0
     private var keyCount = 0

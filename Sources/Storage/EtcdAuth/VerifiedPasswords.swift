@@ -11,7 +11,8 @@ package import RuntimeCore
 package final class VerifiedPasswords: Sendable {
     private struct Content {
         var digests: Set<SHA256.Digest> = []
-        /// In the order of insertion; the oldest is replaced first.
+        /// The digests in the order of their insertion. When the cache is full, the oldest is
+        /// replaced.
         var order: [SHA256.Digest] = []
         var oldest = 0
     }

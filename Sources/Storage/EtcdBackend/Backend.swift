@@ -141,7 +141,8 @@ package final class Backend {
     /// Returns the value, including pending writes; `nil` if the key does not exist.
     package func get(_ bucket: Bucket, key: Bytes) -> Bytes? { view.get(bucket, key: key) }
 
-    /// Like `ReadView.scan`, including all pending writes.
+    /// Calls `body` with the keys and values from `from` until `to` (`nil` for the end), in order,
+    /// including pending writes. Stops when `body` returns false.
     package func scan(
         _ bucket: Bucket, from: Bytes, to: Bytes?,
         _ body: (UnsafeRawBufferPointer, UnsafeRawBufferPointer) -> Bool

@@ -50,8 +50,8 @@ final class DefragmentJournal: Sendable {
         }
         if isOverfull {
             throw .defragmentationAbandoned(
-                "more than \(bytesMax) bytes were written while it ran; retry when there are fewer writes"
-            )
+                "more than \(bytesMax) bytes were written while it ran; retry when there are "
+                    + "fewer writes")
         }
         return entries
     }

@@ -25,7 +25,7 @@ struct OrderedWrites: Sendable {
 
     private static let blockMax = 256
 
-    /// Invariant: no block is empty; keys ascend strictly within and across blocks.
+    /// The writes in blocks. No block is empty, and keys ascend strictly within and across blocks.
     private(set) var blocks: [[Write]] = []
     private(set) var count = 0
 

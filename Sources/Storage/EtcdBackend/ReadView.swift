@@ -28,7 +28,7 @@ package final class ReadView: Sendable {
 
     /// Where a value is stored.
     package enum Place {
-        /// In memory that is valid as long as `pages` exists.
+        /// The value is in a committed page, whose memory is valid as long as `pages` exists.
         case committed(UnsafeRawBufferPointer)
         case pending(Bytes)
     }

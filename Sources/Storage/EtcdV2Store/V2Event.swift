@@ -10,7 +10,7 @@ package struct V2NodeView: Sendable, Hashable {
     /// The full path in the store, such as `/1/message`; the HTTP handler removes the first
     /// component.
     package var key: Bytes
-    /// `nil` if the response contains no value: for directories, and the node of a delete.
+    /// The value of a file. It is `nil` for a directory, and for the node of a delete event.
     package var value: Bytes?
     package var isDirectory: Bool
     package var expiration: WallTime?

@@ -18,7 +18,7 @@ struct WALReader {
 
     /// The running checksum after the last record. The checksum of the next record continues it.
     private(set) var checksum: UInt32 = 0
-    /// Set if data follows the last valid record. Final after `checkEnd`.
+    /// The incomplete write after the last valid record, if any. It is final only after `checkEnd`.
     private(set) var tear: Tear?
     private let files: [(path: String, file: any File)]
     private var position = 0

@@ -10,7 +10,7 @@ import RuntimeCore
 struct WatchIntervalTree {
     private struct Node {
         var start: Bytes
-        /// `nil` if the range has no upper bound.
+        /// The exclusive end of the range; `nil` if it has no upper bound.
         var end: Bytes?
         var value: Int32
         var priority: UInt64

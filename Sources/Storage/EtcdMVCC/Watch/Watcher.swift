@@ -51,7 +51,7 @@ struct WatcherReference {
     let generation: UInt32
 }
 
-/// One client stream.
+/// The hub's state of one client's watch stream, which can have many watchers.
 struct WatcherStream {
     let outbox: WatchOutbox
     /// The numbers of the stream's watchers in the hub's table, found by the hash of the watch ID.
