@@ -4,6 +4,7 @@ import pathlib
 
 import pytest
 
+import documents
 import harness
 from v3_client import Client
 
@@ -121,7 +122,7 @@ def test_same_answers_as_the_reference(reference):
 
 
 def refused(member, *words, seconds=40):
-    """The program ends with an error and its log names the reason."""
+    """The program ends with an error and its log, which is returned, names the reason."""
     try:
         member.start()
         code = member.wait_exit(seconds)
@@ -129,6 +130,7 @@ def refused(member, *words, seconds=40):
         log = member.log().split("\n", 1)[1]
         for word in words:
             assert word in log, f"{word!r} is not in the log"
+        return log
     finally:
         member.close()
 
@@ -163,7 +165,9 @@ def test_bad_joins(three):
     again = harness.Member(three.members[2].name, peer=three.members[2].peer)
     three.members[2].kill()
     again.initial_cluster = listing
-    refused(again, "already been bootstrapped")
+    log = refused(again, "already been bootstrapped")
+    if not harness.TESTING_REFERENCE:
+        documents.assert_shows("startup-situation", log.splitlines()[-1])
 
     three.write_anywhere("/undisturbed", "1")
 
