@@ -160,7 +160,7 @@ struct QuorumRecovery {
             .text("wal-dir", "Path to the WAL directory (use --data-dir if none given)"),
             .text(
                 "from",
-                "Which data to continue with. log: this member's WAL; it becomes the only member. "
+                "Which data to continue with. log: this member's WAL; the member continues alone. "
                     + "database: this member's database, if its WAL has lost its last entries. "
                     + "peers: the data of the other members; this member's files are moved aside",
                 initial: "log", choices: ["log", "database", "peers"]),

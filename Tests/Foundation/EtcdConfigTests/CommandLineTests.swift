@@ -163,7 +163,7 @@ struct CommandLineTests {
     @Test("`config` without a command lists its commands")
     func configCommands() {
         #expect(failure(load(["config"])).code == 2)
-        #expect(failure(load(["config", "chek"])).message.hasPrefix("\"chek\" is no command"))
+        #expect(failure(load(["config", "chek"])).message.hasPrefix("\"chek\" is not a config"))
     }
 
     @Test(

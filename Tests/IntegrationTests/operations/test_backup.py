@@ -148,7 +148,7 @@ def test_older_backup_after_a_restore(start, closing, tmp_path):
     words = [US, "snapshot", "restore", f"{url}/{name}", "--data-dir", str(tmp_path / "a"), "--name", "a",
              "--initial-cluster", "a=http://localhost:2380,b=http://localhost:2381"]
     refused = harness.run(words)
-    assert "repeat their amount: --bump-revision 1000000000 --mark-compacted if" in refused.stderr
+    assert "gave them none, use --bump-revision 1000000000 --mark-compacted." in refused.stderr
     advice = re.search(r"(?<=restore each with )--bump-revision (\d+) --mark-compacted", refused.stderr)
     assert refused.returncode == 1 and int(advice[1]) > seen and not (tmp_path / "a").exists()
     assert "goes back" not in harness.run([*words, *advice[0].split()], check=True).stderr

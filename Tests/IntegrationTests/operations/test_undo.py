@@ -630,7 +630,7 @@ def test_from_a_backup(start, tmp_path):
         assert "file://" in undo(member, "/", "--from-backup", tmp_path, code=1).stderr
         assert "revisions 1 to 4" in undo(member, "/", "--from-backup", backup, "--to", 5, code=1).stderr
         backup.write_bytes(backup.read_bytes().replace(b"second", b"sec0nd"))
-        assert "damaged" in undo(member, "/", "--from-backup", backup, "--yes", code=1).stderr
+        assert "corrupted" in undo(member, "/", "--from-backup", backup, "--yes", code=1).stderr
         assert state(client, "/") == {"/p/k": "first", "/q": "new"}
 
 

@@ -35,7 +35,7 @@ import Testing
         let changes = try changes(after: 13)
         #expect(changes.map(\.kind) == [.removeNode, .removeNode])
         #expect(changes.map(\.node) == ToolDirectory.initialMembers.dropFirst().map(\.id))
-        #expect(lines.contains { $0.contains("5 of them, after 8") })
+        #expect(lines.contains { $0.contains("5 of them, after entry 8") })
         #expect(lines.contains("member \(local) is the only member of its cluster"))
         #expect(try DataDirectoryInspection(place.data).findings.isEmpty)
     }
