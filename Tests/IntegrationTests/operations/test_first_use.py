@@ -7,6 +7,7 @@ import subprocess
 
 import pytest
 
+import documents
 import harness
 
 pytestmark = pytest.mark.skipif(harness.TESTING_REFERENCE, reason="etcd's server has no client")
@@ -54,6 +55,15 @@ def test_error_stays_on_the_screen(line, wanted):
     done = run(line)
     assert done.returncode != 0
     assert wanted in done.stderr and len(done.stderr.splitlines()) <= 8, done.stderr
+
+
+@pytest.mark.parametrize("name", [name for name in documents.NAMED if name.startswith("config-")])
+def test_configuration_error_in_the_manual(name, tmp_path):
+    (tmp_path / "etcd-swift").symlink_to(harness.OURS)
+    script = f"cd '{tmp_path}'; PATH=$PWD:$PATH; exec 2>&1\n{documents.NAMED[name].commands}"
+    done = harness.run(["sh", "-c", script])
+    assert done.returncode == 1
+    documents.assert_shows(name, done.stdout)
 
 
 def test_copied_variable():
