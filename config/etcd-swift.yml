@@ -1,261 +1,428 @@
-# Settings of etcd-swift in YAML. Read by  etcd-swift --config-file /etc/etcd-swift/etcd-swift.yml
-# This file replaces all flags and ETCD_ variables. Durations are nanoseconds, as in etcd, or texts
-# such as 100ms. An empty value is the default.
-# Check it with:  etcd-swift config check --config-file /etc/etcd-swift/etcd-swift.yml
+# The configuration of etcd-swift in YAML. Start a member with:
+#   etcd-swift --config-file /etc/etcd-swift/etcd-swift.yml
+#
+# With a YAML file, the member ignores all flags and ETCD_ variables. An empty value means the
+# default. A duration is a text such as 100ms, or a number of nanoseconds, as in etcd.
+#
+# Check this file before you restart the member:
+#   etcd-swift config check --config-file /etc/etcd-swift/etcd-swift.yml
 
-# The name of this member. It must be unique in the cluster, and is used in initial-cluster.
+# Name of this member, as it appears in initial-cluster. It must be unique in the cluster.
 name: 'default'
-# The data directory. Empty: the name followed by ".etcd".
+
+# Path of the data directory. It is created with mode 0700. If empty, it is the name followed by
+# ".etcd".
 data-dir: /var/lib/etcd-swift
-# A directory of its own for the log, best on its own disk. Empty: in the data directory.
+
+# Separate directory for the WAL. If empty, the WAL is in the data directory. A separate disk is
+# best.
 wal-dir:
 
-# What other members and clients connect to; IP addresses or localhost, comma separated.
+# URLs to listen on for connections from other members. The host must be an IP address or localhost;
+# 0.0.0.0 means all addresses of this machine.
 listen-peer-urls: http://localhost:2380
+
+# URLs to listen on for connections from clients. Separate several URLs with commas. If you set
+# this, set advertise-client-urls, too.
 listen-client-urls: http://localhost:2379
-# Further addresses that serve HTTP clients only.
+
+# URLs to listen on for HTTP clients only, without gRPC.
 listen-client-http-urls:
 
-# Milliseconds between the leader's heartbeats, and without one before an election.
+# Time in milliseconds between heartbeats of the leader. Choose about the round-trip time between
+# members.
 heartbeat-interval: 100
+
+# Time in milliseconds without a heartbeat before an election; at least 5 heartbeat intervals.
+# Choose at least 10 round-trip times, at most 50000, and the same value on all members.
 election-timeout: 1000
-# Whether a member that starts waits less than a whole timeout before it takes part in elections.
+
+# Shorten the election timeout once at startup, so that a leader is elected sooner.
 initial-election-tick-advance: true
-# From -100 to 100; of the healthy voters, one with the highest value leads.
+
+# Preference for this member as leader, from -100 to 100. A healthy voting member with the highest
+# value leads.
 leader-priority: 0
-# Replace a leader that is dead, slow or not preferred sooner than etcd would.
+
+# Replace a dead, slow or lower-priority leader sooner than etcd does.
 proactive-leader-changes: true
-# Replace damaged files, from its own log or from the other members.
+
+# Repair corrupted files automatically, from this member's WAL or from the other members.
 auto-repair: true
-# Most repairs in 24 hours; at further damage the member stops.
+
+# Maximum number of automatic repairs in 24 hours. After that, corruption stops the member.
 auto-repair-limit: 5
 
-# Time between searches for damage in the log and the database (0 for none).
+# Time between background scans of the WAL and the database for corruption. 0 turns them off.
 scrub-interval: 1h
 
-# Time between searches for damage in the log and the database (0 for none).
-scrub-interval: 1h
-
-# Changes between two snapshots.
+# Number of applied entries after which a snapshot is written to disk.
 snapshot-count: 100000
-# Applied changes kept in memory for members that fall behind.
+
+# Number of applied Raft log entries kept in memory, so that slow members can catch up.
 snapshot-catchup-entries: 5000
-# Old log files that are kept; 0 keeps all.
+
+# Number of WAL files to keep. 0 keeps all.
 max-wals: 5
 
-# Largest request in bytes; members without a vote at a time.
+# Maximum size of a client request in bytes.
 max-request-bytes: 1572864
+
+# Maximum number of learners (non-voting members) in the cluster.
 max-learners: 1
-# Release of etcd as which the member runs. auto keeps the version of an existing cluster, so that its
-# etcd can return; 3.7 on all members raises it.
+
+# The etcd release that the member acts as, 3.3 to 3.7; auto keeps the version of an existing
+# cluster. To upgrade the cluster version, set a newer release on all members. As long as the
+# cluster version stays the same, a rollback to etcd is possible.
 emulated-version: auto
 
-# Under what addresses other members and clients reach this member; never 0.0.0.0.
+# URLs at which the other members connect to this member. Use the same URLs as in initial-cluster,
+# and never 0.0.0.0.
 initial-advertise-peer-urls: http://localhost:2380
+
+# URLs at which clients connect to this member. Required with listen-client-urls. Never use 0.0.0.0.
 advertise-client-urls: http://localhost:2379
 
-# All members, as in 'infra0=http://10.0.0.1:2380,infra1=http://10.0.0.2:2380'. Empty: this one alone.
-# Counts at the first start only, like the next two.
+# All members as NAME=URL, comma separated. Applies only to an empty data directory. Include this
+# member, as in "infra0=http://10.0.0.1:2380,infra1=http://10.0.0.2:2380". If empty, the cluster has
+# only this member.
 initial-cluster:
-# 'new' starts a cluster, 'existing' joins one, 'auto' asks the other members what to do.
+
+# How a member without data starts: 'new' bootstraps a cluster, 'existing' joins one, and 'auto'
+# asks the other members whether to bootstrap, join or replace its old membership.
 initial-cluster-state: 'new'
+
+# Unique name for the bootstrap, which separates clusters that use the same addresses.
 initial-cluster-token: 'etcd-cluster'
 
-# Instead of initial-cluster, at the first start: client URLs of a running cluster, to which this
-# member adds itself; a user with the role root, if it has users; the lost member that this one
-# replaces; whether it becomes a voter as soon as it has caught up.
+# Client URLs of a running cluster. A member without data adds itself to that cluster. Use this
+# instead of initial-cluster, as in "http://10.0.0.1:2379,http://10.0.0.2:2379".
 join:
+
+# User with the role root, for joining or rejoining a cluster that has authentication enabled.
 join-user:
+
+# File with the password of join-user.
 join-password-file:
+
+# With join: name or ID of a lost member, which is removed when this member can take its place.
 replace:
+
+# Promote a learner that has added itself to a voting member as soon as it has caught up.
 auto-promote-learners: true
 
-# Instead of initial-cluster, at the first start: members that find each other by a token of a v2
-# service (discovery), of a v3 service (discovery-config), or by SRV records of a domain.
-# `etcd-swift discovery new` makes tokens.
+# URL of a v2 discovery service, with its token, for the bootstrap.
 discovery:
-# The service's HTTP proxy; what to do if the cluster is full: proxy or exit.
+
+# HTTP proxy for requests to the v2 discovery service.
 discovery-proxy:
+
+# What to do if v2 discovery finds that the cluster is full: exit, or run as a v2 proxy.
 discovery-fallback: proxy
+
+# DNS domain whose SRV records list the members, for the bootstrap. The records are
+# _etcd-server-ssl._tcp and _etcd-server._tcp.
 discovery-srv:
+
+# Suffix of the SRV service name, for several clusters in one domain. The records are then
+# _etcd-server-NAME._tcp.
 discovery-srv-name:
+
+# Discovery with a token of a v3 service.
 discovery-config:
+  # Token of the v3 discovery service. Use discovery instead of initial-cluster. `etcd-swift
+  # discovery new` creates a token.
   token:
   client:
+    # Endpoints of the v3 discovery service.
     endpoints: []
+    # Timeout for connecting to the v3 discovery service.
     dial-timeout: 2s
+    # Timeout of one request to the v3 discovery service.
     request-timeout: 5s
+    # Time between pings to the v3 discovery service.
     keepalive-time: 2s
+    # Timeout of a ping to the v3 discovery service.
     keepalive-timeout: 6s
     secure:
+      # Connect to the v3 discovery service without TLS.
       insecure-transport: true
+      # Do not verify the v3 discovery service's certificate.
       insecure-skip-tls-verify: false
+      # Client certificate to present to the v3 discovery service.
       cert:
+      # Private key for cert.
       key:
+      # CA certificates that verify the v3 discovery service.
       cacert:
     auth:
+      # User name for the v3 discovery service, or user:password.
       username:
+      # Password of username.
       password:
 
 # Reject membership changes that would lose the quorum.
 strict-reconfig-check: true
-# Run a pre-vote before elections, so that a returning member does not disrupt the cluster.
+
+# Use Raft's pre-vote, so that a member that reconnects does not cause an election.
 pre-vote: true
-# Serve the v2 API, which is the default. Leave it unset unless you want false: an explicit true
-# opens the v2 API to all clients even while v3 users are enabled.
+
+# Serve the v2 API. This is the default. Leave it unset unless you want false: an explicit true
+# opens the v2 API to all clients, even while v3 authentication is enabled.
 enable-v2:
 
-# TLS for clients on https URLs. Files are read again when they change.
+# TLS for clients.
 client-transport-security:
+  # TLS certificate that this member presents to clients. It is a PEM file, and is reloaded when it
+  # changes.
   cert-file:
+  # Private key for cert-file.
   key-file:
-  # CA certificates for clients; if set, every client needs a certificate. The next line does
-  # too, and makes the certificate's common name the user of gRPC calls.
+  # CA certificates that verify client certificates. If this is set, every client needs a
+  # certificate.
   trusted-ca-file:
+  # Require clients to present a certificate (mTLS). The certificate's common name is then the user
+  # of gRPC calls.
   client-cert-auth: false
   # Deprecated name of trusted-ca-file.
   ca-file:
-  # Only these clients: by host names of their certificates, or by common names.
+  # Accept only client certificates that are valid for one of these host names.
   allowed-hostname: []
+  # Accept only client certificates with one of these common names.
   allowed-cn: []
-  # Do not compare the addresses of metrics clients with their certificates.
+  # On metrics URLs, do not check a client's address against its certificate.
   skip-client-san-verification: false
-  # The certificate of this member as a client; empty for the one above.
+  # TLS certificate that this member presents when it connects to a client URL. If empty, the
+  # certificate above is used.
   client-cert-file:
+  # Private key for client-cert-file.
   client-key-file:
-  # Create a self-signed certificate instead, in the data directory.
+  # Generate a self-signed certificate for the client URLs.
   auto-tls: false
-# The same between members.
+
+# TLS between members.
 peer-transport-security:
+  # TLS certificate that this member presents on its peer URLs.
   cert-file:
+  # Private key for cert-file.
   key-file:
-  # A CA for members only: any certificate that it signs gives full control over the cluster.
+  # CA certificates that verify the certificates of other members. Use a CA for members only: any
+  # certificate that it signs gives full control over the cluster.
   trusted-ca-file:
+  # Require other members to present a certificate (mTLS).
   client-cert-auth: false
+  # Deprecated name of trusted-ca-file.
   ca-file:
+  # Accept only peer certificates that are valid for one of these host names.
   allowed-hostname: []
+  # Accept only peer certificates with one of these common names.
   allowed-cn: []
+  # Do not check the address of a connecting member against its certificate.
   skip-client-san-verification: false
+  # TLS certificate that this member presents when it connects to other members.
   client-cert-file:
+  # Private key for client-cert-file.
   client-key-file:
+  # Generate a self-signed certificate for the peer URLs.
   auto-tls: false
-# Years for which generated certificates are valid.
+
+# Number of years for which generated certificates are valid.
 self-signed-cert-validity: 1
-# Versions of TLS, and cipher suites of TLS 1.2 by IANA name.
+
+# Minimum TLS version: TLS1.2 or TLS1.3.
 tls-min-version: TLS1.2
+
+# Maximum TLS version: TLS1.2 or TLS1.3. If empty, the highest supported version is allowed.
 tls-max-version:
+
+# Cipher suites for TLS 1.2 by IANA name, comma separated. If empty, the defaults are used.
 cipher-suites: []
 
-# Other origins whose web pages may send requests; * is all.
+# Origins of other web pages that may send requests (CORS), comma separated; * allows all.
 cors:
-# Host names that requests without TLS may be sent to; * is all. Empty is all, but from browsers
-# only the member's own.
+
+# Host names accepted in requests without TLS, comma separated; * allows all. If empty, only
+# browsers are restricted, to the member's own names.
 host-whitelist:
-# Auth tokens: simple (in memory, valid for this many seconds after the last use), or signed ones:
-# jwt,sign-method=RS256,pub-key=FILE,priv-key=FILE,ttl=5m with the same keys on every member.
+
+# Type of authentication token: simple, or jwt,sign-method=METHOD with the options pub-key, priv-key
+# and ttl. Empty turns tokens off. Example: jwt,sign-method=RS256,pub-key=FILE,priv-key=FILE,ttl=5m.
+# All members need the same keys.
 auth-token: simple
+
+# Seconds for which a simple token is valid after its last use.
 auth-token-ttl: 300
-# Cost of hashing passwords of the v3 API, 4 to 31; one more is twice the time.
+
+# bcrypt cost for hashing passwords of the v3 API, from 4 to 31. Each step doubles the time.
 bcrypt-cost: 10
-# The audit log: a file for all requests, or only for writes or denied ones (all, writes, denied).
+
+# File for the audit log of client requests, one JSON object per line. Empty turns it off.
 audit-log: ''
+
+# Which requests the audit log records: all, writes or denied. Denied requests are always recorded.
 audit-log-events: all
-# Requests a second of each user, and of all together for keys with a prefix: /jobs/=100,/locks/=20
+
+# Maximum requests per second for each user, or for each client address without a user. 0 means no
+# limit.
 rate-limit-per-user: 0
+
+# Maximum requests per second for keys with a prefix, such as /jobs/=100, comma separated.
 rate-limit-per-prefix: ''
 
-# Bytes in use in the v3 database that stop further puts (0 is 2 GiB, negative is no limit).
+# Space quota: bytes in use in the v3 database at which the NOSPACE alarm is raised. 0 means 2 GiB.
+# A negative value means no limit. The alarm stops further puts.
 quota-backend-bytes: 0
-# Megabytes that defragmenting the database must free for it to happen at a start (0 is never).
+
+# Defragment the v3 database at startup if that frees this many megabytes. 0 turns it off.
 bootstrap-defrag-threshold-megabytes: 0
-# Backups, one for the cluster in each interval: file:///PATH or s3://BUCKET/PREFIX.
+
+# Where to save scheduled backups: file:///PATH or s3://BUCKET/PREFIX. Empty turns them off.
 backup-url: ''
+
+# Time between scheduled backups.
 backup-interval: 1h
-# Number of backups to keep, or their age, such as 720h.
+
+# Number of backups to keep, or their maximum age, such as 720h. 0 keeps all.
 backup-retention: '168'
-# The S3-compatible store, if it is not Amazon's, and the file with its keys:
-# aws_access_key_id = ... and aws_secret_access_key = ...
+
+# URL of the S3-compatible store. If empty, AWS_ENDPOINT_URL or Amazon S3 is used.
 backup-s3-endpoint: ''
+
+# Region of the S3 bucket. If empty, AWS_REGION or us-east-1 is used.
 backup-s3-region: ''
+
+# AWS credentials file for the S3 store. If empty, AWS_ACCESS_KEY_ID and the related variables are
+# used. The file has the lines "aws_access_key_id = ..." and "aws_secret_access_key = ...".
 backup-s3-credentials-file: ''
-# Longest time and most operations before the database is committed (0 is 100ms and 10000).
+
+# Maximum time between commits of the v3 database. 0 means 100ms.
 backend-batch-interval: 0
+
+# Maximum number of operations between commits of the v3 database. 0 means 10000.
 backend-batch-limit: 0
-# Most operations in one transaction.
+
+# Maximum number of operations in one v3 transaction.
 max-txn-ops: 128
-# Automatic compaction of the keys' history. quota: only when half of the quota is in use, and never
-# what is younger than the retention. periodic: all that is older (hours, or 30m). revision: all but
-# that number of revisions. A retention of '0' keeps everything, until puts fail.
+
+# When old revisions are compacted: periodic (by age), revision (by count), or quota (by age, but
+# only once half of the quota is in use).
 auto-compaction-mode: quota
+
+# How much history automatic compaction keeps: an age, or a number of revisions. 0 keeps all. An age
+# is a number of hours, or a duration such as 30m. With 0, the database grows until puts fail.
 auto-compaction-retention: 10m
-# Revisions that one step of a compaction removes, and the pause after it (0 is 1000 and 10ms).
+
+# Maximum number of revisions that one step of a compaction deletes. 0 means 1000.
 compaction-batch-limit: 0
+
+# Pause between the steps of a compaction. 0 means 10ms.
 compaction-sleep-interval: 0
-# Time between progress notifications to watchers that requested them (0 is 10m).
+
+# Time between progress notifications to v3 watchers. 0 means 10m.
 watch-progress-notify-interval: 0
-# Interval of comparisons of the members' data (0 is never).
+
+# Time between etcd's corruption checks, which compare the members' data. 0 turns them off.
 corrupt-check-time: 0
-# Interval at which this member compares its keys with the majority, without an alarm (0 is never).
+
+# Time between checks for data inconsistency, which compare this member's keys with the majority. 0
+# turns them off. These checks raise no alarm.
 compare-interval: 1h
-# Interval of comparisons of compacted data, which are cheap; with the gate CompactHashCheck below.
+
+# Time between comparisons of the members' compacted data, with the gate CompactHashCheck.
 compact-hash-check-time: 1m
-# Feature gates as NAME=true or NAME=false, comma separated, such as InitialCorruptCheck=true to
-# compare data before serving clients. README.md lists them.
+
+# Feature gates as NAME=true or NAME=false, comma separated. For example, InitialCorruptCheck=true
+# compares data before serving clients. config/README.md lists the gates.
 feature-gates:
 
 # Serve the v3 API as JSON over HTTP.
 enable-grpc-gateway: true
-# Streams that one gRPC connection may have open.
+
+# Maximum number of open gRPC streams on one client connection.
 max-concurrent-streams: 4294967295
-# Pings: the minimum interval of clients, the interval of the server, and its timeout.
+
+# Minimum time that a gRPC client must leave between its pings.
 grpc-keepalive-min-time: 5s
+
+# Time between pings to gRPC clients. 0 turns them off.
 grpc-keepalive-interval: 2h
+
+# Timeout of a ping to a gRPC client.
 grpc-keepalive-timeout: 20s
 
-# Further addresses that serve metrics and health only.
+# Additional URLs to listen on that serve only metrics and health checks.
 listen-metrics-urls:
-# basic, or extensive for histograms of how long gRPC calls take.
+
+# Level of detail of the metrics: basic, or extensive to add latency histograms of gRPC calls.
 metrics: basic
-# The web page at /console/ of the client addresses: off, read-only, or read-write.
+
+# Mode of the web console at /console/ on the client URLs: off, read-only or read-write.
 console: read-only
-# Let a crash write a core dump, which contains values, passwords and private keys.
+
+# Allow a core dump after a crash. It contains values, passwords and private keys.
 core-dumps: false
-# Time of applying a change beyond which a warning is logged: 100ms.
+
+# Log a warning if applying an entry takes longer than this.
 warning-apply-duration: 100000000
-# Nanoseconds of a v3 request beyond which a warning is logged.
+
+# Log a warning if a v3 request takes longer than this. 0 means 300ms.
 warning-unary-request-duration: 300000000
 
-# debug, info, warn, error, panic, fatal
+# Lowest level that is logged: debug, info, warn, error, panic or fatal.
 log-level: info
-# json or console
+
+# Format of log messages: json or console.
 log-format: json
-# default (which is stderr), stderr, stdout, systemd/journal, or paths of files.
+
+# Where to write the log, comma separated: default, stderr, stdout, systemd/journal or file paths.
+# The value default means stderr.
 log-outputs: [default]
-# Rotate the log file when it is full; log-outputs must be one path.
+
+# Rotate the log file when it is full. log-outputs must name exactly one file.
 enable-log-rotation: false
-# Megabytes of a file, days and number of old files that are kept (0 keeps all), gzip.
+
+# Log rotation settings as JSON: maxsize in megabytes, maxage in days and maxbackups (0 keeps all),
+# localtime for file names, and compress for gzip.
 log-rotation-config-json: '{"maxsize": 100, "maxage": 0, "maxbackups": 0, "localtime": false, "compress": false}'
-# Only zap is supported.
+
+# Logger to use; only zap is supported.
 logger: zap
-# Send traces of calls to an OpenTelemetry collector (OTLP over gRPC, without TLS): those that clients
-# trace, and so many others per million.
+
+# Send traces of calls to an OpenTelemetry collector.
 enable-distributed-tracing: false
+
+# Host and port of the collector, for OTLP over gRPC without TLS.
 distributed-tracing-address: localhost:4317
+
+# Number of calls per million to trace, in addition to those that clients trace.
 distributed-tracing-sampling-rate: 0
-# Names of the service and of this member in traces.
+
+# Name of the service in traces.
 distributed-tracing-service-name: etcd
+
+# Name of this member in traces.
 distributed-tracing-instance-id: ''
 
-# Run as a proxy of the v2 API instead of a member: off, on, or readonly for GET alone. The members are
-# those of initial-cluster; clients are served on listen-client-urls.
+# Run as a proxy of the v2 API instead of a member: off, on, or readonly to allow only GET. The
+# proxy forwards to the members in initial-cluster, and listens on listen-client-urls.
 proxy: 'off'
-# Milliseconds before a failed endpoint is retried, and between requests for the member list.
+
+# Time in milliseconds before a failed endpoint is retried.
 proxy-failure-wait: 5000
+
+# Time in milliseconds between requests for the member list.
 proxy-refresh-interval: 30000
-# Milliseconds for connecting to an endpoint, for writing to it and for reading from it; 0 for no limit.
+
+# Time in milliseconds for connecting to an endpoint; 0 for no limit.
 proxy-dial-timeout: 1000
+
+# Time in milliseconds for writing to an endpoint; 0 for no limit.
 proxy-write-timeout: 5000
+
+# Time in milliseconds for reading from an endpoint; 0 for no limit.
 proxy-read-timeout: 0
 
-# Keep the data and create a new cluster with this member only: for one start.
+# For disaster recovery: keep the data, and remove all other members from the cluster. Writes that
+# this member has not received are lost. Set it for one start only, after the other members are
+# permanently lost.
 force-new-cluster: false

@@ -1,85 +1,92 @@
-# The manual's page "Run it on Kubernetes" explains the tasks.
+# The values of the etcd-swift chart. The manual's page kubernetes.md shows how to use them.
 
-# The number of members. They join and leave by themselves when it changes.
+# The number of members. If you change it, members join or leave the cluster automatically.
 replicaCount: 3
 
-# Values of a parent chart.
+# Values that a parent chart can set.
 global:
   # Replaces the registry in image.repository.
   imageRegistry: ""
   imagePullSecrets: []
-  # Counts if persistence.storageClass is empty. So does defaultStorageClass.
+  # Used if persistence.storageClass is empty. global.defaultStorageClass works in the same way.
   storageClass: ""
 
 image:
-  # Required: where you have pushed the image, such as registry.example.com/etcd-swift.
+  # Required: the repository to which you have pushed the image, such as
+  # registry.example.com/etcd-swift.
   repository: ""
   # Replaces the registry in repository.
   registry: ""
-  # The chart's appVersion if empty.
+  # If empty, the chart's appVersion is used.
   tag: ""
-  # Such as sha256:…; takes the place of the tag.
+  # A digest such as sha256:…, which is used instead of the tag.
   digest: ""
   pullPolicy: IfNotPresent
-  # Names of secrets.
+  # The names of Secrets for pulling the image.
   pullSecrets: []
 
-# These are part of the members' addresses, and cannot change later. The name is RELEASE-etcd by
-# default, or RELEASE if that contains "etcd"; nameOverride takes the place of "etcd", and without it
-# the chart's alias in a parent chart.
+# These three values are part of the members' addresses, so you cannot change them after the
+# installation. By default, objects are named RELEASE-etcd, or RELEASE if that contains "etcd".
+# nameOverride replaces "etcd" in that name. Without it, the chart's alias in a parent chart does.
 nameOverride: ""
 fullnameOverride: ""
 clusterDomain: cluster.local
 
-# Kubernetes does not let these change later. The manual shows how to grow the volumes.
+# Kubernetes does not allow changing these values after the installation. The manual shows how to
+# grow the volumes.
 persistence:
-  # Without claims, a member loses its data with its pod, and gets it again from the others.
+  # If false, a member loses its data with its pod, and gets it again from the other members.
   enabled: true
   size: 8Gi
-  # The default class if empty; none with "-".
+  # If empty, the default storage class is used. "-" means no storage class.
   storageClass: ""
   accessModes: [ReadWriteOnce]
   annotations: {}
 
 auth:
-  # A secret with the password of the user root, without blanks. Enables authentication.
+  # A Secret with the password of the user root, which must not contain spaces. Setting this enables
+  # authentication.
   existingSecret: ""
   existingSecretPasswordKey: etcd-root-password
 
-# Secrets with tls.crt, tls.key and ca.crt. Use different CAs for the two.
+# Each Secret needs the keys tls.crt, tls.key and ca.crt. Use different CAs for clients and for
+# peers.
 tls:
   clientSecret: ""
-  # Whether clients need a certificate from the CA of clientSecret.
+  # Whether clients must present a certificate signed by the CA in clientSecret (mTLS).
   requireClientCertificates: false
-  # Without peerSecret, the installation generates a certificate that only the members have. With
-  # false, they use http. Decide at the installation: the scheme is part of their addresses.
+  # If true and peerSecret is empty, the installation generates a certificate for the members. If
+  # false and peerSecret is empty, the members connect to each other without TLS. Decide this at the
+  # installation, because http or https is part of their addresses.
   peerAuto: true
   peerSecret: ""
 
 backup:
-  # s3://BUCKET/PREFIX, or file:///backups with existingClaim. No backups if empty.
+  # Where to save scheduled backups: s3://BUCKET/PREFIX, or file:///backups with existingClaim. If
+  # empty, no backups are made.
   url: ""
   interval: 1h
-  # A number of backups, or an age such as 720h.
+  # The number of backups to keep, or their maximum age, such as 720h.
   retention: 168
   # A secret with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, and if needed AWS_ENDPOINT_URL and
   # AWS_REGION.
   existingSecret: ""
-  # A ReadWriteMany claim, which all members mount at /backups.
+  # A ReadWriteMany PersistentVolumeClaim, which all members mount at /backups.
   existingClaim: ""
 
 restore:
-  # One backup: s3://BUCKET/PREFIX/NAME.db or /backups/NAME.db. While this is set, no member runs,
-  # and a job fills each volume.
+  # The backup to restore: s3://BUCKET/PREFIX/NAME.db or /backups/NAME.db. While this is set, no
+  # member runs, and a Job restores the backup to each member's volume.
   from: ""
   # Added to the revision, so that clients do not see old revisions with new content.
   bumpRevision: 1000000000
 
-# The job that checks each installation, upgrade and rollback, and removes members.
+# The hook is a Job that checks each installation, upgrade and rollback, and removes members when
+# you scale down.
 hook:
-  # For `helm template | kubectl apply`, `helm install --no-hooks` or a user who may not create a Role, set
-  # this to false, and set tls.peerSecret. No change is checked then, and you remove members yourself:
-  # see "Install without the hook" in the manual.
+  # Set this to false, and set tls.peerSecret, if you use `helm template | kubectl apply` or `helm
+  # install --no-hooks`, or if you may not create a Role. Changes are then not checked, and you must
+  # remove members yourself: see "Install without the hook" in the manual.
   enabled: true
   # Keep it below Helm's --timeout, so that the job does nothing after Helm has given up.
   timeoutSeconds: 280
@@ -87,7 +94,7 @@ hook:
     requests: {cpu: 50m, memory: 64Mi}
     limits: {cpu: "1", memory: 128Mi}
 
-# The service for clients.
+# The Service to which clients connect.
 service:
   type: ClusterIP
   annotations: {}
@@ -95,38 +102,40 @@ service:
   nodePort: 0
   loadBalancerSourceRanges: []
 
-# Only members reach the peer port then.
+# If enabled, a NetworkPolicy lets only members connect to the peer port.
 networkPolicy:
   enabled: false
-  # Who else reaches the client port, as in `from` of a NetworkPolicy; everybody if empty.
+  # Who may connect to the client port besides the members, in the syntax of `from` in a
+  # NetworkPolicy. If empty, everybody may.
   clients: []
 
 pdb:
   create: true
   maxUnavailable: 1
-  # Takes the place of maxUnavailable.
+  # If set, this is used instead of maxUnavailable.
   minAvailable: ""
 
-# The members do not use the API of Kubernetes.
+# The ServiceAccount of the members. They do not use the Kubernetes API.
 serviceAccount:
   create: false
-  # If empty, the name of the StatefulSet, or without create the namespace's default account.
+  # If empty, the name of the StatefulSet is used, or the namespace's default account if create is
+  # false.
   name: ""
   annotations: {}
   automountServiceAccountToken: false
 
-# Both need the Prometheus operator.
+# serviceMonitor and alerts need the Prometheus Operator.
 metrics:
   serviceMonitor: false
   alerts: false
-  # The labels by which your Prometheus selects them.
+  # The labels by which your Prometheus selects these objects.
   labels: {}
 
-# Further variables of the members, such as ETCD_QUOTA_BACKEND_BYTES: 8589934592. They override those of
-# the chart. Unless one of ETCD_AUTO_COMPACTION_… is here, history older than 10 minutes is dropped when
-# half of the quota is in use.
+# Additional environment variables of the members, such as ETCD_QUOTA_BACKEND_BYTES: 8589934592.
+# They override those of the chart. Unless you set an ETCD_AUTO_COMPACTION_… variable here,
+# revisions older than 10 minutes are compacted when half of the space quota is in use.
 env: {}
-# The same as a list of Kubernetes, for valueFrom.
+# More variables, as a Kubernetes env list. Use this for valueFrom.
 extraEnvVars: []
 extraVolumes: []
 extraVolumeMounts: []
@@ -134,8 +143,8 @@ extraVolumeMounts: []
 resources:
   requests: {cpu: 100m, memory: 128Mi}
 
-# User and group are those of Bitnami's chart, so that its volumes work. On OpenShift, set the three
-# numbers to null.
+# The user and the group are the same as in Bitnami's chart, so that its volumes can be reused. On
+# OpenShift, set the three IDs to null.
 podSecurityContext:
   runAsNonRoot: true
   runAsUser: 1001
@@ -148,7 +157,7 @@ containerSecurityContext:
   readOnlyRootFilesystem: true
   capabilities: {drop: [ALL]}
 
-# For all objects. The labels are also those of the pods.
+# Labels and annotations for all objects. The labels are added to the pods, too.
 commonLabels: {}
 commonAnnotations: {}
 podLabels: {}

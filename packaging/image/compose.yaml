@@ -1,8 +1,9 @@
-# Three members on one machine: docker compose -f packaging/image/compose.yaml up
-# Clients: http://127.0.0.1:2379, :22379 and :32379. There are no users, and the ports are
+# A cluster of three members on one machine. Start it with:
+#   docker compose -f packaging/image/compose.yaml up
+# Clients connect to http://127.0.0.1:2379, :22379 or :32379. Authentication is off, and the ports are
 # published on all interfaces, so use this on a trusted network only.
-# A member whose volume was deleted replaces its former self.
-# docker-compose 1.x wants the version, and Docker 1.13 takes no later one.
+# If you delete the volume of one member, it rejoins the cluster under a new ID.
+# docker-compose 1.x requires "version", and Docker 1.13 accepts no later value.
 version: "3"
 
 services:
@@ -11,8 +12,8 @@ services:
     user: "2379"
     restart: always
     stop_grace_period: 30s
-    # The check needs a quorum. Swarm hides a task from its peers until it is healthy, so it must not
-    # run there. Only Swarm fills in SWARM_TASK.
+    # The health check needs a quorum. Swarm hides a task from its peers until it is healthy, so the
+    # check is skipped under Swarm, which is detected by SWARM_TASK.
     healthcheck:
       test: [CMD-SHELL, 'case $$SWARM_TASK in "" | *.Task.ID*) healthcheck ;; esac']
       interval: 10s
@@ -28,7 +29,7 @@ services:
       ETCD_INITIAL_CLUSTER: infra0=http://infra0:2380,infra1=http://infra1:2380,infra2=http://infra2:2380
       ETCD_INITIAL_CLUSTER_STATE: auto
       ETCD_INITIAL_CLUSTER_TOKEN: etcd-swift-compose
-      # Drop old history before it fills the quota.
+      # Compact old revisions before they fill the space quota.
       ETCD_AUTO_COMPACTION_MODE: quota
       ETCD_AUTO_COMPACTION_RETENTION: 10m
       SWARM_TASK: "{{.Task.ID}}"
