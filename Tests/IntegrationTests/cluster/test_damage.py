@@ -8,6 +8,7 @@ import struct
 
 import pytest
 
+import examples
 import harness
 from v3_client import Client
 
@@ -131,6 +132,13 @@ def test_next_step(directory, closing, fault, keys):
                  member.initial_cluster, "--initial-advertise-peer-urls", member.peer], check=True)
     with Client(member.start().wait_ready().client) as client:
         assert client.prefix("key").count == keys
+
+
+def test_manual(directory):
+    FAULTS["length"][0](directory)
+    places = {examples.DATA_DIR: directory.root}
+    examples.run("check-corrupted", places, code=1)
+    examples.run("restore-database", places)
 
 
 def test_no_snap_directory(directory):

@@ -3,6 +3,7 @@ without one."""
 
 import pytest
 
+import examples
 import harness
 import v3_reference
 from v3_client import Client, done
@@ -34,9 +35,12 @@ def test_two_steps_and_back():
         for step, (current, target) in enumerate([("3.7", "3.6"), ("3.6", "3.5")]):
             with Client(cluster.members[0].client) as client:
                 client.put("kept", target)
-                answer = done(client.call("Downgrade", action="ENABLE", version=target))
-                assert answer.version == current
+                if step == 0:
+                    assert f"cluster version {current}" in examples.run("downgrade", endpoint=cluster.members[0].client)
+                else:
+                    assert done(client.call("Downgrade", action="ENABLE", version=target)).version == current
             wait_for(cluster.members, target, "etcdcluster", "storage")
+            assert examples.run("downgrade-check", endpoint=cluster.members[0].client).count(f'"{target}.0"') == 3
             for member in cluster.members:
                 run_as(member, None).wait_ready()
             harness.eventually(

@@ -7,6 +7,7 @@ import os
 
 import pytest
 
+import examples
 import harness
 import releases
 import v3_content
@@ -165,6 +166,7 @@ def test_forms_and_raise(release, closing):
     run(RAISED, member).wait_ready()
     newest = {"etcdserver": "3.7.1", "etcdcluster": "3.7.0", "storage": "3.7.0"}
     harness.eventually(lambda: versions(member) == newest, 30, "the newest version")
+    examples.run("version-raised", {"http://127.0.0.1:2379": member.client})
     assert versions(swap(member, PROGRAM)) == newest
     assert "version-held" not in findings("--endpoints", member.client)
 

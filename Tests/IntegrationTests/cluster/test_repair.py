@@ -21,6 +21,7 @@ import uuid
 
 import pytest
 
+import examples
 import harness
 import rawhttp
 import releases
@@ -231,6 +232,7 @@ def test_reports_and_limits(closing, tmp_path):
     assert member.value("/v2") == "kept"
     assert value[1:].encode() in pathlib.Path(member.data_dir, "member/damaged/1/snap/db").read_bytes()
     assert b"\netcd_swift_repairs_total 1\n" in member.request("GET", "/metrics").body
+    examples.run("repair-files", {examples.DATA_DIR: member.data_dir})
 
     def findings():
         done = harness.run([harness.OURS, "diagnose", "--endpoints", member.client, "--write-out=json"])
@@ -414,7 +416,8 @@ def test_short_log_without_peers(start):
     overwrite_log_end(member, bytes(4096), 12)
     assert member.start().wait_exit() == 1 and "troubleshooting.md#damaged" in member.log()
     assert "recover --from database" in harness.run([harness.OURS, "check", "--data-dir", member.data_dir]).stdout
-    harness.run([harness.OURS, "recover", "--from", "database", "--data-dir", member.data_dir], check=True)
+    told = harness.run([harness.OURS, "recover", "--from", "database", "--data-dir", member.data_dir], check=True)
+    examples.compare("recover-from-database", told.stdout + told.stderr, {examples.DATA_DIR: member.data_dir})
     expect_keys([member.start().wait_ready()], keys | fill(member, 20, "keys"))
     assert member.id() == number
 
@@ -505,9 +508,11 @@ def test_outvoted_member(from_etcd):
         metrics = peer.request("GET", "/metrics").body.decode()
         return re.findall(r'(?m)^etcd_swift_hash_mismatch{member="(\w+)".* 1$', metrics)
     assert reported() == [outvoted.name]
+    examples.run("compare-keys", {"https://10.0.0.1:2379": outvoted.client, "https://10.0.0.2:2379": peer.client})
     outvoted.terminate()
     command = re.search("`etcd-swift (.*?)`", told["recommended"])[1].replace("DIRECTORY", outvoted.data_dir)
-    harness.run([harness.OURS, *command.split()], check=True)
+    moved = harness.run([harness.OURS, *command.split()], check=True)
+    examples.compare("recover-from-peers", moved.stdout + moved.stderr, {examples.DATA_DIR: outvoted.data_dir})
     outvoted.start()
     harness.eventually(lambda: not reported(), SECONDS, "the end of the report")
     expect_keys(cluster.members, keys)

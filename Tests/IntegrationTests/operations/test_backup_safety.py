@@ -11,6 +11,7 @@ from pathlib import Path
 
 import pytest
 
+import examples
 import harness
 from harness import eventually
 from test_backup import US, content, listed, metric, restored
@@ -79,6 +80,8 @@ def test_empty_start(start, closing, url, tmp_path):
     assert f"--line {line}" in rejection(url, tmp_path)
     assert "no backups of the line 0" in rejection(url, tmp_path, "--line", "0")
     assert content(restored(closing, url, "--line", line)) == expected
+    examples.run("backup-remove-line", {"file:///var/backups/etcd": url, "c6d2370f": line})
+    assert names(url) == {row[0] for row in rows} - good
 
 
 def test_second_cluster(start, url):

@@ -171,6 +171,11 @@ LimitNOFILE=65536
 """
 
 
+def do_without_tls(machine, block):
+    """Like `Machine.do`, for a single member on the default address, which needs no variables for etcdctl."""
+    documents.assert_shows(block, machine.shell("exec 2>&1\n" + BLOCKS[block]))
+
+
 @pytest.mark.parametrize("distribution", ["Debian", "CentOS"])
 @pytest.mark.long_except("Debian")
 def test_the_distributions_etcd_and_back(alone, distribution):
@@ -196,11 +201,14 @@ def test_the_distributions_etcd_and_back(alone, distribution):
     put("old")
     before = state()
     assert before.splitlines() == ["etcd", "/usr/bin/etcd", "old", "v3", "/dir/old", "v2 $x"]
-    alone.shell(BLOCKS["take-over"])
+    for block in ["migration-before", "migration-backup", *["migration-config"] * (distribution == "Debian"),
+                  "take-over", "migration-check", "migration-version"]:
+        do_without_tls(alone, block)
     assert state() == before.replace("/usr/bin/etcd", "/usr/bin/etcd-swift")
     put("new")
     held = state()
-    alone.shell(BLOCKS["give-back"])
+    do_without_tls(alone, "give-back")
+    do_without_tls(alone, "rollback-check")
     assert state() == held.replace("/usr/bin/etcd-swift", "/usr/bin/etcd")
 
 
@@ -315,11 +323,15 @@ def test_database_over_its_quota(machines):
     machines[0].ask("""
         head -c 1000000 /dev/zero | tr '\\0' x > ~/value
         for n in $(seq 20); do etcdctl put filler < ~/value || exit 0; done; exit 1""")
-    assert "NOSPACE" in machines[0].do("quota")
+    assert "NOSPACE" in machines[0].do("quota-alarm")
+    machines[0].do("quota")
 
     harness.eventually(
         lambda: machines[0].attempt(
             ENVIRONMENT + "etcdctl put message again").returncode == 0, 60, "room for a key", pause=1)
+    harness.eventually(lambda: not machines[0].ask("etcdctl alarm list"), 60, "the end of all alarms", pause=1)
+    machines[0].do("quota-check")
+    machines[0].do("defrag")
     # What follows is not about space.
     machines[0].ask("etcdctl del filler")
     for machine in machines:
@@ -393,7 +405,8 @@ def test_full_disk(machines):
 def test_back_up_and_restore(machines):
     machines[0].ask("etcdctl put kept 'in the backup'")
     before = everything(machines[0])
-    assert "TOTAL KEYS" in machines[0].do("backup")
+    machines[0].do("backup")
+    assert "TOTAL KEYS" in machines[0].do("backup-status")
     copy_to_all(machines, "backup.db")
     machines[0].ask("etcdctl put kept 'after the backup'; etcdctl put late 1")
     for machine in machines:
@@ -401,10 +414,23 @@ def test_back_up_and_restore(machines):
     for machine in machines:
         machine.do("restore")
     machines[0].wait_healthy()
+    machines[0].do("restore-check")
     for machine in machines:
         assert everything(machine) == before
         assert machine.shell(f"find {DATA} ! -user etcd-swift") == ""
     machines[0].ask("etcdctl put kept 'after the restore'")
+
+
+@pytest.mark.long
+def test_scheduled_backups(alone):
+    alone.shell(f"""echo 'ETCD_BACKUP_INTERVAL="2s"' >> {CONF}; systemctl start etcd-swift
+        etcd-swift ctl put kept 'in the backup'""")
+    do_without_tls(alone, "backup-schedule")
+    harness.eventually(lambda: "saved backup" in alone.log(200), 60, "a backup", pause=0.5)
+    do_without_tls(alone, "backup-list")
+    do_without_tls(alone, "restore-stop")
+    do_without_tls(alone, "restore-scheduled")
+    assert "in the backup" in alone.shell("etcd-swift ctl get kept")
 
 
 @pytest.mark.long
