@@ -171,11 +171,6 @@ LimitNOFILE=65536
 """
 
 
-def do_without_tls(machine, block):
-    """Like `Machine.do`, for a single member on the default address, which needs no variables for etcdctl."""
-    documents.assert_shows(block, machine.shell("exec 2>&1\n" + BLOCKS[block]))
-
-
 @pytest.mark.parametrize("distribution", ["Debian", "CentOS"])
 @pytest.mark.long_except("Debian")
 def test_the_distributions_etcd_and_back(alone, distribution):
@@ -203,12 +198,12 @@ def test_the_distributions_etcd_and_back(alone, distribution):
     assert before.splitlines() == ["etcd", "/usr/bin/etcd", "old", "v3", "/dir/old", "v2 $x"]
     for block in ["migration-before", "migration-backup", *["migration-config"] * (distribution == "Debian"),
                   "take-over", "migration-check", "migration-version"]:
-        do_without_tls(alone, block)
+        alone.do_alone(block)
     assert state() == before.replace("/usr/bin/etcd", "/usr/bin/etcd-swift")
     put("new")
     held = state()
-    do_without_tls(alone, "give-back")
-    do_without_tls(alone, "rollback-check")
+    alone.do_alone("give-back")
+    alone.do_alone("rollback-check")
     assert state() == held.replace("/usr/bin/etcd-swift", "/usr/bin/etcd")
 
 
@@ -425,11 +420,11 @@ def test_back_up_and_restore(machines):
 def test_scheduled_backups(alone):
     alone.shell(f"""echo 'ETCD_BACKUP_INTERVAL="2s"' >> {CONF}; systemctl start etcd-swift
         etcd-swift ctl put kept 'in the backup'""")
-    do_without_tls(alone, "backup-schedule")
+    alone.do_alone("backup-schedule")
     harness.eventually(lambda: "saved backup" in alone.log(200), 60, "a backup", pause=0.5)
-    do_without_tls(alone, "backup-list")
-    do_without_tls(alone, "restore-stop")
-    do_without_tls(alone, "restore-scheduled")
+    alone.do_alone("backup-list")
+    alone.do_alone("restore-stop")
+    alone.do_alone("restore-scheduled")
     assert "in the backup" in alone.shell("etcd-swift ctl get kept")
 
 
