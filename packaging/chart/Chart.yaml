@@ -1,6 +1,6 @@
 apiVersion: v2
 name: etcd-swift
-description: A cluster of etcd-swift, a replacement for etcd, that forms and heals itself
+description: A cluster of etcd-swift, a replacement for etcd, with automatic bootstrap and repair
 type: application
 version: 0.1.0
 appVersion: 0.1.0

@@ -1,41 +1,46 @@
-# The values of the etcd-swift chart. The manual's page kubernetes.md shows how to use them.
+# The values of the etcd-swift chart. The manual (packaging/manual/kubernetes.md) shows how to
+# install, upgrade, scale and restore a cluster.
 
-# The number of members. If you change it, members join or leave the cluster automatically.
+# The number of members. Change it with `helm upgrade`, and never with `kubectl scale`. New members
+# join automatically, and the hook removes members when you lower the number.
 replicaCount: 3
 
-# Values that a parent chart can set.
+# Values that a parent chart can set for all its subcharts.
 global:
-  # Replaces the registry in image.repository.
+  # If set, this replaces the registry in image.repository.
   imageRegistry: ""
   imagePullSecrets: []
-  # Used if persistence.storageClass is empty. global.defaultStorageClass works in the same way.
+  # Used if persistence.storageClass is empty. global.defaultStorageClass is accepted, too.
   storageClass: ""
 
 image:
-  # Required: the repository to which you have pushed the image, such as
+  # Required. The repository to which you have pushed the image, such as
   # registry.example.com/etcd-swift.
   repository: ""
-  # Replaces the registry in repository.
+  # If set, this replaces the registry in image.repository.
   registry: ""
-  # If empty, the chart's appVersion is used.
+  # The image's tag. If empty, the chart's appVersion is used.
   tag: ""
-  # A digest such as sha256:…, which is used instead of the tag.
+  # A digest, such as sha256:…. If set, it is used instead of the tag.
   digest: ""
   pullPolicy: IfNotPresent
-  # The names of Secrets for pulling the image.
+  # The names of the secrets that are needed to pull the image.
   pullSecrets: []
 
-# These three values are part of the members' addresses, so you cannot change them after the
-# installation. By default, objects are named RELEASE-etcd, or RELEASE if that contains "etcd".
-# nameOverride replaces "etcd" in that name. Without it, the chart's alias in a parent chart does.
+# The name and the domain are part of the members' addresses, so you cannot change them after the
+# installation.
+# The default name is RELEASE-etcd, or just RELEASE if the release name contains "etcd".
+# nameOverride replaces the word "etcd" in this rule; so does the chart's alias in a parent chart,
+# unless nameOverride is set. fullnameOverride sets the whole name.
 nameOverride: ""
 fullnameOverride: ""
 clusterDomain: cluster.local
 
-# Kubernetes does not allow changing these values after the installation. The manual shows how to
-# grow the volumes.
+# The data volumes. Kubernetes does not allow changes to these values after the installation. For a
+# larger size, see kubernetes.md#grow-the-volumes.
 persistence:
-  # If false, a member loses its data with its pod, and gets it again from the other members.
+  # If false, a member loses its data when its pod is deleted, and copies the data from the other
+  # members again. If all pods are deleted at once, all data is lost.
   enabled: true
   size: 8Gi
   # If empty, the default storage class is used. "-" means no storage class.
@@ -44,98 +49,110 @@ persistence:
   annotations: {}
 
 auth:
-  # A Secret with the password of the user root, which must not contain spaces. Setting this enables
-  # authentication.
+  # The name of a secret with the password of the user root. Setting it enables authentication. The
+  # password must not contain spaces.
   existingSecret: ""
+  # The key of the password in that secret.
   existingSecretPasswordKey: etcd-root-password
 
-# Each Secret needs the keys tls.crt, tls.key and ca.crt. Use different CAs for clients and for
-# peers.
+# Each TLS secret must contain tls.crt, tls.key and ca.crt. Use different CAs for clientSecret and
+# peerSecret, because every certificate from the peer CA can act as a member.
 tls:
+  # The name of the secret for the client port. If empty, clients connect without TLS.
   clientSecret: ""
-  # Whether clients must present a certificate signed by the CA in clientSecret (mTLS).
+  # If true, clients must present a certificate from the CA in clientSecret (mTLS).
   requireClientCertificates: false
-  # If true and peerSecret is empty, the installation generates a certificate for the members. If
-  # false and peerSecret is empty, the members connect to each other without TLS. Decide this at the
-  # installation, because http or https is part of their addresses.
+  # If true and peerSecret is empty, the hook generates a certificate for the peer port. If false
+  # and peerSecret is empty, the members talk to each other without TLS. You cannot turn TLS for
+  # peers on or off after the installation.
   peerAuto: true
+  # The name of your own secret for the peer port.
   peerSecret: ""
 
 backup:
-  # Where to save scheduled backups: s3://BUCKET/PREFIX, or file:///backups with existingClaim. If
-  # empty, no backups are made.
+  # Where the cluster stores its scheduled backups: s3://BUCKET/PREFIX, or file:///backups together
+  # with existingClaim. If empty, the cluster makes no backups.
   url: ""
+  # The time between two backups.
   interval: 1h
-  # The number of backups to keep, or their maximum age, such as 720h.
+  # Which backups are kept: a number of backups, or a maximum age such as 720h.
   retention: 168
-  # A secret with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, and if needed AWS_ENDPOINT_URL and
-  # AWS_REGION.
+  # The name of a secret with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. It can also contain
+  # AWS_ENDPOINT_URL and AWS_REGION.
   existingSecret: ""
-  # A ReadWriteMany PersistentVolumeClaim, which all members mount at /backups.
+  # The name of a ReadWriteMany volume claim. All members mount it at /backups.
   existingClaim: ""
 
 restore:
-  # The backup to restore: s3://BUCKET/PREFIX/NAME.db or /backups/NAME.db. While this is set, no
-  # member runs, and a Job restores the backup to each member's volume.
+  # The backup to restore into a new installation: s3://BUCKET/PREFIX/NAME.db or /backups/NAME.db.
+  # While this is set, no member runs, and one job for each member restores the backup onto its
+  # volume. See kubernetes.md#restore-a-backup.
   from: ""
-  # Added to the revision, so that clients do not see old revisions with new content.
+  # The restore adds this number to the revision, so that clients never see a revision that they
+  # already know with different content.
   bumpRevision: 1000000000
 
-# The hook is a Job that checks each installation, upgrade and rollback, and removes members when
-# you scale down.
+# The hook is a job that runs before each installation, upgrade and rollback. It refuses changes
+# that would lose the quorum or data, and removes members when replicaCount is lowered.
 hook:
   # Set this to false, and set tls.peerSecret, if you use `helm template | kubectl apply` or `helm
-  # install --no-hooks`, or if you may not create a Role. Changes are then not checked, and you must
-  # remove members yourself: see "Install without the hook" in the manual.
+  # install --no-hooks`, or if you may not create a Role. Then no change is checked, and you must
+  # remove members yourself. See kubernetes.md#install-without-the-hook.
   enabled: true
-  # Keep it below Helm's --timeout, so that the job does nothing after Helm has given up.
+  # The time limit of the job. Keep it below Helm's --timeout, so that the job changes nothing after
+  # Helm has given up.
   timeoutSeconds: 280
   resources:
     requests: {cpu: 50m, memory: 64Mi}
     limits: {cpu: "1", memory: 128Mi}
 
-# The Service to which clients connect.
+# The Service through which clients connect.
 service:
   type: ClusterIP
   annotations: {}
-  # For the types NodePort and LoadBalancer; 0 lets Kubernetes choose.
+  # Used with the types NodePort and LoadBalancer. With 0, Kubernetes chooses the port.
   nodePort: 0
   loadBalancerSourceRanges: []
 
-# If enabled, a NetworkPolicy lets only members connect to the peer port.
+# A NetworkPolicy that lets only the members and the hook connect to the peer port.
 networkPolicy:
   enabled: false
-  # Who may connect to the client port besides the members, in the syntax of `from` in a
-  # NetworkPolicy. If empty, everybody may.
+  # Who else may connect to the client port, in the format of `from` in a NetworkPolicy. If empty,
+  # every client may connect.
   clients: []
 
+# The PodDisruptionBudget, which limits how many members a node drain stops at the same time.
 pdb:
   create: true
   maxUnavailable: 1
   # If set, this is used instead of maxUnavailable.
   minAvailable: ""
 
-# The ServiceAccount of the members. They do not use the Kubernetes API.
+# The service account of the members. They need no permissions, because they do not use the
+# Kubernetes API.
 serviceAccount:
   create: false
-  # If empty, the name of the StatefulSet is used, or the namespace's default account if create is
-  # false.
+  # If empty, a created account gets the name of the StatefulSet. If empty and create is false, the
+  # members use the namespace's default account.
   name: ""
   annotations: {}
   automountServiceAccountToken: false
 
-# serviceMonitor and alerts need the Prometheus Operator.
+# Monitoring. These values need the Prometheus operator.
 metrics:
+  # If true, the chart creates a ServiceMonitor that scrapes all members.
   serviceMonitor: false
+  # If true, the chart creates a PrometheusRule with alerts. This needs serviceMonitor.
   alerts: false
-  # The labels by which your Prometheus selects these objects.
+  # The labels by which your Prometheus selects these two objects.
   labels: {}
 
-# Additional environment variables of the members, such as ETCD_QUOTA_BACKEND_BYTES: 8589934592.
-# They override those of the chart. Unless you set an ETCD_AUTO_COMPACTION_… variable here,
-# revisions older than 10 minutes are compacted when half of the space quota is in use.
+# More settings for the members, as environment variables. They override the settings of the chart.
+# Example: {ETCD_QUOTA_BACKEND_BYTES: 8589934592}
+# By default, the cluster compacts history that is older than 10 minutes when half of the quota is
+# in use. If you set any ETCD_AUTO_COMPACTION_… variable, that default is not used.
 env: {}
-# More variables, as a Kubernetes env list. Use this for valueFrom.
+# More environment variables, in the format of a container's `env`. Use this for valueFrom.
 extraEnvVars: []
 extraVolumes: []
 extraVolumeMounts: []
@@ -143,8 +160,8 @@ extraVolumeMounts: []
 resources:
   requests: {cpu: 100m, memory: 128Mi}
 
-# The user and the group are the same as in Bitnami's chart, so that its volumes can be reused. On
-# OpenShift, set the three IDs to null.
+# The user and the group are the same as in Bitnami's chart, so that the members can use its
+# volumes. On OpenShift, set runAsUser, runAsGroup and fsGroup to null.
 podSecurityContext:
   runAsNonRoot: true
   runAsUser: 1001
@@ -157,7 +174,7 @@ containerSecurityContext:
   readOnlyRootFilesystem: true
   capabilities: {drop: [ALL]}
 
-# Labels and annotations for all objects. The labels are added to the pods, too.
+# Labels and annotations for all objects of the chart. The pods get these labels, too.
 commonLabels: {}
 commonAnnotations: {}
 podLabels: {}
@@ -167,5 +184,5 @@ terminationGracePeriodSeconds: 30
 nodeSelector: {}
 tolerations: []
 topologySpreadConstraints: []
-# If empty, the members prefer different nodes.
+# If empty, the members prefer to run on different nodes, but may share a node.
 affinity: {}

@@ -1,5 +1,5 @@
-//  `etcd-swift helm-hook`: runs before the Helm chart is installed, upgraded or rolled back
-//  (Kubernetes.md).
+//  `etcd-swift helm-hook`, which a Kubernetes job runs before the Helm chart is installed, upgraded
+//  or rolled back. If the command fails, Helm does not apply the change (Kubernetes.md).
 
 import EtcdCommandLine
 import EtcdConfig
@@ -11,9 +11,11 @@ import NIOCore
 import NIOPosix
 import RuntimeCore
 
+/// The command line of the Helm chart's hook.
 package enum HelmHookCommand {
+    /// Runs the hook.
     /// - Parameter arguments: the arguments after `helm-hook`.
-    /// - Returns: 0 if the change may be applied.
+    /// - Returns: the exit code, which is 0 if Helm may apply the change.
     package static func run(program: String, arguments: [String]) async -> Int32 {
         let root = ToolCommand(use: program, short: "", subcommands: [command])
         var tool = ToolProgram(root: root)
@@ -44,9 +46,11 @@ package enum HelmHookCommand {
     ).documented()
 }
 
-/// Changes nothing until all checks have passed.
+/// One run of the hook. It first checks that the new StatefulSet is safe to apply. Only then does
+/// it remove members, create the peer certificate and delete pods, as far as the change needs that.
 private struct HelmHook {
-    /// How long one objection may last. It is enough for a pod to restart, or to join.
+    /// How long a step is retried while it fails for the same reason. This is enough time for a pod
+    /// to restart, or for a member to join.
     private static let patience = Duration.seconds(40)
     private static let certificateSeconds: Double = 100 * 365 * 86_400
 
@@ -54,7 +58,7 @@ private struct HelmHook {
     private let generatedSecret: String?
     private let api: KubernetesAPI
     private let member: TargetMember
-    /// The numbers of the pods whose members this process has removed.
+    /// The numbers of the pods whose members this run has removed from the cluster.
     private var removed: Set<Int> = []
 
     init(_ invocation: ToolInvocation) throws {
@@ -64,7 +68,9 @@ private struct HelmHook {
         guard let namespace = object["metadata"]?["namespace"]?.text,
             let release = MemberSet.release(of: object),
             member.target.size > 0
-        else { throw Objection(.final, "the argument is no StatefulSet of the chart") }
+        else {
+            throw Objection(.final, "the argument is not a StatefulSet of the etcd-swift chart")
+        }
         self.release = release
         generatedSecret = invocation.isGiven("peer-secret") ? invocation.text("peer-secret") : nil
         api = try KubernetesAPI(
@@ -83,10 +89,12 @@ private struct HelmHook {
             try await persist { try await $0.api.createSecret(generatedSecret, with: pair) }
         }
         try await persist { try await $0.restartRemovedPods() }
-        ToolOutput.write("\(member.target.name) can be changed\n")
+        ToolOutput.write("all checks have passed, and \(member.target.name) can be changed\n")
     }
 
-    /// Repeats a step until it has no objection, or has had the same one for too long.
+    /// Retries a step every second until it succeeds. A `final` objection is thrown at once. When
+    /// another objection has stayed the same for `patience`, it is thrown if it is `temporary`, and
+    /// ignored if it is a `precaution`.
     private mutating func persist(_ step: (inout Self) async throws -> Void) async throws {
         var last: (objection: Objection, since: ContinuousClock.Instant)?
         while true {
@@ -107,26 +115,28 @@ private struct HelmHook {
         }
     }
 
+    /// Throws if the change would lose the cluster's data or its quorum. Changes nothing.
     private func check() async throws(Objection) {
         var change = try await api.change(to: member.target, release: release)
         let missing = member.missingFiles
         let generated = missing.filter { generatedSecret != nil && $0.hasPrefix("ETCD_PEER_") }
         change.needsCertificate = !generated.isEmpty
         try change.checkIdentity()
-        // Otherwise the update waits at its first pod, and a parent chart may create the secret.
+        // A missing secret is refused only if the quorum needs every member. In a larger cluster,
+        // the update just waits at its first pod, and a parent chart may still create the secret.
         if change.spare == 0, let name = missing.first(where: { !generated.contains($0) }),
             !change.restarting.isEmpty
         {
             throw Objection(
                 .final,
-                "the new pods would not start, because the secret for \(name) is missing, or lacks "
-                    + "that key. Create it first")
+                "the new pods would not start, because the secret or the key in it that "
+                    + "\(name) needs is missing. Create the secret first")
         }
         for pod in change.podsWithOtherCertificate { try await member.checkPeer(pod.name) }
         try change.checkQuorum()
     }
 
-    /// Removes the members of the pods that go.
+    /// Removes from the cluster the members whose pods a lower `replicaCount` will delete.
     private mutating func shrink() async throws(Objection) {
         let change = try await api.change(to: member.target, release: release)
         if change.leaving.isEmpty { return }
@@ -134,16 +144,20 @@ private struct HelmHook {
             _ = try await member.call(MemberRemoveRequest(id: leaving.id), on: 0)
             removed.insert(number)
             ToolOutput.write(
-                "removed the member of \(member.target.pod(number)); if its pod stays after all, "
-                    + "delete that, and it joins again\n")
+                "removed the member of \(member.target.pod(number)) from the cluster; if Helm "
+                    + "fails now, delete the pod so that it joins again\n")
         }
-        // A pod that joins after this step would leave a voter behind.
+        // If such a pod joined after this step, Helm would delete it, and the cluster would keep a
+        // voting member that never responds. So wait for the pod to join, and remove it then.
         if let number = change.leaving.first(where: { !removed.contains($0) }) {
             throw Objection(
-                .precaution, "\(member.target.pod(number)) is no member, but may be joining")
+                .precaution,
+                "\(member.target.pod(number)) is not a member, but may be about to join")
         }
     }
 
+    /// Deletes the pods that the new StatefulSet includes, but whose members were removed from the
+    /// cluster. Kubernetes creates these pods again, and their members then rejoin.
     private func restartRemovedPods() async throws(Objection) {
         for pod in try await api.change(to: member.target, release: release).removedPods {
             try await api.deletePod(pod.name)
@@ -152,6 +166,8 @@ private struct HelmHook {
         }
     }
 
+    /// Reads the member list through every pod, to learn which members are healthy, and returns the
+    /// plan for the next removal.
     private func plan(_ change: ReleaseChange) async throws(Objection) -> ShrinkPlan {
         let request = MemberListRequest(linearizable: true)
         let serving = await withTaskGroup(of: Int?.self) { [member, removed] group in

@@ -8,7 +8,8 @@ import NIOHTTP1
 import RuntimeCore
 import RuntimePosix
 
-/// Acts in one namespace, as the service account of the pod.
+/// A client of the Kubernetes API. It works in one namespace, and authenticates as the service
+/// account of the hook's pod.
 struct KubernetesAPI: Sendable {
     private static let timeout = TimeAmount.seconds(10)
     private static let responseBytesMax = 16 << 20
@@ -24,7 +25,7 @@ struct KubernetesAPI: Sendable {
         let variables = ProcessEnvironment.variables
         guard let host = variables["KUBERNETES_SERVICE_HOST"],
             let port = variables["KUBERNETES_SERVICE_PORT"]
-        else { throw Objection(.final, "this command must run in a pod of Kubernetes") }
+        else { throw Objection(.final, "this command must run in a Kubernetes pod") }
         origin = "https://\(host.contains(":") ? "[\(host)]" : host):\(port)"
         token = String(decoding: try PosixFileSystem().readToEnd("\(account)/token"), as: UTF8.self)
         var options = TLSOptions()
@@ -35,7 +36,8 @@ struct KubernetesAPI: Sendable {
         self.loop = loop
     }
 
-    /// Returns the objects of a Helm release, with the StatefulSet that it is to get.
+    /// Reads the StatefulSets, pods, volume claims and restore jobs of a Helm release, and returns
+    /// them together with `target`, the StatefulSet that Helm is about to apply.
     func change(to target: MemberSet, release: String) async throws(Objection) -> ReleaseChange {
         let members = "app.kubernetes.io/instance=\(release),statefulset.kubernetes.io/pod-name"
         var change = ReleaseChange(target: target)
@@ -43,7 +45,8 @@ struct KubernetesAPI: Sendable {
             .filter { MemberSet.release(of: $0) == release }.map(MemberSet.init)
             .filter { !target.isSibling(of: $0) }
         change.pods = try await list("api/v1", "pods?labelSelector=\(members)").compactMap(Pod.init)
-            // In a parent chart, the other pods may be those of a sibling.
+            // In a parent chart, pods with another owner may belong to another cluster of the
+            // release.
             .filter { target.subchart == nil || $0.owner == target.name }
         for pod in (0..<max(change.size, target.size)).map(target.pod) {
             if let claim = try await send("api/v1", "persistentvolumeclaims/data-\(pod)") {
@@ -55,9 +58,11 @@ struct KubernetesAPI: Sendable {
         return change
     }
 
-    /// Creates a secret in which the certificate is its own CA. Leaves an existing one as it is.
+    /// Creates a TLS secret whose self-signed certificate is also its `ca.crt`. Does nothing if the
+    /// secret exists.
     ///
-    /// It has no labels, by which Argo CD would take it for an object to prune.
+    /// The secret has no labels, because Argo CD would otherwise delete it as a leftover of the
+    /// release.
     func createSecret(_ name: String, with pair: SelfSignedCertificate) async throws(Objection) {
         let certificate = JSONValue.quoted(pair.certificate)
         let key = JSONValue.quoted(pair.key)
@@ -76,12 +81,13 @@ struct KubernetesAPI: Sendable {
 
     private func list(_ group: String, _ query: String) async throws(Objection) -> [JSONValue] {
         guard let items = try await send(group, query)?["items"]?.elements else {
-            throw Objection(.temporary, "the API server has no list for \(query)")
+            throw Objection(.temporary, "the API server did not return a list for \(query)")
         }
         return items
     }
 
-    /// Returns `nil` if the object is missing, or if one that is to be created exists.
+    /// Sends one request, and returns the JSON of the response. Returns `nil` if the object does
+    /// not exist or, for a POST, if it exists already.
     private func send(
         _ group: String, _ resource: String, method: String = "GET", body: String = ""
     )
@@ -101,7 +107,8 @@ struct KubernetesAPI: Sendable {
             status = Int(response.status)
             content = try JSONValue.parse(Bytes(Array(response.body.readableBytesView)))
         } catch {
-            throw Objection(.temporary, "cannot ask the API server at \(origin): \(error)")
+            throw Objection(
+                .temporary, "the request to the API server at \(origin) failed: \(error)")
         }
         if (200..<300).contains(status) { return content }
         if status == (method == "POST" ? 409 : 404) { return nil }

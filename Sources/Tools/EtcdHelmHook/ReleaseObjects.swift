@@ -1,40 +1,49 @@
-//  What the hook reads from the objects of the Helm chart.
+//  The parts of the Helm chart's StatefulSets, pods and volume claims that the hook needs, and how
+//  it reads them from the JSON of the Kubernetes API.
 
 import JSON
 
-/// The template of the members' pods, or what a pod was made from.
+/// The settings of a member's pod, read from the pod itself or from the pod template of a
+/// StatefulSet.
 struct PodSettings: Sendable {
-    /// Stands for the name of the pod in variables.
+    /// The placeholder in environment variables that Kubernetes replaces with the pod's name.
     static let nameReference = "$(ETCD_NAME)"
 
-    /// Differs if the pod must restart to get the other settings.
+    /// A checksum of the pod template. A pod restarts if the new template has another checksum.
     var checksum = ""
-    /// Those with a value of their own, without expanded references.
+    /// The environment variables that have a literal value. References such as `$(ETCD_NAME)` are
+    /// not expanded.
     var variables: [String: String] = [:]
-    /// The names of those that take their value from elsewhere.
+    /// The names of the environment variables that use `valueFrom`, whose values the hook cannot
+    /// see.
     var indirectVariables: Set<String> = []
+    /// The name of the secret with the peer certificate; `nil` if the peers do not use TLS.
     var peerSecret: String?
     /// The mounts at, above and below the data directory, as `VOLUME/SUBPATH:PATH`.
     var dataMounts: [String] = []
-    /// Whether the data ends with the pod.
+    /// Whether the data volume is an `emptyDir`, which is deleted together with the pod.
     var isEphemeral = false
 
-    /// Returns the value of a variable in this pod.
+    /// Returns the value that an environment variable has in the pod named `pod`, or an empty
+    /// string if the variable has no literal value.
     func value(_ name: String, in pod: String) -> String {
         variables[name, default: ""].replacing(Self.nameReference, with: pod)
     }
 }
 
-/// The StatefulSet of the members.
+/// The StatefulSet that runs the members of one cluster.
 struct MemberSet: Sendable {
     var name: String
-    /// The number of members, also while none runs.
+    /// The number of members. It also counts during a restore, when the StatefulSet has no
+    /// replicas.
     var size: Int
-    /// Identifies the restore that keeps the members from running, if there is one.
+    /// The token of the restore that is in progress, during which no member runs; otherwise `nil`.
     var restore: String?
-    /// A checksum of the claims' settings; `nil` for an older chart.
+    /// A checksum of the settings of the volume claims; `nil` if an older chart made the
+    /// StatefulSet.
     var claims: String?
-    /// The place of the chart in its parent; `nil` without a parent, and for an older chart.
+    /// The path of this chart within its parent chart, such as `/charts/meta`. It is `nil` if there
+    /// is no parent chart, or if an older chart made the StatefulSet.
     var subchart: String?
     var template = PodSettings()
 
@@ -46,31 +55,32 @@ struct MemberSet: Sendable {
     }
 }
 
+/// The pod of one member.
 struct Pod: Sendable {
     /// The name of its StatefulSet.
     var owner: String
     var number: Int
-    /// A member is ready only if it has a quorum.
+    /// Whether the pod is ready and not terminating. A member is ready only if it has a quorum.
     var isReady: Bool
     var isTerminating = false
-    /// Whether its member exits because it has been removed.
+    /// Whether the pod's member has exited because it was removed from the cluster.
     var isRemoved = false
     var settings = PodSettings()
 
     var name: String { "\(owner)-\(number)" }
 }
 
-/// The claim of a member's volume.
+/// The PersistentVolumeClaim of a member's data volume.
 struct Claim: Sendable {
     var name: String
-    /// Whether its labels are those of another chart.
+    /// Whether the claim's labels name another Helm chart, such as Bitnami's.
     var isForeign = false
 }
 
 // MARK: From JSON
 
 extension PodSettings {
-    /// - Parameter pod: a pod or a template.
+    /// Reads the settings from the JSON of a pod or of a pod template.
     init(_ pod: JSONValue?) {
         checksum = pod?["metadata"]?["annotations"]?["etcd-swift/checksum"]?.text ?? ""
         let container = pod?["spec"]?["containers"]?.element(named: "etcd")
@@ -96,8 +106,9 @@ extension PodSettings {
 }
 
 extension MemberSet {
-    /// Returns the name of the Helm release; `nil` for another chart. Argo CD may overwrite the
-    /// label of the object itself.
+    /// Returns the name of the Helm release that a StatefulSet belongs to, or `nil` if another
+    /// chart made it. The name comes from the selector, because Argo CD may overwrite the object's
+    /// labels.
     static func release(of object: JSONValue) -> String? {
         let labels = object["spec"]?["selector"]?["matchLabels"]
         return labels?.namesThisChart == true ? labels?["app.kubernetes.io/instance"]?.text : nil
@@ -119,7 +130,7 @@ extension MemberSet {
 extension Pod {
     private static let removedExitCode: UInt64 = 3
 
-    /// Returns `nil` if this is no pod of one of the chart's StatefulSets.
+    /// Reads a pod from its JSON. Returns `nil` unless it belongs to a StatefulSet of this chart.
     init?(_ object: JSONValue) {
         guard object["metadata"]?["labels"]?.namesThisChart == true,
             let name = object["metadata"]?["name"]?.text, let dash = name.lastIndex(of: "-"),
@@ -149,7 +160,8 @@ extension Claim {
 }
 
 extension JSONValue {
-    /// Whether these labels name `etcd-swift` or `etcd-swift.NAME`; `nil` if they name no chart.
+    /// Whether the label `app.kubernetes.io/name` in this set of labels is `etcd-swift` or
+    /// `etcd-swift.NAME`; `nil` if that label is missing.
     fileprivate var namesThisChart: Bool? {
         self["app.kubernetes.io/name"]?.text.map { $0.prefix { $0 != "." } == "etcd-swift" }
     }

@@ -1,17 +1,20 @@
-//  The order in which the members of pods that go are removed.
+//  The order in which the hook removes members when `replicaCount` is lowered.
 
 import EtcdProto
 
-/// Decides one removal at a time, from the present members. Has no clock and no I/O.
+/// Chooses the next member to remove, from the current member list. It uses no clock and does no
+/// I/O.
 struct ShrinkPlan: Sendable {
     let change: ReleaseChange
-    /// The result of a linearizable read.
+    /// The current member list, from a linearizable read.
     let members: [ClusterMember]
-    /// The numbers of the pods whose members have just served such a read.
+    /// The numbers of the pods whose members have just answered a linearizable read, and so are
+    /// healthy.
     let serving: Set<Int>
 
-    /// Returns the next member to remove with the number of its pod; `nil` if none is left. A
-    /// member that does not serve goes first, so that the quorum never depends on it.
+    /// Returns the next member to remove, with the number of its pod; `nil` if none is left.
+    /// Unhealthy members are removed first, so that the quorum never depends on them. Throws unless
+    /// all members that will remain are healthy voting members.
     func nextRemoval() throws(Objection) -> (number: Int, member: ClusterMember)? {
         let leaving = change.leaving.reversed().compactMap { number in
             member(of: number).map { (number: number, member: $0) }
@@ -22,13 +25,14 @@ struct ShrinkPlan: Sendable {
         where !serving.contains(number) || member(of: number)?.isLearner != false {
             throw Objection(
                 .temporary,
-                "\(change.target.pod(number)) is to stay, but does not serve as a voter. Repair it "
-                    + "before you lower replicaCount")
+                "\(change.target.pod(number)) would remain in the cluster, but is not a "
+                    + "healthy voting member. Repair it before you lower replicaCount")
         }
         return next
     }
 
-    /// A member that has not started has no name, so pods are recognized by their peer URLs.
+    /// Returns the member of the pod with this number. It compares peer URLs, because a member that
+    /// has never started has no name.
     private func member(of number: Int) -> ClusterMember? {
         let url = change.target.template.value(
             "ETCD_INITIAL_ADVERTISE_PEER_URLS", in: change.target.pod(number))

@@ -1,4 +1,4 @@
-//  Tries the settings of the new pods on the running members.
+//  Checks the settings of the new pods, and uses them to connect to the running members.
 
 import EtcdClient
 import EtcdConfig
@@ -10,7 +10,9 @@ import NIOCore
 import RuntimeCore
 import RuntimePosix
 
-/// The pod of the hook has the secrets of the new pods at the same paths, as far as they exist.
+/// A stand-in for a member with the settings that Helm is about to apply. It can use their
+/// certificates and password, because the hook's pod mounts the same secrets at the same paths, if
+/// they exist.
 struct TargetMember: Sendable {
     private static let timeout = TimeAmount.seconds(10)
     /// Where the chart mounts secrets.
@@ -21,14 +23,15 @@ struct TargetMember: Sendable {
 
     private var variables: [String: String] { target.template.variables }
 
-    /// The name in a certificate that is valid for the peer URLs of all pods.
+    /// The wildcard DNS name that matches the peer URLs of all pods, for use in a certificate.
     var peerHostPattern: String {
         let url = try? ConfigURL(
             target.template.value("ETCD_INITIAL_ADVERTISE_PEER_URLS", in: "pod"))
         return "*" + (url?.host.dropFirst("pod".count) ?? "")
     }
 
-    /// The variables that name a file of a secret which does not exist.
+    /// The names of the environment variables that point to a missing file in one of the chart's
+    /// secrets.
     var missingFiles: [String] {
         variables.filter { _, path in
             Self.secrets.contains(where: path.hasPrefix)
@@ -36,8 +39,8 @@ struct TargetMember: Sendable {
         }.keys.sorted()
     }
 
-    /// Throws if a member would exit with these settings. Those that have a part in a file or in
-    /// another object cannot be checked.
+    /// Throws if a member would reject the new settings at startup. Checks nothing if a setting
+    /// comes from a configuration file or from `valueFrom`, because the hook cannot read those.
     func checkSettings() throws(Objection) {
         let unknown = target.template.indirectVariables.subtracting([
             "ETCD_NAME", "ETCD_INITIAL_CLUSTER",
@@ -55,7 +58,7 @@ struct TargetMember: Sendable {
         for name in variables.keys {
             environment[name] = target.template.value(name, in: target.pod(0))
         }
-        // The entrypoint takes this one.
+        // This variable is for the image's entrypoint script, and is not a setting of the member.
         environment["ETCD_ROOT_PASSWORD_FILE"] = nil
         let outcome = ConfigLoader.load(
             arguments: ["config", "check"], environment: environment, readFile: { _ in [] })
@@ -64,7 +67,8 @@ struct TargetMember: Sendable {
         }
     }
 
-    /// Throws unless the member of this pod and a new one accept each other's peer certificates.
+    /// Throws unless the running member in `pod` and a member with the new settings accept each
+    /// other's peer certificates.
     func checkPeer(_ pod: String) async throws(Objection) {
         var options = TLSOptions()
         options.clientCertificateFile = variables["ETCD_PEER_CERT_FILE", default: ""]
@@ -82,12 +86,13 @@ struct TargetMember: Sendable {
         } catch {
             throw Objection(
                 .final,
-                "a pod with the new peer certificate could not work with \(pod): \(error). Keep "
-                    + "tls.peerSecret, or first put both CAs into ca.crt of both secrets")
+                "a pod with the new peer certificate could not work with \(pod): \(error). "
+                    + "First put both CAs into ca.crt of the old and the new secret")
         }
     }
 
-    /// Sends a request to the member of a pod, as the user with which members join.
+    /// Sends a request to the member in the pod with this number. Authenticates with the
+    /// credentials that members use to join (`ETCD_JOIN_USER`), if there are any.
     func call<Request: ClientRequest>(_ request: Request, on number: Int) async throws(Objection)
         -> Request.Response
     {
@@ -114,8 +119,8 @@ struct TargetMember: Sendable {
             let reason = (error as? GRPCStatus)?.message ?? "\(error)"
             throw Objection(
                 .temporary,
-                "cannot remove members through \(pod): \(reason). That needs a quorum, and the "
-                    + "auth and tls values with which the pods run now")
+                "cannot remove members through \(pod): \(reason). Check that the cluster "
+                    + "has a quorum, and that this upgrade does not also change auth or tls")
         }
     }
 }

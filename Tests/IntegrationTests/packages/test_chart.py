@@ -16,6 +16,7 @@ import time
 import pytest
 import yaml
 
+import documents
 import harness
 import kubelet
 from kubelet import of_kind, pod_of
@@ -54,6 +55,19 @@ def without_hook():
     section = section.replace("name=etcd namespace=default", f"name={RELEASE}-etcd namespace={NAMESPACE}")
     section = section.replace("etcd packaging/chart -n default", f"{RELEASE} {CHART} -n {NAMESPACE}")
     return re.findall(r"```\w+\n(.*?)```", section, re.S)
+
+
+def assert_shows(name, printed):
+    """Compares output with the manual, whose release is etcd in the namespace default."""
+    documents.assert_shows(name, printed.replace(f"{RELEASE}-etcd", "etcd").replace(f".{NAMESPACE}.", ".default.")
+                           .replace(f"-n {NAMESPACE}", "-n default"))
+
+
+def in_pod(node, name):
+    """Runs a block of the manual that consists of `kubectl exec` commands, and compares its output."""
+    commands = re.findall(r"(?m)^kubectl exec etcd-(\d) -- etcdctl (.*)", documents.NAMED[name].commands)
+    assert len(commands) == len(documents.NAMED[name].commands.splitlines())
+    assert_shows(name, "".join(etcdctl(node, int(number), *words.split()) for number, words in commands))
 
 
 def tool(name):
@@ -154,7 +168,8 @@ def test_values_without_hook_need_only_their_secret(tmp_path):
 
 def test_notes_explain_pods_that_wait_for_the_hook():
     notes = succeeded(helm("install", RELEASE, CHART, "--no-hooks", "--dry-run=client", values=[IMAGE]))
-    assert re.search(r"wait for the secret shop-etcd-peer-.*Install without the hook", notes.split("NOTES:")[1], re.S)
+    assert re.search(r"wait for the secret shop-etcd-peer-.*#install-without-the-hook", notes.split("NOTES:")[1], re.S)
+    assert_shows("helm-install", notes[notes.index("NOTES:"):])
 
 
 def test_clusters_of_one_release_share_nothing(tmp_path):
@@ -403,8 +418,10 @@ def test_api_server_accepts_it_and_the_hook_guards_it(server, tmp_path):
     run("upgrade", "--reuse-values", RELEASE, values=["restore.from="])
     # A rollback runs the hook of its revision.
     assert "a revision from after the restore" in refusal(*restore)
-    assert "fullnameOverride=shop-etcd" in refusal("fullnameOverride=other")
-    assert "Grow the volumes" in refusal(*EVERYTHING, "persistence.size=9Gi")
+    renamed = refusal("fullnameOverride=other")
+    assert "fullnameOverride=shop-etcd" in renamed
+    assert_shows("helm-refusal", renamed)
+    assert "kubernetes.md#grow-the-volumes" in refusal(*EVERYTHING, "persistence.size=9Gi")
     claims = server.list("api/v1", "persistentvolumeclaims")
     assert [claim["metadata"].get("deletionTimestamp") for claim in claims] == [None] * 3
     run("install", "plain", values=[IMAGE, "persistence.enabled=false"])
@@ -603,11 +620,12 @@ def test_shrinking_and_growing_again(node):
     for value, reason in [("tls.peerSecret=other", "could not work with shop-etcd-0"),
                           ("extraVolumeMounts[0].name=tmp,extraVolumeMounts[0].mountPath=/var/lib/etcd/data",
                            "the mounts at the data directory"),
-                          ("clusterDomain=other", "would lose each other")]:
+                          ("clusterDomain=other", "could no longer reach each other")]:
         code, log = node.run_hook(render(*TLS, *USERS, value))
         assert code == 1 and reason in log, log
     code, log = node.run_hook(one)
     assert code == 0, log
+    assert_shows("helm-shrink", log)
     for number in (2, 1):
         assert node.pods[number].engine.wait(60) == 3
         assert f"kubectl delete pod shop-etcd-{number}" in node.pods[number].log()
@@ -655,6 +673,8 @@ def test_two_lost_volumes(node):
     recover = ["etcd-swift", "recover", "--data-dir", "/var/lib/etcd/data"]
     node.apply(render(PEERS))
     bring_up(node, 0, 1, 2)
+    in_pod(node, "helm-members")
+    in_pod(node, "helm-put")
     etcdctl(node, 1, "put", "kept", "value")
     for number in (0, 2):
         node.delete(number)
@@ -666,13 +686,14 @@ def test_two_lost_volumes(node):
     node.config_maps["shop-etcd-hold"] = {"pods": "shop-etcd-1"}
     node.delete(1)
     node.start(1)
-    succeeded(node.pods[1].run(*recover))
+    assert_shows("helm-recover", succeeded(node.pods[1].run(*recover)))
     del node.config_maps["shop-etcd-hold"]
     node.delete(1)
     bring_up(node, 1)
     for number in (0, 2):
         node.wait_for(number, "readiness")
     assert len(voters(node)) == 3
+    in_pod(node, "helm-members")
     assert etcdctl(node, 0, "get", "kept") == "kept\nvalue\n"
 
 

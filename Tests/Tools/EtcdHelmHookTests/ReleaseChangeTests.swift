@@ -108,7 +108,7 @@ struct ReleaseChangeTests {
         #expect(change.objects(.final, "the mounts at the data directory"))
         change.sets[0].claims = "small"
         change.target.claims = "large"
-        #expect(change.objects(.final, "Grow the volumes"))
+        #expect(change.objects(.final, "kubernetes.md#grow-the-volumes"))
     }
 
     @Test(
@@ -234,7 +234,7 @@ struct ReleaseChangeTests {
         change.restored.insert("etcd-2")
         #expect(change.objection == nil)
         change.target.template = .standard(scheme: "http")
-        #expect(change.objects(.final, "would lose each other"))
+        #expect(change.objects(.final, "could no longer reach each other"))
         change.target.size = 1
         #expect(change.objects(.final, "replicaCount=3"))
     }

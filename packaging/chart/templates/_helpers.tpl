@@ -11,19 +11,19 @@ clients keep working. Below an alias, Helm gives the chart that name. */}}
 {{ contains (last .) $release | ternary $release (print $release "-" (last .)) }}
 {{- end }}
 
-{{/* Tells the clusters of one release apart. It is empty for the default name, because Kubernetes does not
+{{/* A suffix for labels, which distinguishes the clusters of one release. It is empty for the default name, because Kubernetes does not
 let the selector of an existing release change. */}}
 {{- define "etcd-swift.labelSuffix" -}}
 {{- $name := include "etcd-swift.name" . -}}
 {{ if ne $name (include "etcd-swift.withRelease" (list . "etcd")) }}.{{ $name }}{{ end }}
 {{- end }}
 
-{{/* The domain in which each pod has its name. */}}
+{{/* The DNS domain of the pods, such as etcd-headless.default.svc.cluster.local. */}}
 {{- define "etcd-swift.domain" -}}
 {{ include "etcd-swift.name" . }}-headless.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}
 {{- end }}
 
-{{/* Takes the name of a secret with a certificate. */}}
+{{/* Takes the name of a TLS secret, and returns https, or http if the name is empty. */}}
 {{- define "etcd-swift.scheme" -}}
 {{ empty . | ternary "http" "https" }}
 {{- end }}
@@ -50,7 +50,7 @@ one domain, so the name of its secret depends on that. */}}
 {{- end -}}
 {{- end }}
 
-{{/* Differs for each restore. */}}
+{{/* The cluster token of a restore, derived from the restore values. */}}
 {{- define "etcd-swift.restoreToken" -}}
 restored-{{ toJson .Values.restore | sha256sum | trunc 16 }}
 {{- end }}
@@ -60,7 +60,7 @@ app.kubernetes.io/name: etcd-swift{{ include "etcd-swift.labelSuffix" . }}
 app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{- end }}
 
-{{/* Its own name keeps the hook's pod out of the services and the disruption budget. A label has at most
+{{/* The labels of the hook's pod. A different name label keeps the hook's pod out of the services and the disruption budget. A label has at most
 63 characters. */}}
 {{- define "etcd-swift.hookSelector" -}}
 app.kubernetes.io/name: {{ with include "etcd-swift.labelSuffix" . }}etcd-hook{{ . }}{{ else }}etcd-swift-hook{{ end }}
@@ -95,15 +95,15 @@ storageClassName: {{ eq . "-" | ternary "" . | quote }}
 {{- end }}
 
 {{- define "etcd-swift.image" -}}
-{{- $repository := required "set image.repository to where you have pushed the image" .Values.image.repository -}}
+{{- $repository := required "set image.repository to the repository to which you have pushed the image" .Values.image.repository -}}
 {{- with .Values.global.imageRegistry | default .Values.image.registry -}}
 {{- $repository = print (trimSuffix "/" .) "/" (regexReplaceAll "^(localhost|[^/]*[.:][^/]*)/" $repository "") -}}
 {{- end -}}
 {{ $repository }}{{ with .Values.image.digest }}@{{ . }}{{ else }}:{{ .Values.image.tag | default .Chart.AppVersion }}{{ end }}
 {{- end }}
 
-{{/* What all pods have in common. Service links are off, because those of a service named etcd look like
-settings. */}}
+{{/* What all pods have in common. Service links are off, because the variables that Kubernetes adds for a
+service named etcd begin with ETCD_, like settings. */}}
 {{- define "etcd-swift.pod" -}}
 enableServiceLinks: false
 securityContext: {{- toYaml .Values.podSecurityContext | nindent 2 }}
@@ -146,7 +146,7 @@ affinity:
 {{- end }}
 {{- end }}
 
-{{/* Their volumes, apart from the data and the secrets. */}}
+{{/* The volumes of those pods, apart from the data and the secrets. */}}
 {{- define "etcd-swift.volumes" -}}
 - {name: tmp, emptyDir: {}}
 {{- with .Values.backup.existingClaim }}

@@ -1,4 +1,4 @@
-{{/* The variables of a member. They are the same for its first start and for all later ones. */}}
+{{/* The environment variables of a member. They are the same at the bootstrap and at every later startup. */}}
 {{- define "etcd-swift.settings" -}}
 {{- $scheme := include "etcd-swift.scheme" .Values.tls.clientSecret -}}
 {{- $clientURL := printf "%s://$(ETCD_NAME).%s:2379" $scheme (include "etcd-swift.domain" .) -}}
@@ -10,7 +10,7 @@ ETCD_ADVERTISE_CLIENT_URLS: {{ $clientURL }}
 ETCD_INITIAL_ADVERTISE_PEER_URLS: {{ include "etcd-swift.peerURL" (list . "$(ETCD_NAME)") }}
 ETCD_INITIAL_CLUSTER_STATE: auto
 
-{{- /* As in the packages. A mode and a retention make sense only together. */}}
+{{- /* The same compaction as in the packages. If the user sets the mode or the retention, the chart sets neither. */}}
 {{- if not (contains "ETCD_AUTO_COMPACTION_" (toJson (list .Values.env .Values.extraEnvVars))) }}
 ETCD_AUTO_COMPACTION_MODE: quota
 ETCD_AUTO_COMPACTION_RETENTION: 10m
@@ -45,7 +45,7 @@ ETCD_PEER_CERT_FILE: /etc/etcd-swift/peer/tls.crt
 ETCD_PEER_KEY_FILE: /etc/etcd-swift/peer/tls.key
 ETCD_PEER_TRUSTED_CA_FILE: /etc/etcd-swift/peer/ca.crt
 ETCD_PEER_CLIENT_CERT_AUTH: true
-# DNS learns the address of a new pod late, so the CA alone decides which callers are members.
+# DNS learns the address of a new pod late, so every certificate from the peer CA is accepted from any address.
 ETCD_PEER_SKIP_CLIENT_SAN_VERIFICATION: true
 {{- end }}
 
@@ -56,25 +56,25 @@ ETCD_BACKUP_RETENTION: {{ toJson .Values.backup.retention }}
 {{- end }}
 {{- end }}
 
-{{/* Those variables with the user's, as JSON, except for those with valueFrom. */}}
+{{/* The chart's variables merged with the user's, as JSON. Variables with valueFrom are left out. */}}
 {{- define "etcd-swift.variables" -}}
 {{- $variables := mergeOverwrite (include "etcd-swift.settings" . | fromYaml) (.Values.env | default dict) }}
 {{- range .Values.extraEnvVars }}
 {{- if not (hasKey . "valueFrom") }}
 {{- $_ := set $variables .name (get . "value") }}
 {{- else if has .name (list "ETCD_DATA_DIR" "ETCD_WAL_DIR" "ETCD_INITIAL_CLUSTER_STATE" "ETCD_FORCE_NEW_CLUSTER") }}
-{{- fail (printf "the chart must know %s; give it a value instead of valueFrom" .name) }}
+{{- fail (printf "the chart needs to read %s, so it cannot use valueFrom; set it in env instead" .name) }}
 {{- else }}
 {{- $_ := unset $variables .name }}
 {{- end }}
 {{- end }}
 {{- range $variable := list "ETCD_NAME" "ETCD_FORCE_NEW_CLUSTER" }}
 {{- if hasKey $variables $variable }}
-{{- fail (printf "%s would apply to every pod, and split the cluster; for a lost quorum, see \"Lost volumes\" in the manual" $variable) }}
+{{- fail (printf "%s would apply to every pod, and split the cluster. Delete it from the values; to recover from a lost quorum, see kubernetes.md#lost-volumes" $variable) }}
 {{- end }}
 {{- end }}
 {{- if not (has $variables.ETCD_INITIAL_CLUSTER_STATE (list "auto" "existing")) }}
-{{- fail "with this ETCD_INITIAL_CLUSTER_STATE, new pods would form a second cluster; omit it, and they form or join one by themselves" }}
+{{- fail "with this ETCD_INITIAL_CLUSTER_STATE, new pods would bootstrap a second cluster; delete it from the values, because the members bootstrap or join automatically" }}
 {{- end -}}
 {{ toJson $variables }}
 {{- end }}

@@ -1,4 +1,4 @@
-{{- /* A rollback renders nothing, and Argo CD has no `lookup`. Both run hooks (Kubernetes.md). */ -}}
+{{- /* The checks run in a hook, because a rollback renders no templates, and Argo CD has no `lookup` (Kubernetes.md). */ -}}
 {{- if .Values.hook.enabled }}
 {{- $name := print (include "etcd-swift.name" .) "-hook" }}
 {{- $secrets := include "etcd-swift.secrets" . | fromYaml }}
@@ -72,7 +72,7 @@ spec:
             {{- range $volume, $_ := $secrets }}
             - {name: {{ $volume }}, mountPath: /etc/etcd-swift/{{ $volume }}, readOnly: true}
             {{- end }}
-      # At an installation, they may not exist yet.
+      # The secrets are optional, because they may not exist yet at the installation.
       volumes:
         {{- range $volume, $secret := $secrets }}
         - {name: {{ $volume }}, secret: {{ set $secret "optional" true | toJson }}}

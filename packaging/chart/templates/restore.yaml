@@ -1,4 +1,4 @@
-{{- /* Jobs, and no init container: that would restore the old backup again whenever a volume is lost. */ -}}
+{{- /* The restore uses jobs. An init container would restore the old backup again whenever a volume is lost. */ -}}
 {{- if .Values.restore.from }}
 {{- /* A claim leaves the chart when the StatefulSet takes it over, and must not be deleted then. */}}
 {{- $kept := merge (dict "helm.sh/resource-policy" "keep" "argocd.argoproj.io/sync-options" "Prune=false,Delete=false") (.Values.persistence.annotations | default dict) }}
@@ -32,7 +32,7 @@ spec:
             - --name={{ $pod }}
             - --initial-advertise-peer-urls={{ include "etcd-swift.peerURL" (list $ $pod) }}
             - --initial-cluster={{ include "etcd-swift.initialCluster" $ }}
-            # Gives the restored cluster an id of its own.
+            # Gives the restored cluster a new cluster ID.
             - --initial-cluster-token={{ include "etcd-swift.restoreToken" $ }}
             - --bump-revision={{ int64 $.Values.restore.bumpRevision }}
             - --mark-compacted

@@ -1,4 +1,4 @@
-# For clients: leads to the members that are ready.
+# The service for clients. It selects only the members that are ready.
 apiVersion: v1
 kind: Service
 metadata: {{- include "etcd-swift.metadata" (dict "root" . "annotations" .Values.service.annotations) | nindent 2 }}
@@ -16,7 +16,7 @@ spec:
       nodePort: {{ . }}
       {{- end }}
 ---
-# Gives each pod a name, which its peers need before it can become ready.
+# Gives each pod a DNS name, even before it is ready, because it needs its peers to become ready.
 apiVersion: v1
 kind: Service
 metadata: {{- include "etcd-swift.metadata" (dict "root" . "suffix" "-headless") | nindent 2 }}

@@ -1,6 +1,6 @@
 {{ include "etcd-swift.statefulSet" . }}
 ---
-# Not part of the pods' template, so that another replicaCount restarts no pod.
+# The member list is not part of the pod template, so that a change of replicaCount restarts no pod.
 apiVersion: v1
 kind: ConfigMap
 metadata: {{- include "etcd-swift.metadata" (dict "root" . "suffix" "-members") | nindent 2 }}
