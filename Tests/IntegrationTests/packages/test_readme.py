@@ -99,6 +99,13 @@ def test_examples_about_monitoring(example):
     example("log-level")
 
 
+def test_examples_about_clients(example):
+    """The etcdctl commands of the recipes, and the errors that clients get."""
+    for name in ("register-instances", "register-list", "register-drain", "coredns-records", "coredns-user",
+                 "traefik-route", "client-deadline", "client-lease", "client-v2"):
+        example(name)
+
+
 def test_examples_about_security(example):
     example("authority")
     example("application")
