@@ -78,7 +78,7 @@ def cluster(binary, flags=()):
 class Generator:
     """A run of Tests/Benchmarks/LoadGenerator, whose usage explains the options. Its setup is complete when the
     constructor returns, and it ends with a `with` block. Then `count` is the number of successful
-    operations, `rate` that per second, and `p99` and `worst` are latencies in milliseconds.
+    operations, `rate` that per second, and `p50`, `p99` and `worst` are latencies in milliseconds.
 
     With `pair`, it connects by TLS. `requests` for `method`, and `watches`, are lists of fields."""
 
@@ -113,7 +113,9 @@ class Generator:
             times = sorted(array.array("I", self.log.read())) or [0]
         self.count, self.seconds, self.errors = map(float, output.split())
         self.rate = self.count / self.seconds
-        self.p99, self.worst = times[int(len(times) * 0.99)] / 1000, times[-1] / 1000
+        self.p50 = times[len(times) // 2] / 1000
+        self.p99 = times[int(len(times) * 0.99)] / 1000
+        self.worst = times[-1] / 1000
 
     def resume(self):
         """Lets a generator with the option `paused` begin."""
