@@ -176,7 +176,7 @@ struct ReleaseChangeTests {
         var change = ReleaseChange.running(3)
         change.sets[0].template.checksum = "second"
         change.pods[2].settings.checksum = "second"
-        #expect(change.objects(.precaution, "restart etcd-1"))
+        #expect(change.objects(.precaution, "not yet restarted etcd-1"))
     }
 
     @Test("restarts pods without volumes only if the others keep the data", arguments: [1, 2, 3])
