@@ -60,8 +60,8 @@ def test_error_stays_on_the_screen(line, wanted):
 @pytest.mark.parametrize("name", [name for name in documents.NAMED if name.startswith("config-")])
 def test_configuration_error_in_the_manual(name, tmp_path):
     (tmp_path / "etcd-swift").symlink_to(harness.OURS)
-    script = f"cd '{tmp_path}'; PATH=$PWD:$PATH; exec 2>&1\n{documents.NAMED[name].commands}"
-    done = harness.run(["sh", "-c", script])
+    script = f"cd '{tmp_path}'; unset ${{!ETCD_*}}; PATH=$PWD:$PATH; exec 2>&1\n{documents.NAMED[name].commands}"
+    done = harness.run(["bash", "-c", script])
     assert done.returncode == 1
     documents.assert_shows(name, done.stdout)
 

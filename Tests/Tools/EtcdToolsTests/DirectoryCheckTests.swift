@@ -122,7 +122,7 @@ import Testing
         let survey = try DataDirectoryInspection(place.data)
         #expect(survey.damages == 1)
         #expect(survey.findings[0].path == place.data.database)
-        #expect(survey.findings[0].text.contains("the log ends at 43"))
+        #expect(survey.findings[0].text.contains("the WAL ends at 43"))
     }
 
     @Test("Damaged pages of the database are reported")
