@@ -116,7 +116,8 @@ package final class GRPCProxy: Sendable {
     /// The longest message of a client, as in etcd's proxy.
     private static let receivedBytesMax = 4 << 20
 
-    /// Learns the current revision of the cluster, if later responses must not be older.
+    /// Reads the current revision of the cluster, so that no later response has a lower revision.
+    /// Does nothing unless `Settings.isOrdered` is set.
     package func prepare() async {
         guard settings.isOrdered else { return }
         logger.info("waiting for linearized read from cluster to recover ordering")

@@ -10,8 +10,8 @@ package final class ProxyDirector: Sendable {
     package struct Endpoint: Sendable, Hashable {
         /// The client URL of a member, such as `http://127.0.0.1:2379`.
         package let origin: String
-        /// Distinguishes endpoints with the same origin in successive lists: the new one has not
-        /// failed.
+        /// Distinguishes this endpoint from one with the same origin in an earlier list, so that a
+        /// failure of the old endpoint does not count for the new one.
         fileprivate let id: Int
     }
 

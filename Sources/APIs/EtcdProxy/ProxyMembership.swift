@@ -82,11 +82,12 @@ package final class ProxyMembership: Sendable {
         noteEndpoints(clientURLs)
     }
 
-    /// Returns the URLs of the members, except those that would give up TLS. Logs the ignored URLs.
+    /// Returns the URLs of the members, without the plain-text URLs where TLS is required. Logs the
+    /// ignored URLs.
     ///
     /// Members may have TLS only among themselves, and a proxy may add TLS to a cluster without it.
     /// So if only the peers or only the proxy use TLS, http client URLs are used when there are no
-    /// others. If both use TLS, they are never used.
+    /// others. If both the peers and the proxy use TLS, http client URLs are never used.
     private func usableURLs(of members: [Member], knownAt known: [String])
         -> (peers: [String], clients: [String])
     {

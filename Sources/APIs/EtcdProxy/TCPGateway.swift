@@ -30,7 +30,8 @@ package final class TCPGateway: Sendable {
 
     /// Binds the address and starts forwarding. Throws `ListenError`.
     ///
-    /// - Parameter maxConnections: of clients; further ones wait in the kernel's queue.
+    /// - Parameter maxConnections: the maximum number of client connections; further ones wait in
+    ///   the kernel's queue.
     package func listen(
         _ address: ListenAddress, loops: EventLoops, maxConnections: Int
     ) async throws -> Listener {

@@ -114,7 +114,7 @@ package final class RequestLimits: Sendable {
 }
 
 extension NamedKeys {
-    /// Whether the range includes possible keys with `prefix`.
+    /// Whether a key that begins with `prefix` could lie in this range.
     func touches(_ prefix: Bytes) -> Bool {
         if rangeEnd.isEmpty { return key.prefix(prefix.count) == prefix }
         let isToTheEnd = rangeEnd.count == 1 && rangeEnd[0] == 0

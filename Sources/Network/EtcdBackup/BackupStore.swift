@@ -35,7 +35,7 @@ package protocol BackupStore: Sendable {
 }
 
 extension BackupStore {
-    /// Returns the backups of all lines, sorted by the times in their names.
+    /// Returns the backups of all backup lines, sorted by the times in their names.
     package func backups() async throws(BackupError) -> [StoredBackup] {
         try await list(prefix: "etcd-").compactMap { StoredBackup($0) }
     }

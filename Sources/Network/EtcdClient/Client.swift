@@ -63,7 +63,7 @@ package final class Client: Sendable {
         return try await call(method, request, options: CallOptions(deadline: deadline))
     }
 
-    /// Like `call(_:until:isIdempotent:)`, with a deadline from now on.
+    /// Like `call(_:until:isIdempotent:)`, with a timeout instead of a deadline.
     @discardableResult
     package func call<Request: ClientRequest>(
         _ request: Request, timeout: TimeAmount, isIdempotent: Bool = false

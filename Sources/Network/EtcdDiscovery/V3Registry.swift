@@ -84,7 +84,8 @@ package struct V3Registry: DiscoveryRegistry {
         }
     }
 
-    /// The start revision of a watch; 0, which stands for the present, if no revision can follow.
+    /// Returns the start revision for a watch of the changes after `position`. If that number would
+    /// overflow, returns 0, which means "from now on".
     static func revision(after position: UInt64) -> Int64 { Int64(exactly: position &+ 1) ?? 0 }
 
     /// Creates a token, which contains the size of the new cluster.

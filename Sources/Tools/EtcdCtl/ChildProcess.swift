@@ -33,18 +33,19 @@ enum ChildProcess {
     /// Runs a command that must not outlive a lock, and waits for its end.
     ///
     /// If the calling task is cancelled, the latest deadline passes, or this process ends, even by
-    /// SIGKILL, the command's process group receives SIGTERM at once and SIGKILL after
-    /// `grace`. The function then throws when that group is empty. Processes that the command
-    /// leaves at its own end keep running. The command receives no signals that are sent to the
-    /// process group of this process. If it prompts on the terminal while this process is in the
-    /// background, it is ended in the same way.
+    /// SIGKILL, the command's process group receives SIGTERM at once and SIGKILL after `grace`. The
+    /// function then throws once that group is empty. If the command exits by itself, any processes
+    /// that it has left behind keep running. The command receives no signals that are sent to the
+    /// process group of this process. If the command prompts on the terminal while this process is
+    /// in the background, it also receives SIGTERM and then SIGKILL.
     ///
     /// - Parameters:
     ///   - command: the program, searched in `PATH`, and its arguments.
     ///   - environment: further variables as `NAME=value`. As with etcd's `lock`, they do not
     ///     replace those of this process.
-    ///   - deadlines: each replaces the previous one, and the command starts after the first.
-    ///     Another process enforces them, also while this one is stopped or blocked.
+    ///   - deadlines: each deadline replaces the previous one. The command starts once the first
+    ///     has been received. Another process enforces them, even while this process is stopped or
+    ///     blocked.
     static func run(
         _ command: [String], environment: [OutputText], grace: Duration = .seconds(1),
         deadlines: AsyncStream<NIODeadline>? = nil
@@ -66,7 +67,7 @@ enum ChildProcess {
             command, variables: ownVariables + environment.map(\.bytes), graceMilliseconds: -1)
     }
 
-    /// - Parameter variables: of several with one name, the last one counts.
+    /// - Parameter variables: if several have the same name, the last one is used.
     private static func run(
         _ command: [String], variables: [[UInt8]], graceMilliseconds: Int32,
         deadlines: AsyncStream<NIODeadline>? = nil

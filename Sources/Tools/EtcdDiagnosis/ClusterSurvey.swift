@@ -19,7 +19,7 @@ import RuntimePosix
 /// It sends each member a few requests whose cost does not depend on the amount of data. The two
 /// exceptions have limits: the hashes of the keys, and the sizes of prefixes when space is low.
 struct ClusterSurvey: Sendable {
-    /// The number of leases from which a sample of them is checked for attached keys.
+    /// If the cluster has at least this many leases, a sample of them is checked for attached keys.
     static let manyLeases = 1_000
     private static let examinedLeases = 32
     /// The time between the two readings of the metrics.

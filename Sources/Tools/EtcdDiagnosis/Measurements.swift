@@ -115,7 +115,8 @@ struct Measurements: Sendable {
     var remedy: String?
     /// The WAL directory, if it is not in the data directory.
     var logDirectory: String?
-    /// The size of the largest database if the keys were not compared because of it; otherwise 0.
+    /// The size of the largest database, if it was too large for a comparison of the members' keys;
+    /// otherwise 0.
     var uncomparedBytes: Int64 = 0
     var gaps: [Gap] = []
 
@@ -145,8 +146,9 @@ struct Space: Sendable {
     /// Whether the database file shrinks by itself, which it does in etcd-swift but not in etcd.
     var shrinks: Bool
 
-    /// The fraction of the quota from which `diagnose` examines what occupies the space. It is just
-    /// above one half, where automatic compaction in the mode `quota` begins.
+    /// Once a database uses this fraction of its quota, `diagnose` examines what occupies the
+    /// space. The value is just above one half, where automatic compaction in the mode `quota`
+    /// begins.
     static let watchedShare = 0.55
 
     var share: Double { quota > 0 ? Double(used) / Double(quota) : 0 }

@@ -39,7 +39,8 @@ struct ReleaseChange: Sendable {
     /// chart are left out.
     var sets: [MemberSet] = []
     var pods: [Pod] = []
-    /// The existing volume claims that have the names of `target`'s claims.
+    /// The PersistentVolumeClaims that already exist for the pods of `target`, including the pods
+    /// that the change deletes. They are found by name: the pod `etcd-0` uses `data-etcd-0`.
     var claims: [Claim] = []
     /// The names of the pods whose restore jobs have succeeded.
     var restored: Set<String> = []

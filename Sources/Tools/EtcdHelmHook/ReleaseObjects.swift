@@ -34,7 +34,7 @@ struct PodSettings: Sendable {
 /// The StatefulSet that runs the members of one cluster.
 struct MemberSet: Sendable {
     var name: String
-    /// The number of members. It also counts during a restore, when the StatefulSet has no
+    /// The number of members. It keeps its value during a restore, when the StatefulSet has no
     /// replicas.
     var size: Int
     /// The token of the restore that is in progress, during which no member runs; otherwise `nil`.

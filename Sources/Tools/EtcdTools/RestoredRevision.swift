@@ -5,8 +5,8 @@ import EtcdCommandLine
 /// The facts from which a restore decides how much to raise the revision. Clients may have seen
 /// higher revisions than the backup has, and must not see those numbers again with other content.
 struct RestoredRevision {
-    /// The default amount. It is more revisions than a cluster writes between a backup and its
-    /// restore.
+    /// The default amount by which the revision is raised. It is more revisions than a cluster
+    /// writes between a backup and its restore.
     private static let margin: UInt64 = 1_000_000_000
 
     /// `--bump-revision`; `nil` if it is not given.

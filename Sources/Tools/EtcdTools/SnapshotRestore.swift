@@ -131,7 +131,8 @@ struct SnapshotRestore {
         throw ToolError("wal-dir \"\(directory.log)\" exists")
     }
 
-    /// Downloads the backup into the data directory. Its digest is verified and not copied.
+    /// Downloads the backup into the data directory. Verifies the digest at its end, and leaves the
+    /// digest out of the copy.
     private func fetch(_ backup: BackupSource) async throws {
         let output = try files.open(directory.database, .replace, permissions: 0o600)
         defer { output.close() }
@@ -144,8 +145,9 @@ struct SnapshotRestore {
         try output.sync()
     }
 
-    /// Copies the source file into the data directory. Its digest is verified, unless `skipsDigest`
-    /// is set, and not copied. Returns whether the file had a digest.
+    /// Copies the source file into the data directory. Verifies the digest at its end unless
+    /// `skipsDigest` is set, and leaves the digest out of the copy. Returns whether the file had a
+    /// digest.
     private func copyDatabase() throws -> Bool {
         let input = try files.open(source, .read, permissions: 0o600)
         defer { input.close() }

@@ -5,8 +5,8 @@ import Glibc
 import RuntimeCore
 import RuntimePosix
 
-/// A file in `TMPDIR` that is unlinked at once, so that its space is freed even if this process
-/// crashes.
+/// A file in `TMPDIR` that is unlinked right after it is opened, so that its space is freed even if
+/// this process crashes.
 struct TemporaryFile {
     /// The open file. Its path is below `/proc/self/fd`, and is valid until `close`.
     let file: any File

@@ -35,9 +35,9 @@ package struct AuditInterceptor: Sendable {
         return PendingAudit(pending) { handler.access.deniedOperations(of: $0, metadata.context) }
     }
 
-    /// Returns whether the rate limits allow one more request. Authenticate requests from an
-    /// address have a limit of their own, so that its other unauthenticated requests cannot use it
-    /// up.
+    /// Returns whether the rate limits allow one more request. Each client address has a separate
+    /// limit for Authenticate requests, so that other unauthenticated requests from that address
+    /// cannot prevent a client from authenticating.
     func admits(_ user: String, _ metadata: CallMetadata, _ keys: [NamedKeys], isLogin: Bool)
         -> Bool
     {

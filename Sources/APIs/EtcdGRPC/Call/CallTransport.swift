@@ -31,8 +31,8 @@ package protocol CallTransport: AnyObject {
     /// client. For calls with a stream of requests.
     func holdRequests()
     func resumeRequests()
-    /// Moves the single request to the client's memory limit for waiting calls. Returns false if it
-    /// does not fit, and true by default.
+    /// Counts the call's request against the client's memory limit for waiting calls from now on.
+    /// Returns false if that would exceed the limit. The default implementation returns true.
     func beginWaiting() -> Bool
 }
 

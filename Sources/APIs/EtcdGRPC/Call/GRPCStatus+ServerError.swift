@@ -20,9 +20,9 @@ extension GRPCStatus {
         self.init(code, GRPCStatus.text(of: error))
     }
 
-    /// Creates the status that ends a stream whose credentials or permissions were revoked. Only
-    /// after the code UNAVAILABLE does etcd's client authenticate again and resume the watches that
-    /// are still permitted.
+    /// Creates the status that ends a stream whose credentials or permissions were revoked. The
+    /// code is UNAVAILABLE, because only that code makes etcd's client authenticate again and
+    /// resume the watches that are still permitted.
     init(revocation error: ServerError) { self.init(.unavailable, error.text) }
 
     /// Returns the text of an error in the v3 API. `ServerError.text` has the texts of the v2 API,

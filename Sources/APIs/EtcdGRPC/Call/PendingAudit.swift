@@ -50,7 +50,7 @@ final class PendingAudit: ReplyReceiver, EndlessResponse {
 
     func identify() { pending.identify() }
 
-    /// Adds the objects that only the response names.
+    /// Adds to the record the details that are known only from the response.
     func describe(response: some ProtobufMessage) {
         guard pending.isOpen else { return }
         if let txn, let response = response as? TxnResponse { return executed(txn, response) }

@@ -17,8 +17,8 @@ package struct PermissionGate: Sendable {
     /// The result of a check against the users and roles that this member has now.
     struct Decision {
         var error: ServerError?
-        /// Whether the method works without a quorum. If the barrier fails, the decision is then
-        /// made with the users that this member has.
+        /// Whether the method works without a quorum. If so, a failed ReadIndex barrier does not
+        /// fail the call: the decision is made with the users and roles that this member has now.
         var isLocal = false
         /// Whether even a permitted call waits for the barrier. That is needed where the apply role
         /// would not notice that the caller's credentials have been revoked.
@@ -32,7 +32,8 @@ package struct PermissionGate: Sendable {
 
     let handler: RequestHandler
 
-    /// Decides again after a barrier, and then fails the call or calls `body`.
+    /// Waits for a ReadIndex barrier, so that this member's users and roles are up to date, and
+    /// checks the permission again. Calls `body` if the call is permitted, and otherwise fails it.
     func confirm<Response>(
         _ first: Decision, _ request: some ProtobufMessage, _ call: ServerCall<Response>,
         then body: @escaping () -> Void

@@ -32,8 +32,8 @@ extension ServerCall {
     /// - Parameters:
     ///   - start: receives the address for the reply; returns the request's ID or an error.
     ///   - body: responds to the call. Receives all replies but errors, such as `.v3(.success)`.
-    ///   - isBoundUntilApplied: whether the timeout ends when the request is applied, although its
-    ///     reply may come later.
+    ///   - isBoundUntilApplied: whether the timeout covers only the time until the request is
+    ///     applied. The reply may then take any time.
     package func wait(
         on handler: RequestHandler, isBoundUntilApplied: Bool = false,
         _ start: (ReplyAddress) -> Result<RequestID, ServerError>,
@@ -95,8 +95,8 @@ extension ServerCall {
     /// Calls `body` when this member has applied all changes of users and roles that were
     /// acknowledged before now, which may be at once.
     ///
-    /// - Parameter isLocal: whether the call works without a quorum. If the member cannot catch up,
-    ///   `body` is then called nevertheless; otherwise the call fails.
+    /// - Parameter isLocal: whether the call works without a quorum. It matters when the member
+    ///   cannot catch up: with true, `body` is called anyway, and with false, the call fails.
     func catchUp(on handler: RequestHandler, isLocal: Bool, then body: @escaping () -> Void) {
         let isBlocked = !handler.knowsLeader || handler.status.isStorageFull
         if handler.status.leadsUndisputed

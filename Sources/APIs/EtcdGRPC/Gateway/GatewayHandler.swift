@@ -38,7 +38,8 @@ package final class GatewayHandler: HTTPHandler {
         bodyBytesMax = GatewayHandler.jsonFactor * message
     }
 
-    /// Whether the gateway handles `path`, if only with a 404. The path must be decoded and clean.
+    /// Whether the gateway handles `path`, even if its response is a 404. The path must be decoded
+    /// and clean.
     package func serves(path: String) -> Bool {
         path.hasPrefix("/v3") && (GatewayHandler.name(path) != nil || isBarePrefix(path))
     }
@@ -70,8 +71,8 @@ package final class GatewayHandler: HTTPHandler {
         return .stream(requests(of: endpoint, metadata, responder))
     }
 
-    /// Starts a call whose requests arrive during the call. Over a WebSocket this may be a single
-    /// one.
+    /// Starts a call before its requests have arrived. Over a WebSocket, even a method with a
+    /// single request is started in this way.
     private func requests(
         of endpoint: RegisteredMethod, _ metadata: CallMetadata, _ responder: any HTTPResponder
     ) -> GatewayRequests {

@@ -10,8 +10,9 @@ import RuntimeCore
 /// Splits a request body into messages and passes them to the call's request stream. Confined to
 /// its event loop.
 ///
-/// As in etcd 3.5, an invalid first message fails the call, and a later one ends the requests
-/// without an error. Since 3.6, etcd ends them in both cases, and a watch never responds.
+/// As in etcd 3.5, an invalid first message fails the call, and a later invalid message ends the
+/// request stream without an error. Since 3.6, etcd reports no error for the first message either,
+/// so such a watch never gets a response.
 final class GatewayRequests: HTTPBodySink {
     private let eventLoop: any EventLoop
     private let messageBytesMax: Int

@@ -66,8 +66,8 @@ final class GatewaySocket: HTTPResponder, HTTPBodySink, AuditedResponder {
 
     // MARK: HTTPBodySink
 
-    /// Passes a message of the client on with a newline, which marks the end of a JSON value that
-    /// is a number.
+    /// Passes on a message of the client, followed by a newline. If the message is a bare JSON
+    /// number, the parser needs the newline to see where the number ends.
     func receive(_ message: ByteBuffer) -> EventLoopFuture<Void> {
         guard let requests else { return eventLoop.makeSucceededVoidFuture() }
         var line = message

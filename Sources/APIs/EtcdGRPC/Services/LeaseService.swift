@@ -154,7 +154,7 @@ private final class KeepAliveStream: RequestStreamHandler {
     private let handler: RequestHandler
     private let relay: any QueryRelay
     private var renewals = CircularBuffer<KeepAlive>()
-    /// Whether the last request waits for its permission, or was denied.
+    /// Whether the permission check of the latest request is still in progress, or has failed.
     private var isChecking = false
     private var haveRequestsEnded = false
 

@@ -73,7 +73,7 @@ struct RangeChunks: Sendable {
         }
     }
 
-    /// Moves the start of the range behind the chunk, and chooses the size of the next one.
+    /// Moves the start of the remaining range past `chunk`, and chooses the size of the next chunk.
     private mutating func advance(past chunk: RangeResponse, _ targetBytes: Int) {
         if revision == 0 { revision = chunk.header?.revision ?? 0 }
         if rest.revision <= 0 { rest.revision = revision }

@@ -18,7 +18,8 @@ package final class Tracer: Sendable {
     package let wakeUps: AsyncStream<Void>
     private let wakeUp: AsyncStream<Void>.Continuation
 
-    /// - Parameter rate: sampled calls per million, of those whose clients do not trace them.
+    /// - Parameter rate: how many calls per million are sampled. It applies only to calls without a
+    ///   trace context from the client.
     package init(samplesPerMillion rate: Int, clock: any Clock) {
         sampler = TraceSampler(perMillion: rate)
         self.clock = clock

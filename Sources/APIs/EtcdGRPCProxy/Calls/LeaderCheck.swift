@@ -8,8 +8,8 @@ import EtcdProto
 import NIOCore
 import RuntimeCore
 
-/// Asks the cluster every second whether it has a leader, and ends the streams of clients that
-/// require one if it has none. Use on the event loop of `client` only.
+/// Asks the cluster every second whether it has a leader. If it has none, ends the streams whose
+/// clients require a leader. Use on the event loop of `client` only.
 ///
 /// A member reports the loss of its leader only on open calls, so this check is needed for idle
 /// clients. An unreachable member does not count as a lost leader: it may just be restarting, and

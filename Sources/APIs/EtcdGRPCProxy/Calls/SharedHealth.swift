@@ -12,8 +12,8 @@ import EtcdProto
 import NIOCore
 import RuntimeCore
 
-/// Passes the responses of one Health/Watch call to all watching clients. The call to the member is
-/// open as long as there are any. Use on the event loop of `client` only.
+/// Passes the responses of one Health/Watch call to all watching clients. The call to the member
+/// stays open as long as any client is watching. Use on the event loop of `client` only.
 final class SharedHealth: GRPCClientCallDelegate {
     private let client: Client
     private var call: ClusterCall?
@@ -35,7 +35,8 @@ final class SharedHealth: GRPCClientCallDelegate {
         }
     }
 
-    /// The response with the status SERVICE_UNKNOWN. Members have no service with a name.
+    /// The response with the status SERVICE_UNKNOWN. Members report health only for the empty
+    /// service name.
     private static let serviceUnknown = OpaqueMessage(Bytes([0x08, 3]))
 
     private func add(_ watcher: ServerCall<OpaqueMessage>) {

@@ -173,7 +173,7 @@ extension RequestOp.Request {
         }
     }
 
-    /// The same request without serializable reads; `nil` if it has none.
+    /// This request with its serializable reads made linearizable; `nil` if it has no such reads.
     fileprivate var linearizable: RequestOp.Request? {
         switch self {
         case .range(var range):

@@ -251,7 +251,8 @@ actor LeasingKV {
 
     // MARK: Ownership
 
-    /// Makes it possible to own keys until the task is cancelled.
+    /// Maintains the lease and the watch that the proxy needs to own keys. Runs until the task is
+    /// cancelled.
     func run() async {
         while !Task.isCancelled {
             try? await own()

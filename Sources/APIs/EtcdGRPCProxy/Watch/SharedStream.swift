@@ -51,7 +51,9 @@ final class SharedStream {
 
     /// Removes and returns the clients of a watch that wait for progress.
     ///
-    /// - Parameter includesDeferred: false for a response, true if the watch leaves this stream.
+    /// - Parameter includesDeferred: whether to include the clients that wait for the next progress
+    ///   request. Pass false when a response has arrived, and true when the watch leaves this
+    ///   stream.
     func takeWaiters(of watch: SharedWatch, includesDeferred: Bool) -> [WatchSubscription] {
         let id = ObjectIdentifier(watch)
         let later = includesDeferred ? deferred.removeValue(forKey: id)?.all ?? [] : []

@@ -22,8 +22,8 @@ final class SharedWatch: WatchReceiver {
     /// The revision of the first event that has not been delivered. For a watch without a start
     /// revision, it is 0 until the member has created the watch.
     private(set) var next: Int64
-    /// The revision of the latest response to a request for progress, after which the stream
-    /// resumes the watch.
+    /// The revision in the latest response to a progress request. If the stream has to resume the
+    /// watch, it continues after this revision.
     private var reported: Int64 = 0
     /// The member's revision when it created the watch.
     private var createdAt = Int64.max
@@ -62,7 +62,7 @@ final class SharedWatch: WatchReceiver {
         return stream.takeWaiters(of: self, includesDeferred: true)
     }
 
-    /// Creates the watch on a member, from `next` on, instead of the previous one.
+    /// Creates a watch on a member that starts at revision `next`, and ends the previous watch.
     private func begin(on kind: SharedStream.Kind) {
         let request = WatchCreateRequest(
             key: keys.key, rangeEnd: keys.end, startRevision: next, progressNotify: true,
@@ -115,8 +115,9 @@ final class SharedWatch: WatchReceiver {
         }
     }
 
-    /// Restarts the watch at the member's revision if it would start in the future, because that
-    /// would block all progress requests on its stream. Its clients ignore the earlier events.
+    /// Restarts the watch at the member's current revision if the watch is ahead of the member. A
+    /// watch that starts at a future revision would block all progress requests on its stream. The
+    /// clients of the watch ignore the extra events.
     func resumed(at revision: Int64) {
         guard let kind = upstream?.stream.kind, max(next, reported + 1) > revision + 1 else {
             return

@@ -10,7 +10,7 @@ final class SharedDocument: Sendable {
 
     init(lifetimeMilliseconds: UInt64) { self.lifetimeMilliseconds = lifetimeMilliseconds }
 
-    /// Returns the latest document, or calls `make` if that has outlived its lifetime.
+    /// Returns the latest document, or calls `make` for a new one if the latest has expired.
     func json(
         at now: Instant, on loop: any EventLoop, make: () -> EventLoopFuture<[UInt8]>
     ) -> EventLoopFuture<[UInt8]> {

@@ -9,7 +9,7 @@ import RuntimeCore
 
 import struct NIOHTTP1.HTTPHeaders
 
-/// The response writer of a request: all that the request retains while it waits.
+/// The response writer of a request. A request that waits keeps only this value in memory.
 struct ClientResponder {
     let responder: any HTTPResponder
     /// Header fields of every response (CORS).
@@ -48,7 +48,7 @@ struct Exchange {
             body: ByteBuffer(bytes: body))
     }
 
-    /// Responds without a content type. The listener adds that of plain text.
+    /// Responds without a content type. The listener then adds `text/plain`.
     func respondUntyped(status: Int, body: [UInt8]) {
         client.responder.respond(
             status: status, headers: client.headers([]), body: ByteBuffer(bytes: body))

@@ -230,9 +230,9 @@ package final class HTTPRouter: HTTPHandler {
             client: ClientResponder(responder: responder, fields: fields))
     }
 
-    /// Returns the plan for a request whose head shows that it is not permitted. This member may
-    /// not have applied a grant yet. So the body waits for a ReadIndex barrier, and is read only if
-    /// the request is permitted then.
+    /// Returns the plan for a request whose head shows that it is not permitted. The permission may
+    /// have been granted by an entry that this member has not applied yet. So the body waits for a
+    /// ReadIndex barrier, and is read only if the request is permitted then.
     ///
     /// The rejection is not left to `handle`: if authentication were disabled in between, `handle`
     /// would execute the request with an empty body.

@@ -26,9 +26,9 @@ import struct NIOHTTP1.HTTPHeaders
 
 /// Checks permissions. Shared by all event loops; results arrive on the event loop of the request.
 final class V2Access: Sendable {
-    /// How long later writes of keys need no barrier, after a barrier has shown that there is no
-    /// user root. That is safe, because enabling authentication from that state takes longer: it
-    /// needs several writes and a password hash.
+    /// How long writes of keys may skip the ReadIndex barrier, once a barrier has shown that the
+    /// user root does not exist. That is safe, because enabling authentication from that state
+    /// takes longer: it needs several writes and a password hash.
     private static let openMilliseconds: UInt64 = 10
     /// The memory limit for requests that wait for a barrier while authentication is enabled. No
     /// password has been checked yet, so any client can cause this cost.
@@ -212,7 +212,8 @@ final class V2Access: Sendable {
         waiter.join()
     }
 
-    /// Like `awaitBarrier`, before a write. Calls `then` at once if the result is known.
+    /// Like `awaitBarrier`, for use before a write. Calls `then` at once if this member is the
+    /// undisputed leader (with `nil`), or else if its storage is full (with an error).
     func catchUp(_ exchange: Exchange, then: @escaping (ServerError?) -> Void) {
         if handler.status.leadsUndisputed { return then(nil) }
         if handler.status.isStorageFull { return then(.noSpace) }

@@ -122,7 +122,7 @@ final class V2WatchWaiter: ReplyReceiver, EndlessResponse {
         }
     }
 
-    /// Ends the watch, and the response as soon as it contains whole events only.
+    /// Ends the watch. The response ends, too, but not in the middle of an event.
     private func end() {
         if token == nil { return }
         guard parts == nil else {

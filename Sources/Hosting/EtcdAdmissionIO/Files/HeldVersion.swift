@@ -27,8 +27,8 @@ extension MemberStorage {
         return ProgramVersion.release(keeping: version ?? config.serverVersion)
     }
 
-    /// Saves the release for the next startup. Logs a message if it is older than the newest one
-    /// that the settings allow, because the cluster version cannot rise then.
+    /// Saves the release for the next startup. Logs a message if the settings allow a newer release
+    /// than `release`, because this member then keeps the cluster version from rising.
     func record(_ release: SemanticVersion) {
         do throws(FileError) {
             try Bootstrap.setLastRelease(release, in: directory, fileSystem)

@@ -16,7 +16,7 @@ enum ReleaseCheck {
     ///
     /// - Parameters:
     ///   - cluster: the membership as of the last entry in the database.
-    /// - own: the release that the member emulates.
+    ///   - own: the release that the member emulates.
     ///   - newest: the newest release that the settings allow. In a downgrade, the database may
     ///     still be of a newer release than the WAL has selected as `own`.
     static func run(

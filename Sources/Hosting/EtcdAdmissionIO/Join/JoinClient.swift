@@ -44,9 +44,9 @@ struct JoinClient: Sendable {
     /// The caller must close the client.
     ///
     /// - Parameters:
-    /// - known: client URLs to try before those of `--join`. Plain-text URLs are left out if TLS is
-    ///   required.
-    ///   - attempt: each attempt uses another endpoint.
+    ///   - known: client URLs to try before those of `--join`. Plain-text URLs are left out if TLS
+    ///     is required.
+    ///   - attempt: the number of the attempt, which selects the endpoint.
     init(
         _ join: JoinSettings, _ config: ServerConfig, known: [String] = [], attempt: Int,
         loop: any EventLoop
@@ -243,9 +243,9 @@ extension JoinFailure {
 }
 
 extension TLSRequirement {
-    /// Requires TLS if the URLs of `--join` use it. If there are none but a user is set, the
-    /// member's own client URLs decide, so that the password is not sent in plain text in a TLS
-    /// cluster.
+    /// Requires TLS if the URLs of `--join` use it. If `--join` has no URLs and a user is set,
+    /// requires TLS if the member's own client URLs use it, so that the password is not sent in
+    /// plain text in a TLS cluster.
     init(_ join: JoinSettings, _ config: ServerConfig) {
         let usesOwn = join.endpoints.isEmpty && !join.user.isEmpty
         self.init(given: usesOwn ? config.advertiseClientURLs.map(\.text) : join.endpoints)

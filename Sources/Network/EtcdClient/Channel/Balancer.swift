@@ -7,7 +7,8 @@ import NIOCore
 /// Dials all endpoints concurrently, and spreads calls over those that are ready. Use on one event
 /// loop only.
 final class Balancer {
-    /// The interval at which waiting calls are checked, and the endpoints if there are several.
+    /// The interval at which waiting calls are checked. If there are several endpoints, they are
+    /// checked at the same time.
     private static let tick = TimeAmount.milliseconds(50)
     /// The interval at which the endpoints are checked while no call waits.
     private static let idleTick = TimeAmount.milliseconds(250)

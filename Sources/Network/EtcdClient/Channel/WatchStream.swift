@@ -61,7 +61,8 @@ package final class StreamedWatch {
 package final class WatchStream: GRPCClientCallDelegate {
     /// The pause before a new call grows by this step with each failure, up to twenty steps.
     private static let pauseStep = TimeAmount.milliseconds(25)
-    /// The number of failed calls whose pauses add up to three seconds, the time for an election.
+    /// After this many failed calls, the pauses between them add up to three seconds, which is
+    /// enough time for an election.
     private static let electionFailures = 16
     /// The most calls in a row that may be rejected for their credentials.
     private static let rejectionsMax = 100
@@ -264,9 +265,9 @@ package final class WatchStream: GRPCClientCallDelegate {
 
     /// Passes the response to a progress request to the watches for which it is valid.
     ///
-    /// The response may arrive after the creation of a watch that the member had not yet created
-    /// when it made the response. If that watch starts at a past revision, the response would make
-    /// it skip events. In that case progress is requested again.
+    /// A member may prepare the progress response, then create a watch, and send the progress
+    /// response last. If the new watch starts at a past revision, that response would make it skip
+    /// events. Such a watch does not receive the response, and progress is requested again.
     private func receiveProgress(_ response: WatchResponse) {
         progressRequests = max(0, progressRequests - 1)
         let revision = response.header?.revision ?? 0

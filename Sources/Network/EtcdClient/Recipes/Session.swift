@@ -45,13 +45,14 @@ package final class Session: Sendable {
 
     /// Grants a lease, renews it while `work` runs, and revokes it.
     ///
-    /// If the lease is gone, or no keep-alive has succeeded `margin` before it can expire, `work`
-    /// is cancelled. This function then throws an error with the code `aborted`, after `work` has
-    /// returned.
+    /// `work` is cancelled if the lease is gone, or if keep-alives fail until only `margin` is left
+    /// before the lease can expire. This function then throws an error with the code `aborted`,
+    /// after `work` has returned.
     ///
     /// - Parameters:
     ///   - seconds: the time to live; the cluster may grant more.
-    ///   - grace: at most half of the time to live; `nil` for a sixteenth, up to a second.
+    ///   - grace: the time that `work` gets to end after it is cancelled, at most half of the TTL.
+    ///     With `nil` it is a sixteenth of the TTL, but at most one second.
     package static func run<Value: Sendable>(
         _ client: Client, seconds: Int64, grace: TimeAmount? = nil,
         _ work: @escaping @Sendable (Session) async throws(GRPCStatus) -> Value

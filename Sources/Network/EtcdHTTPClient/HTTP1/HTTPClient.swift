@@ -53,8 +53,8 @@ package final class HTTPClient: Sendable {
     /// `isRepeatable` or its method.
     ///
     /// - Parameters:
-    ///   - timeout: for the dial, which begins after the DNS lookup, and again for the exchange.
-    ///     It starts again as long as 64 KiB are transferred in that time.
+    ///   - timeout: for the dial, which begins after the DNS lookup, and again for the exchange. If
+    ///     at least 64 KiB were transferred when the timeout expires, it starts again.
     ///   - maximumBody: bytes; a longer response fails as `.tooLarge`.
     package func execute(
         _ request: HTTPClientRequest, on loop: any EventLoop, timeout: TimeAmount, maximumBody: Int

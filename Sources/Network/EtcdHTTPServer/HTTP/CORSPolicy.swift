@@ -159,8 +159,9 @@ package struct CORSPolicy: Sendable {
         return ["PUT", "DELETE"].contains(head.method) || type.hasPrefix("application/json")
     }
 
-    /// Whether this is a WebSocket handshake without the fields that the Fetch and WebSocket
-    /// standards require of browsers. A page cannot remove them. Libraries send an origin, too.
+    /// Whether this is a WebSocket handshake from a client library instead of a browser. Both send
+    /// an Origin, so a library is recognized by the lack of the fields that the Fetch and WebSocket
+    /// standards require of browsers. A web page cannot remove those fields.
     private static func isLibraryHandshake(_ head: HTTPRequestHead) -> Bool {
         head.requestsWebSocket && !head.headers.contains(name: "pragma")
             && !head.headers.contains(name: "sec-websocket-extensions")

@@ -159,8 +159,9 @@ extension HTTP1Session {
 
     // MARK: Time limit
 
-    /// Enforces the header timeout with at most one timer per connection. It starts when an
-    /// incomplete head arrives, and is extended if a later head is incomplete when it fires.
+    /// Enforces the header timeout with at most one timer per connection. The timer starts when an
+    /// incomplete head arrives. If it fires while the head of a later request is incomplete, it is
+    /// set again for the time that this request has left.
     func updateHeadTimeout() {
         guard case .head = phase, waitingHead == nil, input.readableBytes > 0, mayParseHead else {
             headSince = nil

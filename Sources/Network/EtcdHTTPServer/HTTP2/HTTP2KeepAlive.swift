@@ -11,9 +11,9 @@ package struct HTTP2Settings: Sendable {
     package var collectedBytesMax = HTTP2Limits.collectedBytesMax
     /// Minimum interval of a client's pings while it has open requests.
     package var clientPingMilliseconds: UInt64 = 5_000
-    /// Whether the minimum also applies to TLS connections. etcd ports that serve both gRPC and
-    /// HTTP over TLS use Go's HTTP server, which permits any number of pings, and clients rely on
-    /// it.
+    /// Whether `clientPingMilliseconds` also applies to TLS connections. etcd ports that serve both
+    /// gRPC and HTTP over TLS use Go's HTTP server, which permits any number of pings, and clients
+    /// rely on it.
     package var limitsPingsOverTLS = false
     /// Time without input after which the client is pinged; 0 for never.
     package var pingMilliseconds: UInt64 = 2 * 3_600_000

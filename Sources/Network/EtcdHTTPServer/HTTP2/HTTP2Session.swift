@@ -236,7 +236,8 @@ final class HTTP2Session: ChannelDuplexHandler, ServerConnection, RequestHolder 
     }
 
     /// Collects libnghttp2's output while the channel is writable and the work budget lasts. Sends
-    /// all but the last part.
+    /// the output whenever it reaches `HTTP2Limits.writtenBytes`, and leaves the last part for
+    /// `flush`.
     func prepareOutput() {
         while channelIsWritable, !isClosing, output.readableBytes < HTTP2Limits.writtenBytes,
             nghttp2_session_want_write(session) != 0

@@ -22,7 +22,7 @@ final class ConnectionBalancer {
         advanceToLeastBusy()
     }
 
-    /// The loop for the next connection: the first of those with the fewest.
+    /// The loop for the next connection: the first of the loops with the fewest connections.
     private var leastBusy: Int {
         var best = 0
         for position in counts.indices where counts[position] < counts[best] { best = position }

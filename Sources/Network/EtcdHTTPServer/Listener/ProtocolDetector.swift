@@ -76,7 +76,8 @@ final class ProtocolDetector: ChannelInboundHandler, RemovableChannelHandler, Se
         leave { try $0.pipeline.syncOperations.addHandler(session, position: .after(self)) }
     }
 
-    /// Starts a TLS handshake. Closes the connection if the listener has no TLS, or inside of TLS.
+    /// Starts a TLS handshake. Closes the connection instead if the listener has no TLS, or if the
+    /// connection already uses TLS.
     private func startTLS() {
         guard let tls = loop.settings.tls, knownInfo == nil else { return closeNow() }
         leave { context in

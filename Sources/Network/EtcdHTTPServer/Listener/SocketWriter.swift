@@ -8,7 +8,8 @@ import NIOCore
 /// of the channel must pass through this object. Use on the channel's event loop only.
 final class SocketWriter {
     private let socket: any NIOTransportAccessibleChannelCore<CInt>
-    /// Writes that are in NIO's queue. Later ones must follow them there.
+    /// The number of writes in NIO's queue. While there are any, later writes must use that queue,
+    /// too, to keep their order.
     private var queuedWrites = 0
 
     /// `nil` if the channel has no socket.

@@ -16,8 +16,9 @@ package final class RequestBudget: Sendable {
     /// The number of `UnfinishedRequests` objects that hold any of this memory.
     fileprivate let users = Atomic<Int>(0)
 
-    /// - Parameter report: called on event loops, twice a second at most on each, with the number
-    ///   of connections whose requests were dropped and the address of the last; must not block.
+    /// - Parameter report: receives the number of connections whose requests were dropped, and the
+    ///   address of the last such connection. Each event loop calls it at most twice a second. It
+    ///   must not block.
     package init(
         bytesMax: Int, report: @escaping @Sendable (_ count: Int, _ client: String) -> Void
     ) {

@@ -43,7 +43,8 @@ final class WebSocketSession: BufferedConnection, WebSocketWriter {
 
     // MARK: Input
 
-    /// Reading stops, even of pings, while the client does not receive output.
+    /// While the client does not read its output, this server reads nothing from it, not even
+    /// pings.
     override var mustNotRead: Bool {
         closing == .no && (sinkIsBusy || !channelIsWritable)
     }

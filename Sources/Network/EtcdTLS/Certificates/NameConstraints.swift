@@ -175,7 +175,8 @@ struct NameConstraints: Sendable {
         }
     }
 
-    /// Whether a wildcard name includes the domain.
+    /// Whether `name` is a wildcard that matches the domain in `limit`, as `*.example.com` matches
+    /// `a.example.com`.
     private static func covers(_ name: AlternativeName, _ limit: Limit) -> Bool {
         guard case .dns(let pattern) = name, case .dns(let domain) = limit,
             pattern.hasPrefix("*.")

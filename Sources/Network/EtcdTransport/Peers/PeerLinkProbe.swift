@@ -17,8 +17,9 @@ package import RuntimeCore
 /// state. The member then posts the rejection to the peer URLs that came with the request, which
 /// proves that it can connect. etcd does the same.
 ///
-/// etcd 3.3 ignores the pre-vote request, but rejects an outdated heartbeat. The heartbeat is only
-/// the second attempt, because etcd may drop a response to its leader in favour of this rejection.
+/// etcd 3.3 ignores the pre-vote request, but rejects an outdated heartbeat. So a member that does
+/// not react to the pre-vote request receives such a heartbeat. The heartbeat is not sent first,
+/// because etcd may drop a response to its real leader in favour of that rejection.
 package final class PeerLinkProbe: HTTPHandler {
     private static let timeoutMilliseconds: Int64 = 2_000
     private static let pollMilliseconds: Int64 = 20

@@ -79,7 +79,7 @@ package struct ClusterQueries: Sendable {
     }
 
     /// Returns whether a downgrade of the cluster is in progress, or false if no member responds.
-    /// Members cannot respond while they have no quorum without the joining member.
+    /// If the cluster needs the joining member for its quorum, no member can respond.
     package func isDowngrading(from urls: [String], timeout: TimeAmount) async -> Bool {
         for url in urls {
             if let response = await get("/downgrade/enabled", at: url, timeout: timeout) {

@@ -159,8 +159,8 @@ package struct PeerHTTPHandler: HTTPHandler {
     }
 
     /// Returns whether the sender was removed from this cluster and its lineage has the same
-    /// beginning. After `--force-new-cluster` the two lineages may differ in later terms, but the
-    /// sender must still learn of its removal.
+    /// beginning as this member's. After `--force-new-cluster` the two lineages may differ in later
+    /// terms, but the sender must still learn of its removal.
     private func wasRemoved(_ sender: Substring, _ head: EtcdHTTPServer.HTTPRequestHead) -> Bool {
         MemberID(hexadecimal: sender).map(transport.members.isRemoved) == true
             && PeerProgram(head.headers).lineage?.beginsDifferently(

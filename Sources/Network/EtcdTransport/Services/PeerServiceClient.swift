@@ -27,8 +27,8 @@ package final class PeerServiceClient: Sendable {
 
     /// - Parameters:
     ///   - lineage: returns this member's lineage. Hashes from another lineage are rejected.
-    ///   - loops: the loops of the callers. Only the first few send, so that the limits of requests
-    ///     and the idle connections do not grow with their number.
+    ///   - loops: the loops of the callers. Only the first few loops send requests, so that more
+    ///     loops do not mean more concurrent requests or more idle connections.
     package init(
         client: HTTPClient, clusterID: UInt64,
         lineage: @escaping @Sendable () -> LineageID = { .unknown }, loops: [any EventLoop]

@@ -27,7 +27,8 @@ package enum DatabaseDelivery {
 }
 
 extension PeerTransport {
-    /// Posts a database to the peer URLs that the cluster has for a member, until one takes it.
+    /// Posts a database to the peer URLs that the cluster has for a member, until one URL accepts
+    /// it.
     ///
     /// - Parameter image: returns the database; called only if the transfer can begin.
     package func deliverDatabase(

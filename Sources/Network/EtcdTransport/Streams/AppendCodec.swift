@@ -7,7 +7,8 @@ package import NIOCore
 package import Raft
 import RuntimeCore
 
-/// The last Raft log position that an end of the stream has seen.
+/// The term and Raft log index at which the previous message of a stream ended. The encoder and the
+/// decoder both track them, so that the next frame can omit them.
 private struct AppendPosition {
     var term: UInt64 = 0
     var index: UInt64 = 0
@@ -29,14 +30,16 @@ private enum FrameKind {
     static let message: UInt8 = 2
 }
 
-/// Encodes the messages of one append stream. Each stream needs its own, because a frame depends on
-/// the previous one.
+/// Encodes the messages of one append stream. Each stream needs its own encoder, because a frame
+/// depends on the previous one.
 package struct AppendEncoder {
     private var position = AppendPosition()
 
     package init() {}
 
-    /// Appends the frame of `message`, in the short form if it continues the previous append.
+    /// Encodes `message` as one frame at the end of `output`. If it is a Raft append that continues
+    /// where the previous message ended, with the same term, the frame holds only the entries and
+    /// the commit index. Otherwise the frame holds the whole message.
     package mutating func encode(_ message: Message, into output: inout [UInt8]) {
         if message.kind == .append, position.matches(message) {
             output.append(FrameKind.entries)

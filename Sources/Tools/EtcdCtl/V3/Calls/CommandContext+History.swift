@@ -153,8 +153,8 @@ extension CommandContext {
     /// Before 3.4.25 and 3.5.8, etcd reports progress at once, although events are still to come.
     /// But it serves lagging watches in passes, and each pass first cancels the watches that start
     /// before the compacted revision. A watch with a negative start revision is always canceled in
-    /// this way. So a whole pass lies between two such cancellations, and a watch that gets no
-    /// event in that pass has caught up.
+    /// this way. This method creates two such watches, one after the other. A whole pass lies
+    /// between their cancellations, and a watch that gets no event in that pass has caught up.
     private func requestProgress(afterCatchUpOf keys: KeyArguments) async throws(GRPCStatus) {
         try await (NIODeadline.now() + .milliseconds(50)).wait()
         for _ in 0..<2 {

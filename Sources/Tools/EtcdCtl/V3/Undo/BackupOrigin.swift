@@ -10,8 +10,8 @@ import RuntimeCore
 
 extension V3UndoKeys {
     /// Returns the reason why a backup cannot be a past state of this cluster, or `nil` if nothing
-    /// suggests that. It compares the keys first, because they are the best evidence, and with etcd
-    /// the only one.
+    /// suggests that. It compares the keys first, because they are the best evidence. If the server
+    /// is etcd, they are the only evidence.
     func difference(from old: KeySet, of origin: BackupReader.Origin) async throws(ToolError)
         -> String?
     {

@@ -12,8 +12,8 @@ import RuntimePosix
 /// A JSON file with one key on each line, as undo.md describes it. The console uses the same
 /// format.
 struct KeyFile: Sendable {
-    /// What an interrupted undo needs to resume, besides the old keys, even after their revision
-    /// was compacted.
+    /// The details of an undo that are saved together with the old keys. With both, an interrupted
+    /// undo can resume even after the revision of the old keys was compacted.
     struct Attempt: Sendable {
         /// The ID of the cluster, in hexadecimal.
         let cluster: String

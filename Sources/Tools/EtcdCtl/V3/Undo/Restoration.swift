@@ -25,8 +25,8 @@ struct Restoration {
         .boolean("yes", "Do not ask for confirmation", shorthand: "y"),
     ]
 
-    /// Changes below this size usually fit into one transaction, so they proceed even if the old
-    /// keys cannot be saved.
+    /// Changes below this size usually fit into one transaction, so the undo writes them even if
+    /// the old keys cannot be saved.
     private static let smallBytes = 16 << 10
 
     let keys: any UndoKeys

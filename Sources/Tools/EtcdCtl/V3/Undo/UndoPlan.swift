@@ -45,8 +45,8 @@ struct UndoPlan: Sendable {
 
     /// The deletions, and then the other changes, each in the order of the keys.
     private(set) var changes: [UndoChange] = []
-    /// The keys that differ but are skipped because of a lease: they had one in the old state, or
-    /// are new and have one.
+    /// The keys that differ but are skipped because of a lease. Such a key either had a lease in
+    /// the old state, or did not exist then and has a lease now.
     private(set) var leased: [Bytes] = []
     /// The keys that differ but are skipped, because they have changed after `Start`.
     private(set) var conflicts: [Bytes] = []
