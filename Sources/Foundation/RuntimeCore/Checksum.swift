@@ -87,8 +87,9 @@ package enum CRC32C {
         }()
 
         /// Advances the register over `buffer`, three lanes at a time. The lanes can be combined
-        /// because a CRC is linear: the register after two lanes is that of the first, advanced
-        /// over a lane of zeros, xor that of the second.
+        /// because a CRC is linear: to get the register after two lanes, advance the register of
+        /// the first lane over a lane of zeros, and xor the result with the register of the second
+        /// lane.
         static func advance(_ register: UInt32, over buffer: UnsafeRawBufferPointer) -> UInt32 {
             guard var next = buffer.baseAddress else { return register }
             var register = register

@@ -55,8 +55,8 @@ package final class ClientMemory: Sendable {
         }
     }
 
-    /// Counts the request of a call that may wait indefinitely, or removes it if `bytes` is
-    /// negative. Such requests have a limit of their own, as large as that of `Kind.requests`.
+    /// Counts the memory of a request that may wait indefinitely. A negative `bytes` releases that
+    /// memory. Such requests have a limit of their own, as large as that of `Kind.requests`.
     ///
     /// - Returns: false, without counting it, if the request does not fit.
     @discardableResult

@@ -43,7 +43,8 @@ package struct WallTime: Comparable, Hashable, Sendable {
     }
 }
 
-/// A reading of both the monotonic clock and the wall clock. A role receives one for each run.
+/// A reading of both the monotonic clock and the wall clock. A `Role` receives one reading each
+/// time it runs.
 package struct ClockReading: Sendable, Hashable {
     package let monotonic: Instant
     package let wall: WallTime

@@ -44,8 +44,8 @@ package final class Histogram: Sendable {
     /// The number of observed values.
     package var count: UInt64 { buckets.reduce(0) { $0 + $1.total } }
 
-    /// Cumulative counts per bound, sum and count. The counts agree with each other; the sum may
-    /// differ from them by the values that are being observed.
+    /// Cumulative counts per bound, sum and count. The counts agree with each other; the sum may be
+    /// slightly out of step with the counts while other threads record values.
     package var snapshot: (cumulative: [UInt64], sum: Double, count: UInt64) {
         var running: UInt64 = 0
         let cumulative = buckets.map { bucket in

@@ -23,11 +23,13 @@ package enum Limits {
     /// (etcd's value).
     package static let unappliedEntriesMax = 5_000
     /// The number of committed but unapplied entries beyond which lease revocations are rejected.
-    /// It is higher because they free space (etcd's value with the feature gate PriorityRequest).
+    /// It is higher than `unappliedEntriesMax` because revocations free space (etcd's value with
+    /// the feature gate PriorityRequest).
     package static let unappliedBeforeRevocationMax = 10_000
-    /// The limits for the number and the size of committed entries that wait for the disk or the
-    /// apply role, and for the number of writes that wait for the WAL. Beyond them, a member
-    /// accepts no further entries, so that a stalled disk cannot fill its memory.
+    /// The three backlog limits. The first two bound the number and the size of the committed
+    /// entries that wait for the disk or the apply role. The third bounds the number of writes that
+    /// wait for the WAL. Beyond any of these limits, a member accepts no further entries, so that a
+    /// stalled disk cannot fill its memory.
     package static let backlogEntriesMax = 100_000
     package static let backlogBytesMax = 256 << 20
     package static let backlogWritesMax = 16_384
@@ -40,8 +42,9 @@ package enum Limits {
     package static let applyBatchBytesMax = 4 << 20
     /// The number of applied entries that stay in memory for slow followers (etcd's value).
     package static let snapshotCatchUpEntries: UInt64 = 5_000
-    /// How long the leader keeps all entries after a snapshot that a follower has received.
-    /// Restoring ten million keys takes a quarter of this time.
+    /// How long the leader gives a follower to restore a received snapshot. During this time, the
+    /// leader keeps all entries that follow the snapshot. Restoring ten million keys takes a
+    /// quarter of this time.
     package static let snapshotRestoreMilliseconds: UInt64 = 60_000
     /// The most bytes of applied entries that stay in memory for followers that do not respond. A
     /// follower that is further behind receives a snapshot. For followers that respond, up to
@@ -76,12 +79,12 @@ package enum Limits {
     /// Default bound of a request body on the client port (etcd's `max-request-bytes`, 1.5 MiB).
     package static let requestBytesMax = 1_572_864
     /// Longest response message of the v3 API (etcd's value). Also bounds the data collected for
-    /// one response, because a small transaction can request any amount. The length fields of the
-    /// wire format and of the libraries end not far beyond.
+    /// one response, because a small transaction can request any amount. A much larger size would
+    /// not fit into the length fields of the wire format and of the libraries.
     package static let maxResponseBytes = 2_147_483_647
-    /// Responses above this size are encoded in the background, and the rest of their records stays
-    /// in the database until then. For shorter responses, the thread switches would cost more than
-    /// the copy.
+    /// Responses above this size are encoded on a background thread. A range request copies only
+    /// about this many bytes of records; the remaining records stay in the database until they are
+    /// encoded. For shorter responses, the thread switches would cost more than the copy.
     package static let shortResponseBytesMax = 512 << 10
     /// The most bytes of request line and headers together, on any HTTP/1.1 connection (Go's
     /// default).
@@ -94,8 +97,9 @@ package enum Limits {
     /// Time a client has to finish sending a request's headers.
     package static let httpHeaderTimeoutMilliseconds: UInt64 = 30_000
     /// The most TLS handshakes in progress on one listener. Beyond this the oldest are closed, so
-    /// that clients which never finish theirs cannot block others. An event loop closes its own
-    /// only when it gets another connection, so there can be about twice as many.
+    /// that clients which never finish theirs cannot block others. Each event loop closes its old
+    /// handshakes only when it gets a new connection, so the actual number can reach about twice
+    /// this limit.
     package static let tlsHandshakesMax = 2_048
     /// Time for a TLS handshake, the check of the client's certificate included.
     package static let tlsHandshakeMilliseconds: UInt64 = 15_000

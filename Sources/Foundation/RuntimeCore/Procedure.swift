@@ -26,9 +26,10 @@ package protocol ProcedureEvent: Sendable {
 
 /// What a procedure does after an event: wait, make a query, or finish.
 package enum ProcedureStep<Query: Sendable, Outcome: Sendable>: Sendable {
-    /// Waits for the next event. An open query stays open.
+    /// Waits for the next event. If a query has no response yet, the procedure keeps waiting for
+    /// that response.
     case wait
-    /// Makes a query, which replaces an open one.
+    /// Makes a query. It replaces any earlier query that has no response yet.
     case ask(Query)
     case finish(Outcome)
 }

@@ -2,8 +2,8 @@
 
 import Glibc
 
-/// A file's identity, size and times. They differ after a change, which is detected without reading
-/// the file.
+/// A file's identity, size and times. Comparing two stamps shows whether the file has changed,
+/// without reading its content.
 package struct FileStamp: Sendable, Hashable {
     private let device: UInt64
     private let inode: UInt64

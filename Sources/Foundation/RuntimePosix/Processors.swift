@@ -32,7 +32,8 @@ package struct Processors: Sendable {
     package let wanted: Int
     /// The number of processors to use. It is `wanted`, reduced to what the limits of threads and
     /// descriptors allow, but not below two. Without that reduction, any client could make the
-    /// pools use up all threads, and even stopping the member needs one.
+    /// pools use up all threads, and the member could then not even stop, because stopping needs a
+    /// thread.
     package let count: Int
     /// The value of `GOMAXPROCS` if it is not a positive number. It is ignored, as in Go.
     package let invalidSetting: String?

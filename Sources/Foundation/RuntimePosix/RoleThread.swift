@@ -21,8 +21,8 @@ package final class RoleThread: Sendable {
         package init(_ run: @escaping () -> UInt64) { self.run = run }
     }
 
-    /// The right to run the role. A thread that has taken `step` out is its only user until it puts
-    /// it back.
+    /// The right to run the role. A thread acquires this right by taking `step` out, and releases
+    /// the right by putting `step` back.
     private struct Turn {
         /// `nil` during a run, before the first one, and after the last.
         var step: Step?

@@ -85,7 +85,8 @@ package struct AuthenticateRequest: ProtobufMessage {
     }
 }
 
-/// The form of a verified `AuthenticateRequest` in the Raft log, without the password.
+/// The form of a verified `AuthenticateRequest` in the Raft log. etcd's format has a `password`
+/// field, which this program leaves empty.
 package struct InternalAuthenticateRequest: ProtobufMessage {
     package static let messageName = "etcdserverpb.InternalAuthenticateRequest"
 

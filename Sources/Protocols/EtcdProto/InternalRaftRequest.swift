@@ -24,8 +24,8 @@ package struct MemberAttributes: ProtobufMessage {
     }
 }
 
-/// A request in the Raft log, which all members apply in the same way. etcd always sets exactly one
-/// kind.
+/// A request in the Raft log, which all members apply in the same way. The message has one field
+/// for each kind of operation, and etcd always sets exactly one of these fields.
 package struct InternalRaftRequest: Sendable, Hashable {
     /// The operation of the request. The enum is `indirect`, because a request is copied several
     /// times before it is applied.
@@ -84,7 +84,8 @@ package struct InternalRaftRequest: Sendable, Hashable {
     /// The request ID, under which the proposer waits for the result.
     package var id: UInt64 { ownID != 0 ? ownID : header?.id ?? 0 }
 
-    /// Decodes the data of a Raft entry. Byte fields of the request are slices of `bytes`.
+    /// Decodes the data of a Raft entry. Fields of type `Bytes` are slices of the input, not
+    /// copies.
     package init(decoding bytes: Bytes) throws(ProtobufError) {
         var header: RequestHeader? = nil
         var ownID: UInt64 = 0

@@ -41,8 +41,8 @@ package struct LeaseTimes: ProtobufMessage {
 
     package static let messageName = "etcdswift.LeaseTimes"
 
-    /// An index that the sender had applied. A later entry may have granted a new lease with one of
-    /// these IDs.
+    /// A Raft index that the sender had applied. The TTLs are valid only for leases granted up to
+    /// this index, because a later entry may have granted a new lease with the same ID.
     package var appliedIndex: UInt64 = 0
     package var leases: [Remaining] = []
 

@@ -6,8 +6,9 @@ package import RuntimeCore
 /// Decodes the fields of a message and of its nested messages with a `ProtobufReader`. Stores the
 /// first error instead of throwing it, as `FieldVisitor` requires.
 ///
-/// The current field waits until the message visits a field with its number. Fields in ascending
-/// order, as all encoders write them, therefore need only one visit of the message.
+/// The message's `visit` method offers its fields to the reader one by one. The reader decodes the
+/// current field of the input when it is offered the field with the same number. All encoders write
+/// fields in ascending order, so one call of `visit` normally decodes the whole message.
 package struct MessageReader: FieldVisitor {
     /// How strictly text and nesting are checked.
     enum Strictness {
@@ -20,8 +21,8 @@ package struct MessageReader: FieldVisitor {
     }
 
     /// The maximum depth of nested messages. A nested transaction adds two levels. The default
-    /// limit of operations allows 128 nested transactions, higher settings up to this depth. Deeper
-    /// ones could overflow the stack.
+    /// limit of operations allows 128 nested transactions. A higher setting allows more, but only
+    /// up to this depth, because deeper nesting could overflow the stack.
     package static let depthMax = 300
     /// The maximum depth in stored data. It is higher, because a Raft entry adds a level to each
     /// request, and etcd may have accepted deeper requests.

@@ -27,7 +27,7 @@ package protocol ProtobufMessage: Sendable, Hashable {
     // The other requirements have one implementation (ProtobufMessage+Codec.swift). They exist so
     // that this module compiles it for each message, and other modules call the specialised code.
 
-    /// Decodes a message. Its `bytes` fields are slices of `bytes`.
+    /// Decodes a message. Fields of type `Bytes` are slices of the input, not copies.
     static func decode(_ bytes: Bytes) throws(ProtobufError) -> Self
     /// Decodes a record of the database, which any etcd member may have written. Repairs text that
     /// is not valid UTF-8.
@@ -73,10 +73,10 @@ extension ProtobufMessage {
     /// or number. Ignores unknown fields; `null` stands for the default.
     package init(json: JSONValue) throws(ProtobufJSONError) { self = try Self.read(json) }
 
-    /// Accepts the same JSON as the gateway of etcd 3.6 and later. Unlike that of 3.5, it accepts
-    /// base64 in either alphabet with or without padding, integers with fractions or exponents, and
-    /// unknown names of enum values, which it ignores. It rejects repeated fields, and `null` in
-    /// place of the message or of a list's element.
+    /// Accepts the same JSON as the gateway of etcd 3.6 and later. Unlike the gateway of 3.5, it
+    /// accepts base64 in either alphabet with or without padding, integers with fractions or
+    /// exponents, and unknown names of enum values, which it ignores. It rejects a field that
+    /// occurs twice in an object, and `null` in place of the message or of a list's element.
     ///
     /// - Parameter document: the text of `json`, for errors.
     package init(json: JSONValue, in document: Bytes) throws(ProtobufJSONError) {

@@ -18,7 +18,8 @@ extension Entry {
         output.append(contentsOf: data)
     }
 
-    /// Appends the part of the encoding that comes before the bytes of `data`, which end it.
+    /// Appends the encoding without the bytes of `data`. Those bytes come last, so the caller can
+    /// append them separately.
     package func encodeHead(into output: inout [UInt8]) {
         output.appendField(1, kind.rawValue)
         output.appendField(2, term.rawValue)

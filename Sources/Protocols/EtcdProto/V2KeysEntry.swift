@@ -13,9 +13,9 @@ package enum V2KeysEntry: Sendable, Hashable {
     case request(V2Request)
     /// Reject v2 writes until the next `content` entry. Clients receive the reason.
     case suspend(reason: String)
-    /// Replace the store on every member, and accept requests again. `store` is compressed. Without
-    /// effect unless the entry's own term is `term`, since requests may have been applied
-    /// after the leader of that term saved its store.
+    /// Replace the store on every member, and accept requests again. `store` is compressed. `term`
+    /// is the term in which the leader saved its store. If the Raft entry has another term, it is
+    /// ignored, because further requests may have been applied since the store was saved.
     case content(store: Bytes, term: Term)
 
     package init(decoding bytes: Bytes) throws(ProtobufError) {

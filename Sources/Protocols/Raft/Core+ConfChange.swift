@@ -101,8 +101,8 @@ extension Core {
     /// Begins to transfer the leadership to a voter, and aborts a transfer to another one.
     ///
     /// The leader accepts no proposals from now on, so that the transferee can catch up with a log
-    /// that no longer grows. Then it tells the transferee to campaign at once. It can win, because
-    /// no member has a more recent log.
+    /// that no longer grows. Then it tells the transferee to campaign at once. The transferee can
+    /// win, because no member has a more recent log.
     mutating func startTransfer(to transferee: MemberID, _ member: Int) {
         guard tracker.configuration.isVoter(transferee), leadTransferee != transferee else {
             return

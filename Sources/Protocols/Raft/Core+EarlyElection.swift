@@ -4,8 +4,8 @@
 import RuntimeCore
 
 /// A follower's suspicion that its leader's process has ended, after the leader has refused a
-/// connection. A firewall can cause that, too. So the follower keeps its leader, and only asks the
-/// other voters, by pre-vote, whether they suspect the same.
+/// connection. A firewall can refuse connections, too. So the follower keeps its leader, and only
+/// asks the other voters, by pre-vote, whether they suspect the same.
 struct LeaderSuspicion: Sendable {
     /// The ticks until this member sends its next pre-vote requests.
     var waitTicks: Int
@@ -40,8 +40,8 @@ extension Core {
     }
 
     /// Advances an early election by one tick. A follower retries its pre-vote requests, because a
-    /// voter ignores them until the leader has refused that voter, too. A leader begins a deferred
-    /// transfer when it is due.
+    /// voter ignores them until the leader has refused a connection from that voter, too. A leader
+    /// begins a deferred transfer when it is due.
     ///
     /// A candidate retries its vote requests. If the old leader is alive, the voters may have
     /// ignored them; the candidate's term deposes that leader, which can then vote.
@@ -90,9 +90,10 @@ extension Core {
     }
 
     /// Returns whether a vote request must be ignored, because the old leader's timeout has not
-    /// passed and the request is not marked as early. Its candidate would win early without knowing
-    /// it, and extend leases too little. A leadership transfer is safe, because a leader that was
-    /// elected early defers it.
+    /// passed and the request is not marked as early. Otherwise the candidate could win without
+    /// knowing that the old leader may still be renewing leases, and would not extend the leases
+    /// enough. The vote requests of a leadership transfer are safe, because a leader that was
+    /// elected early defers transfers until that timeout has passed.
     func isPremature(_ request: Message) -> Bool {
         oldLeaderTicks > 0 && (request.kind == .vote || request.kind == .preVote)
             && request.context != Self.earlyContext && request.context != Self.transferContext
@@ -113,7 +114,8 @@ extension Core {
     }
 
     /// Ends the suspicion when this member gives up its leader, and records in `oldLeaderTicks`
-    /// when that leader would have timed out. Until then, it may still be renewing leases.
+    /// when that leader would have timed out. Until then, the old leader may still be renewing
+    /// leases.
     mutating func endSuspicion() {
         guard suspicion != nil else { return }
         suspicion = nil

@@ -92,9 +92,9 @@ extension Core {
     /// Counts a heartbeat response, and releases the reads that a quorum has confirmed.
     ///
     /// The heartbeats of a round were sent after its read had arrived. If a quorum responds to them
-    /// in this term, no later leader had been elected at that arrival, so the recorded commit index
-    /// includes every write that was acknowledged before. The same holds for all older reads. No
-    /// clock is involved.
+    /// in this term, no newer leader had been elected when the read arrived. So the recorded commit
+    /// index includes every write that was acknowledged before the read. The same holds for all
+    /// older reads. No clock is involved.
     mutating func confirmReads(_ context: Bytes, by id: MemberID) {
         guard !context.isEmpty,
             let (place, acknowledged) = reads.acknowledge(context, by: id),

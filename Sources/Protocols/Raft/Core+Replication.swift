@@ -163,7 +163,7 @@ extension Core {
         return true
     }
 
-    /// The last applied entry that no active follower lacks.
+    /// The index of the last applied entry that all active followers have.
     var activeMatch: LogIndex {
         var match = log.applied
         guard raftState == .leader else { return match }

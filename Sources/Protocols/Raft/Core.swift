@@ -57,17 +57,18 @@ struct Core: ~Copyable {
     var rejectedIndex = LogIndex(0)
     /// Whether this member has lost entries that it had acknowledged to the current leader, which
     /// does not send them again in its term. The member then stops responding to that leader, so
-    /// that the leader steps down if it has no quorum without it.
+    /// that the leader steps down if it has no quorum without this member.
     var hasLostEntries = false
     /// The last term whose leader has contradicted committed entries of this member.
     var conflictingTerm = Term(0)
-    /// Whether snapshots are refused. Set from a conflict with a leader's log until the log of a
-    /// leader has matched this one, because a snapshot cannot be checked against earlier entries.
+    /// Whether snapshots are refused. It is set when a leader's log conflicts with this member's
+    /// log, and cleared when a leader's log matches. The reason is that a snapshot cannot be
+    /// checked against earlier entries.
     var refusesSnapshots = false
     /// Whether the disk of the WAL is full; see `canKeepVote`.
     var isStorageFull = false
-    /// Follower only: set from a refused connection to the leader until its next message, its
-    /// replacement or the election timeout.
+    /// Follower only: set when the leader refuses a connection. It is cleared when a message from
+    /// the leader arrives, the leader is replaced, or the election timeout expires.
     var suspicion: LeaderSuspicion?
     /// The remaining ticks during which the old leader, replaced in an early election, may still
     /// consider itself the leader.
@@ -119,8 +120,8 @@ struct Core: ~Copyable {
     }
 
     /// Whether this member's vote for itself could become durable, which it cannot on a full disk.
-    /// Campaigning would then only separate the member from the elected leader. The only voter
-    /// campaigns in any case.
+    /// Campaigning would then only separate the member from the elected leader. A member that is
+    /// the only voter campaigns even with a full disk.
     var canKeepVote: Bool { !isStorageFull || tracker.configuration.allVoters == [id] }
 
     // MARK: Time

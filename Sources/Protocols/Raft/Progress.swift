@@ -45,8 +45,9 @@ struct Inflights: Sendable {
 }
 
 /// The leader's view of one member. Its state decides how the leader sends entries:
-/// - In `probe`, the leader does not know where the logs match. It sends one append, and waits for
-///   the response or for that to a heartbeat. An acknowledgement leads to `replicate`.
+/// - In `probe`, the leader does not know where the logs match. It sends one append, and waits
+///   until the member responds to that append or to a heartbeat. An acknowledgement leads to
+///   `replicate`.
 /// - In `replicate`, it assumes that appends arrive, and advances `next` as it sends them, up to a
 ///   window of unacknowledged messages. A rejection or a broken connection leads to `probe`.
 /// - In `snapshot`, the member needs entries that are compacted. The leader sends no appends until
@@ -188,8 +189,8 @@ struct Progress: Sendable {
         return true
     }
 
-    /// Records an append with this number of entries. A probe does not advance `next`, so that it
-    /// is repeated if it is lost.
+    /// Records an append with this number of entries. In probe state, `next` does not advance, so
+    /// the leader probes at the same index again if the append is lost.
     mutating func sent(entries: Int, commit: LogIndex) {
         sentCommit = max(sentCommit, commit)
         if state == .replicate, entries > 0 {

@@ -56,10 +56,11 @@ struct RaftLog {
     private(set) var applied: LogIndex
     private(set) var handedToApply: LogIndex
     private(set) var committed: LogIndex
-    /// The commit index of the last write. The only voter writes it ahead of `committed`.
+    /// The commit index of the last write. If this member is the only voter, it can be ahead of
+    /// `committed`.
     private(set) var writtenCommit: LogIndex = 0
     /// Invariant: `durable <= handedToDisk <= lastIndex`, except that restoring a snapshot resets
-    /// the former two.
+    /// `durable` and `handedToDisk`.
     private(set) var durable: LogIndex
     private(set) var handedToDisk: LogIndex
     private var writes: [OutstandingWrite] = []

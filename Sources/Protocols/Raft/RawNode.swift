@@ -73,13 +73,14 @@ package struct RawNode: ~Copyable {
     }
 
     /// Starts a leadership transfer to `member`, through the leader. Aborted after one election
-    /// timeout. A leader that was elected early begins it an election timeout after its election.
+    /// timeout. A leader that was elected early (see `reportRefused`) defers the transfer until one
+    /// election timeout after its election.
     package mutating func transferLeadership(to member: MemberID) {
         core.transferLeadership(to: member)
     }
 
-    /// Reports that the disk is full or has space again. While it is full, this member campaigns
-    /// only as the only voter.
+    /// Reports that the disk is full or has space again. While it is full, this member does not
+    /// campaign, unless it is the only voter.
     package mutating func reportStorage(isFull: Bool) { core.isStorageFull = isFull }
 
     /// Applies the membership change committed at `index` and returns the resulting configuration.
@@ -96,8 +97,8 @@ package struct RawNode: ~Copyable {
     package mutating func reportUnreachable(_ id: MemberID) { core.reportUnreachable(id) }
 
     /// Reports that the connections to a member have closed, and that it has refused a new one. If
-    /// it is the leader, and a quorum reports the same, it is replaced before the election timeout.
-    /// That begins with a pre-vote even if other elections do not.
+    /// that member is the leader, and a quorum finds the same, a new leader is elected before the
+    /// election timeout. Such an early election begins with a pre-vote even if `preVote` is off.
     package mutating func reportRefused(_ id: MemberID) { core.reportRefused(id) }
 
     /// Reports that the leader lacks entries which this member has committed. The member accepts
@@ -185,9 +186,9 @@ package struct RawNode: ~Copyable {
             || !core.readStates.isEmpty || !core.snapshotsWanted.isEmpty || !core.events.isEmpty
     }
 
-    /// The hard state to write with the entries returned so far. The only voter commits an entry by
-    /// writing it, so its commit index is part of the same write: a recovery that keeps only
-    /// committed entries then keeps all acknowledged ones.
+    /// The hard state to write with the entries returned so far. If this member is the only voter,
+    /// writing an entry commits it, so the new commit index goes into the same write. A recovery
+    /// that keeps only committed entries then keeps all acknowledged entries.
     private var hardState: HardState {
         var state = core.hardState
         if core.raftState == .leader, core.tracker.configuration.hasOnlyVoter(core.id) {
@@ -253,7 +254,7 @@ package struct RawNode: ~Copyable {
     package var hasAppliedInTerm: Bool { core.log.term(at: core.log.applied) == core.term }
     /// The index of the oldest entry in memory.
     package var firstIndex: LogIndex { core.log.firstIndex }
-    /// Leader only: possible successors of a leader that lags behind them, best first.
+    /// Leader only: the voters that could take over if this leader lags behind, best first.
     package var transferCandidates: [MemberID] { core.transferCandidates }
     /// Whether this member leads, and a quorum has responded to it within the last `ticks` ticks.
     package func leadsQuorum(within ticks: Int) -> Bool {
@@ -287,6 +288,6 @@ package struct RawNode: ~Copyable {
     }
 }
 
-/// Only the role that drives a member may use it.
+/// `RawNode` is not `Sendable`, because only its driver may use it.
 @available(*, unavailable)
 extension RawNode: Sendable {}

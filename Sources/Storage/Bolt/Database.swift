@@ -371,9 +371,9 @@ package final class Database {
     /// Returns the size to which the file can be truncated once `meta` is durable, or `nil` if it
     /// must keep its size.
     ///
-    /// The size includes all pages that readers use. It also includes those of the previous meta
-    /// page, which takes effect if the new one is corrupted. It leaves room for the next commits,
-    /// because writing to newly allocated space is slower.
+    /// The size includes all pages that readers use. It also includes the pages of the previous
+    /// commit, because the database falls back to that commit if the new meta page is corrupted. It
+    /// leaves room for the next commits, because writing to newly allocated space is slower.
     func excess(after meta: Meta) -> Int? {
         let highWater = max(meta.highWater, readTransactions.live.highWater)
         let bytes = Int(highWater) * meta.pageSize

@@ -110,8 +110,8 @@ struct Page {
         return address - base + last.count
     }
 
-    /// Returns whether the header of a leaf claims more pages than any writer would allocate, which
-    /// is at most one page beyond the end of its elements. Freeing such a leaf would free pages of
+    /// Returns whether the header of a leaf claims too many pages. No writer allocates more than
+    /// one page beyond the end of the leaf's elements. Freeing such a leaf would free pages of
     /// other nodes.
     func isOversized(pageSize: Int) -> Bool { isLeaf && extent > (usedBytes ?? 0) + pageSize }
 

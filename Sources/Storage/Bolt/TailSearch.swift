@@ -17,8 +17,8 @@ extension ReadTransaction {
     ///
     /// - Parameters:
     ///   - offset: pages that begin before this byte offset are not returned.
-    ///   - count: the maximum number of pages, including overflow pages. Only a single leaf that is
-    ///     longer than that exceeds it.
+    ///   - count: the maximum number of pages, including overflow pages. The result exceeds this
+    ///     limit only if it consists of a single, larger leaf.
     package func findTail(from offset: Int, count: Int) -> [TailPage] {
         var search = TailSearch(
             transaction: self, countMax: count,

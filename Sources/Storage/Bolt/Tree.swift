@@ -57,8 +57,8 @@ final class Tree {
     /// Whether an element was removed, so that pages may need merging.
     private(set) var hasShrunk = false
 
-    /// The leaf of the last change, and below it the bounds of its keys. A bound is `nil` at either
-    /// end of the tree.
+    /// The leaf that was changed last. `recentLower` and `recentUpper` are the bounds of its keys.
+    /// A bound is `nil` at either end of the tree.
     private var recent: Node?
     private var recentLower: KeyReference?
     private var recentUpper: KeyReference?

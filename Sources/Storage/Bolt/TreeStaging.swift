@@ -13,11 +13,12 @@ struct PlannedPage {
 /// Allocates pages for the changed trees of one transaction. Writes nothing.
 struct TreeStaging {
     /// The maximum number of siblings that are merged to save a page. In a measurement with values
-    /// of 1 KB that were overwritten in random order, a limit of eight saved less than 1 % more of
-    /// the file, and wrote a sixth more.
+    /// of 1 KB that were overwritten in random order, raising the limit to eight made the file less
+    /// than 1 % smaller, but increased the writes by a sixth.
     private static let siblingsMax = 6
     /// A leaf of at least this many pages is not rewritten when entries are only appended to it.
-    /// They go into a new leaf. This wastes the rest of its last page, which is at most 6 % of it.
+    /// They go into a new leaf. This wastes the rest of its last page, which is at most 6 % of the
+    /// leaf.
     private static let keptPagesMin = 16
 
     private let pageSize: Int

@@ -57,9 +57,10 @@ package final class AuthStore: Sendable {
         /// every change of users or roles.
         var permissions: [Bytes: RangePermissions] = [:]
         var tokens = SimpleTokens()
-        /// Tokens from auth revisions below these values are revoked: the first applies to all
-        /// users, the second to single users. The database does not store the values, so they may
-        /// differ between members, and applying an entry must not depend on them.
+        /// Tokens from an auth revision below `loginsValidFrom` are revoked for all users.
+        /// `loginsOfUserValidFrom` holds the same kind of limit for individual users. The database
+        /// does not store the values, so they may differ between members, and applying an entry
+        /// must not depend on them.
         var loginsValidFrom: UInt64 = 0
         var loginsOfUserValidFrom: [Bytes: UInt64] = [:]
 

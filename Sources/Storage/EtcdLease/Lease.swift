@@ -26,7 +26,8 @@ struct Lease {
     /// Whether a checkpoint of the remaining TTL has been proposed but not applied yet.
     var hasProposedCheckpoint = false
     /// Whether the deadline comes from a restart of the TTL at a change of leader, and no client
-    /// has been told of it. Only such a deadline may be shortened by the previous leader's times.
+    /// has been told of it. Only such a deadline may be shortened to the remaining TTL that the
+    /// previous leader reports.
     var isRestarted = false
     /// The grace period that a leadership transfer has added to the deadline. No client was
     /// promised this time, so it is not handed to the next leader.

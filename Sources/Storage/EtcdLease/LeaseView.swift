@@ -18,9 +18,9 @@ package enum KeepAliveOutcome: Sendable, Hashable {
     /// The lease has its full TTL again.
     case renewed(ttl: Int64)
     /// The lease has its full TTL again, but the Raft log may contain a checkpoint with less time.
-    /// The caller must propose the given checkpoint, which clears that one, and retry once it is
-    /// applied. Otherwise a new leader could expire the lease before the TTL that the client
-    /// received has passed.
+    /// The caller must propose the given checkpoint, which clears the earlier checkpoint, and retry
+    /// the keep-alive once the proposal is applied. Otherwise a new leader could expire the lease
+    /// before the TTL that the client received has passed.
     case needsCheckpoint(ttl: Int64, LeaseCheckpoint)
     /// The lease cannot be renewed any more, but is not revoked yet.
     case expired(at: Instant)

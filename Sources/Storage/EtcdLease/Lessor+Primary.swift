@@ -6,9 +6,9 @@ package import RuntimeCore
 extension Lessor {
     /// Makes this member the primary after it became leader.
     ///
-    /// Every lease gets its full TTL, or what its last checkpoint left of it, plus the extension,
-    /// because clients could not renew leases during the election. If too many leases would expire
-    /// in the same second, some expire later.
+    /// Every lease restarts with its full TTL, or with the remaining TTL of its last checkpoint.
+    /// `extendMilliseconds` is added, because clients could not renew leases during the election.
+    /// If too many leases would expire in the same second, some expire later.
     package func promote(term: UInt64, extendMilliseconds: UInt64, now: Instant) {
         state.withLock { state in
             state.isPrimary = true

@@ -5,19 +5,19 @@ package import EtcdProto
 package import RuntimeCore
 
 extension Lessor {
-    /// A former primary counts as having accepted keep-alives for this long after its last check
-    /// for expired leases.
+    /// `handOver` assumes that a former primary still accepted keep-alives for this long after its
+    /// last check for expired leases. Later time is not deducted from the remaining TTLs.
     private static let serviceMilliseconds: UInt64 = 200
 
     /// The time at which this member last acted as the primary. It is `nil` if there are no leases,
-    /// or if their remaining times have been handed to the next leader.
+    /// or if their remaining TTLs have been handed to the next leader.
     package var timesUnclaimedSince: Instant? {
         state.withLock { $0.leases.isEmpty || $0.isHandedOver ? nil : $0.lastCheck }
     }
 
-    /// Returns the times that the leases had left when this member stopped being the primary of
-    /// `term`. The result is empty if that was not its last term as primary. Afterwards this member
-    /// renews no lease in that term.
+    /// Returns the remaining TTLs of the leases at the moment when this member stopped being the
+    /// primary of `term`. The result is empty if that was not its last term as primary. Afterwards
+    /// this member renews no lease in that term.
     ///
     /// Call it only once a later term has begun. Can be called on any thread.
     package func handOver(term: UInt64, now: Instant) -> [LeaseTimes.Remaining] {
@@ -35,12 +35,13 @@ extension Lessor {
         }
     }
 
-    /// Shortens the TTLs that were restarted when this member became the primary of `term`, to the
-    /// times that its predecessor reports. Skips leases that this member has granted, renewed,
-    /// reported to a client or shortened since. Can be called on any thread.
+    /// Shortens leases to the remaining TTLs that the previous primary reports. This undoes the
+    /// restart of their TTLs when this member became the primary of `term`. Skips leases that this
+    /// member has granted, renewed, reported to a client or shortened since. Can be called on any
+    /// thread.
     ///
     /// - Parameters:
-    ///   - times: the remaining times from the primary of the previous term. They count from `now`,
+    ///   - times: the remaining TTLs from the primary of the previous term. They count from `now`,
     ///     so a delay in their arrival can only lengthen a lease.
     ///   - graceMilliseconds: the minimum time left to a lease that is about to expire. A lease
     ///     gets it only once between two keep-alives, however many transfers there are.

@@ -10,13 +10,13 @@ package import RuntimeCore
 /// thread calls them, and their results are the same on every member and do not depend on time.
 ///
 /// Only the *primary* decides about expiry. That is the lessor of the leader, between `promote` and
-/// `demote`. There, any thread may renew a lease, and `takeExpired` returns the leases whose
-/// revocation the caller should propose, until they are revoked. All instants are of one monotonic
-/// clock.
+/// `demote`. On the primary, any thread may renew a lease. `takeExpired` returns the leases whose
+/// revocation the caller should propose, and keeps returning them until they are revoked. All
+/// instants are of one monotonic clock.
 ///
 /// A lease never expires before its TTL has passed since its grant or its last keep-alive on any
 /// primary. Keep-alives change only memory, so a new primary restarts all TTLs, unless its
-/// predecessor hands the remaining times over (`Lessor+Transfer`).
+/// predecessor hands the remaining TTLs over (`Lessor+Transfer`).
 package final class Lessor: Sendable {
     /// Settings that differ between clusters.
     package struct Settings: Sendable {
@@ -61,7 +61,7 @@ package final class Lessor: Sendable {
         var promotion: (term: UInt64, at: Instant)?
         /// When this member last looked for expired leases as the primary.
         var lastCheck: Instant?
-        /// Whether the next leader has asked for the remaining times of the leases.
+        /// Whether the next leader has asked for the remaining TTLs of the leases.
         var isHandedOver = false
         /// On the primary: one valid entry for each lease, not later than its `expiryDue`.
         var expiries = DeadlineQueue()

@@ -7,9 +7,9 @@ package import RuntimeCore
 extension V2Store {
     /// The approximate size of a saved node or event, without its path, name and value.
     static let nodeBytes = 128
-    /// The maximum saved size of the parent directories that one request creates, in addition to
-    /// twice the size of its path. It allows about 130 levels with short names, or 60 with names of
-    /// twelve letters.
+    /// The parent directories that one request creates may take this many bytes in the saved store,
+    /// plus twice the size of the request's path. This allows about 130 levels with short names, or
+    /// 60 with names of twelve letters.
     private static let parentsBytesMax = 32 << 10
 
     /// The approximate size of the result of `save`.

@@ -7,7 +7,8 @@ package import RuntimeCore
 /// The snapshot files of one member. Confined to one owner and thread.
 package final class Snapshotter {
     private static let suffix = ".snap"
-    /// The suffix of a database that was received from the leader. Its name is only the index.
+    /// The suffix of a database that was received from the leader. The rest of the file name is the
+    /// Raft index, without a term.
     private static let databaseSuffix = ".snap.db"
     /// The prefix of incomplete files, which etcd also removes.
     private static let temporaryPrefix = "tmp"

@@ -224,7 +224,7 @@ extension WAL {
         return (try? reader?.skipZeros()) == false
     }
 
-    /// Returns the segments from the last one that may contain the entry after `index`.
+    /// Returns the last segment that may contain the entry after `index`, and all later segments.
     private static func neededSegments(in place: WALDirectory, from index: LogIndex)
         throws(WALError) -> [SegmentName]
     {

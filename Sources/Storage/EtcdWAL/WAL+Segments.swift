@@ -34,7 +34,8 @@ extension WAL {
     }
 
     /// Allocates another part of the next segment. Unlike `prepareNextSegment`, it writes no zeros.
-    /// Without it, a cut would have to allocate the whole segment while appends wait.
+    /// Without this call, the switch to the next segment (a cut) would have to allocate the whole
+    /// segment while appends wait.
     package func allocateNextSegment() throws(WALError) {
         try checkUsable()
         try withFileErrors { () throws(FileError) in
@@ -47,8 +48,9 @@ extension WAL {
 
     /// The offsets up to which the current and the next segment should be filled with zeros.
     ///
-    /// After the WAL is opened, each segment gets only one step of zeros until appends have used
-    /// half a step. So a member that only starts does not write two whole segments.
+    /// After the WAL is opened, each of the two segments gets only 1 MiB of zeros, until half a MiB
+    /// of records has been appended. So a member that starts and then stays idle does not fill two
+    /// whole segments with zeros.
     private var zeroingGoal: (tail: Int, next: Int) {
         let step = SegmentPreparation.stepBytes
         guard tail.segment.name.sequence == initialEnd.segment,

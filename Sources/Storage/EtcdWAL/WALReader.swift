@@ -185,8 +185,8 @@ struct WALReader {
         tear = Tear(offset: lastOffset, reason: reason, isInvalid: true)
     }
 
-    /// An error that describes `tear` if it has wrong bytes; otherwise `nil`. Unlike a power
-    /// failure, such bytes may have overwritten durable records.
+    /// An error that describes `tear` if it has wrong bytes; otherwise `nil`. Such bytes may have
+    /// overwritten durable records, which a power failure never does.
     var invalidEnd: WALError? {
         tear.flatMap { $0.isInvalid ? .corrupt(reader.path, at: $0.offset, $0.reason) : nil }
     }

@@ -89,7 +89,7 @@ struct WALRecovery: WALRecordReceiver {
     /// Such a snapshot replaces the whole Raft log, but old entries with higher indexes stay in the
     /// WAL until new entries replace them. Terms never decrease in a Raft log, so a term below that
     /// of the snapshot identifies the old entries. If they were kept, the member would report them,
-    /// and vote by them, although it has discarded them.
+    /// and base its votes on them, although it has discarded them.
     private mutating func dropReplaced() {
         guard let first = entries.first, first.term < start.term else { return }
         entries.removeAll()

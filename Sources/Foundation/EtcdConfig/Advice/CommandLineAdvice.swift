@@ -72,8 +72,9 @@ package enum CommandLineAdvice {
         return text + urlCorrections(words)
     }
 
-    /// Returns a pointer to `ctl` if the arguments are those of the client's `check` or `defrag`,
-    /// and not of the offline commands with the same names. Otherwise returns an empty text.
+    /// Returns advice to use `etcd-swift ctl` if the arguments are meant for `ctl check` or
+    /// `ctl defrag`, but were given to the offline command with the same name. Otherwise returns an
+    /// empty text.
     package static func forClientCommandOfSameName(program: String, _ words: [String]) -> String {
         let isOfClient =
             words.starts(with: ["check", "perf"]) || words.starts(with: ["check", "datascale"])

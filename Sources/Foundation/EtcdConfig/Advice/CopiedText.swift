@@ -61,8 +61,8 @@ package struct CopiedText {
         return name.first?.isASCII == true && name.first?.isLetter == true ? String(name) : nil
     }
 
-    /// Throws if an argument would be one of `flags` with ASCII dashes. Otherwise `del a –prefix`
-    /// would take `–prefix` as the end of a range, and delete the keys from `a` on.
+    /// Throws if an argument is one of `flags`, but written with a typographic dash. Otherwise
+    /// `del a –prefix` would take `–prefix` as the end of a range, and delete the keys from `a` on.
     package static func rejectDisguisedFlag(
         _ word: String, among flags: [ToolFlag]
     ) throws(ValueError) {

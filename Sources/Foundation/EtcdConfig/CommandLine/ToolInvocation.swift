@@ -7,8 +7,8 @@
 package struct ToolInvocation: Sendable {
     /// The program's name in help texts and messages.
     package let program: String
-    /// How the user called the program, such as `etcd-swift ctl`; `nil` if by the name in
-    /// `program`.
+    /// How the user called the program, such as `etcd-swift ctl`; `nil` if the user called it by
+    /// the name in `program`.
     package var calledAs: String?
     /// The names of the command and its parents, such as `["snapshot", "save"]`.
     package let words: [String]
@@ -28,8 +28,8 @@ package struct ToolInvocation: Sendable {
         self.line = line
     }
 
-    /// Parses `words`. The arguments among them replace those of an earlier call; the flags of an
-    /// earlier call keep their values.
+    /// Parses `words`. If it is called again, the new positional arguments replace the earlier
+    /// ones, but the flags that were set earlier keep their values.
     ///
     /// - Parameter takesValue: whether the second argument is the value of a key, which may be any
     ///   text.

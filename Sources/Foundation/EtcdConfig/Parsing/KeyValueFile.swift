@@ -88,8 +88,8 @@ struct KeyValueFile {
         return value
     }
 
-    /// Reads an unquoted value. A backslash escapes the next character, and joins lines if it is
-    /// the last one. Trailing spaces are removed.
+    /// Reads an unquoted value. A backslash escapes the next character. At the end of a line, a
+    /// backslash continues the value on the next line. Trailing spaces are removed.
     private mutating func unquoted() -> [UInt8] {
         var text: [UInt8] = []
         var length = 0
@@ -162,9 +162,9 @@ struct KeyValueFile {
         line.hasPrefix("#") || line.hasPrefix(";")
     }
 
-    /// Returns whether a file has the KEY=VALUE format and is not YAML. It has if its first line
-    /// that is not a comment is a heading, or has `=` before any `:`. Returns `nil` if there is no
-    /// such line.
+    /// Returns true for a KEY=VALUE file, and false for YAML. The first line that is not a comment
+    /// decides: in a KEY=VALUE file, that line is a heading or has `=` before any `:`. Returns
+    /// `nil` if there is no such line.
     static func recognizes(_ text: String) -> Bool? {
         for line in text.split(whereSeparator: \.isNewline) {
             let trimmed = line.trimmingBlanks

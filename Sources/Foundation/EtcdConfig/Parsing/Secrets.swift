@@ -92,7 +92,7 @@ extension Setting {
 }
 
 extension Settings {
-    /// Returns a message with any secrets masked that it quotes from these settings.
+    /// Masks the secrets of these settings wherever `message` quotes them, and returns the result.
     func hidingSecrets(in message: String) -> String {
         var message = message
         for setting in Setting.all where setting.hasAddresses && isSet(setting.name) {

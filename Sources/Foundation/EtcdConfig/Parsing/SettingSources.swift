@@ -6,7 +6,8 @@ struct SettingSources {
     var settings = Settings()
     var notices: [ConfigNotice] = []
     var problems: [ConfigProblem] = []
-    /// The errors in the syntax of the command line. They exit with 2, and `problems` with 1.
+    /// The errors in the syntax of the command line. The program exits with code 2 for these
+    /// errors, and with code 1 for the errors in `problems`.
     var flagErrors: [String] = []
     private let arguments: MemberArguments
     private let environment: [String: String]
@@ -204,8 +205,8 @@ struct SettingSources {
     }
 
     /// Returns advice about an invalid value: lines to append to its error, and the corrected
-    /// setting if there is one. For example, Compose passes the quotes in a list of variables on to
-    /// the program.
+    /// setting if there is one. For example, the value may contain quotes by mistake, because
+    /// Docker Compose does not remove them in a list of variables.
     private func advice(
         _ value: String, _ setting: Setting, _ origin: SettingOrigin
     ) -> (text: String, lines: [String]) {

@@ -7,6 +7,7 @@ package struct TracingSettings: Sendable, Hashable {
     package let serviceName: String
     /// The name of this member in traces; may be empty.
     package let instanceID: String
-    /// The number of calls per million to trace, among those that their clients do not trace.
+    /// How many calls out of a million the member traces. This rate applies only to calls that the
+    /// client is not already tracing.
     package let samplesPerMillion: Int
 }

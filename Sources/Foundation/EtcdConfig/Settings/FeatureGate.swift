@@ -30,7 +30,8 @@ package enum FeatureGate: String, Sendable, CaseIterable {
 
     package var isEnabledByDefault: Bool { stage == .beta && self != .allBeta }
 
-    /// The gate that sets this one, unless this one is set explicitly: `AllAlpha` or `AllBeta`.
+    /// The group of this gate: `AllAlpha` or `AllBeta`. Setting the group also sets every gate in
+    /// it that is not set explicitly.
     var group: FeatureGate { stage == .alpha ? .allAlpha : .allBeta }
 
     /// The flag that etcd 3.4 to 3.6 has for the same feature; `nil` if there is none.

@@ -10,7 +10,8 @@ import RuntimeCore
 struct ProtoJSONReader: FieldVisitor {
     private let members: [JSONValue.Member]
     private let messageName: String
-    /// The first error in the order of the text, and its step in this object.
+    /// The error that comes first in the JSON text. `step` is its position in this object: twice
+    /// the index of the member, plus 1 if the error is in the member's value.
     private var first: (step: Int, flaw: ProtoJSONFlaw)?
     /// The index of the first member that belongs to the oneof.
     private var choice: Int?
@@ -49,7 +50,8 @@ struct ProtoJSONReader: FieldVisitor {
         return found.flatMap { members[$0].value == .null ? nil : $0 }
     }
 
-    /// Returns the result of `find`.
+    /// Reads the member with this name into `target`. Returns the member's index, or `nil` if the
+    /// member is missing or `null`.
     @discardableResult
     private mutating func read<Value>(
         _ name: StaticString, into target: inout Value, _ convert: Convert<Value>

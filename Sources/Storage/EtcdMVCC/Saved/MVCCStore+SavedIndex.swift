@@ -8,8 +8,8 @@ package import RuntimeCore
 /// them (Ordering.md, *saved index*).
 struct SavedIndex: Equatable {
     static let key = Bytes("savedIndex")
-    /// The key prefix of the records that list the revisions removed since the save. A number
-    /// follows it.
+    /// The key prefix of the records that list the revisions removed since the save. Each key
+    /// consists of this prefix and the sequence number of its record.
     static let removedPrefix = "savedIndex/"
     static let end = Bytes("savedIndex0")
     private static let byteCount = 40
@@ -23,7 +23,7 @@ struct SavedIndex: Equatable {
     var last: Int64
     /// Copies of the revisions of the last scheduled and the last finished compaction; -1 if there
     /// was none. If another program such as etcd compacts the store, it does not update these
-    /// copies, which shows that the saved index is outdated.
+    /// copies. They then differ from the originals, which shows that the saved index is outdated.
     var scheduled: Int64
     var finished: Int64
 

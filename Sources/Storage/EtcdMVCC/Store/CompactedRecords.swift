@@ -7,16 +7,16 @@
 /// The revisions are divided into ranges. Each range is sorted only when `take` reaches it, so that
 /// no call takes long.
 struct CompactedRecords {
-    /// The number of ranges up to the revision of the previous compaction. There are as many ranges
-    /// after that revision.
+    /// The revisions up to the previous compaction are divided into this many ranges, and so are
+    /// the later revisions.
     private static let portions: Int64 = 512
 
     private let earlier: Int64
     private let earlierWidth: Int64
     private let laterWidth: Int64
     private var parts: [[PastRevision]]
-    /// The index of the next range to sort. `take` consumes the range before it, which is sorted in
-    /// descending order, from its end.
+    /// The index of the next range to sort. The range at `next - 1` is already sorted, in
+    /// descending order, and `take` removes revisions from its end.
     private var next = 0
     private(set) var count = 0
 

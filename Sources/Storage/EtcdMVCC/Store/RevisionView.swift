@@ -85,8 +85,8 @@ struct RevisionView {
         }
     }
 
-    /// Counts the keys of `range` as far as one holding of the lock allows. The result says where
-    /// to resume.
+    /// Counts the keys of `range`, but stops after a bounded amount of work, so that the caller can
+    /// release the lock. The result says where to resume.
     static func countedPart(
         of range: KeyRange, at main: Int64, _ index: borrowing TreeIndex
     ) -> TreeIndex.Count {

@@ -83,8 +83,8 @@ package final class StoreReader: Sendable {
         }
     }
 
-    /// Checks that the range requests which a transaction would execute now name readable
-    /// revisions.
+    /// Finds the range requests that a transaction would execute in the current state, and checks
+    /// that their revisions can be read.
     ///
     /// - Throws: `compacted` or `futureRevision`.
     package func checkRanges(of request: TxnRequest) throws(MVCCError) {

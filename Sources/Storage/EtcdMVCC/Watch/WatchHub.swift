@@ -22,8 +22,8 @@ package import RuntimeCore
 /// - All events of one revision are in one delivery. The revision in the header of a delivery is
 ///   below those of all later events.
 /// - `created` comes first, and `cancelled` last.
-/// - A progress notification of revision R comes after all its events up to R. It is sent only if
-///   the watcher needs the events from R + 1 on, because that is where clients resume.
+/// - A progress notification of revision R comes after all its events up to R. Clients resume at R
+///   + 1, so it is not sent to a watcher that is behind, or whose start revision is after R + 1.
 package final class WatchHub {
     var history: any WatchHistory
     let settings: Settings

@@ -107,8 +107,8 @@ package final class WatchOutbox: Sendable {
 
     package var isEmpty: Bool { state.withLock { $0.deliveries.isEmpty } }
 
-    /// Returns whether the hub must be told that there is room again. That is so once after the hub
-    /// has found the outbox full, as soon as it is half empty.
+    /// Returns whether the hub must be told that there is room again. After the hub has found the
+    /// outbox full, this returns true a single time, when the outbox is at least half empty again.
     package func takeWantsDrainNotice() -> Bool {
         state.withLock { state in
             guard state.wantsDrainNotice, state.deliveries.count <= state.deliveriesMax / 2,

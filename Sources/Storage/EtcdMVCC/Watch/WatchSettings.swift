@@ -22,8 +22,9 @@ extension WatchHub {
         /// The maximum number of watchers of closed streams that one `WatchHub.run` removes. That
         /// takes less than a millisecond.
         package var runRemovalsMax = 250
-        /// The maximum number of revisions, and below it of bytes, that one `WatchHub.run` reads
-        /// from the history. That takes a few milliseconds between two batches of writes.
+        /// The maximum number of revisions that one `WatchHub.run` reads from the history;
+        /// `runBytesMax` limits their size. Reading that much takes a few milliseconds between two
+        /// batches of writes.
         package var runRevisionsMax = 4_000
         package var runBytesMax = 8 << 20
         /// The maximum number of revisions in one response with past events (etcd's value).

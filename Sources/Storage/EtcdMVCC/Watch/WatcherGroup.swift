@@ -36,8 +36,8 @@ struct WatcherGroup: ~Copyable {
 
     private static let none: Int32 = -1
     /// The maximum length of a single key in `keys`; longer ones are stored as ranges in the tree.
-    /// `keys` keeps the space of each length for reuse, so a client that watches ever other lengths
-    /// could otherwise make it grow without bound.
+    /// `keys` keeps the space of each length for reuse, so a client that keeps watching keys of new
+    /// lengths could otherwise make it grow without bound.
     private static let storedKeyBytesMax = 1_024
 
     private var links: [Link] = []

@@ -79,7 +79,8 @@ extension ServerConfig.Compaction {
         revisions > 0 ? .revisions(revisions) : .off
     }
 
-    /// - Parameter mode: `quota`, or another one for periodic compactions.
+    /// - Parameter mode: the compaction mode. Any value other than `quota` means periodic
+    ///   compaction.
     fileprivate static func keeping(nanoseconds: Int64, mode: String) -> Self {
         guard nanoseconds > 0 else { return .off }
         let milliseconds = UInt64(nanoseconds) / 1_000_000

@@ -50,8 +50,8 @@ struct OwnEntryRules {
     }
 
     /// Returns the name of the entry that was probably meant for this member: the entry with its
-    /// address, or else one whose name differs by a typo. A different number or host does not count
-    /// as a typo.
+    /// address, or else one whose name differs by a typo. It is not a typo if the names have
+    /// different digits, like `node1` and `node2`, or if the entry is for another host.
     private func likelyName(_ entries: [ClusterEntry]) -> String? {
         let byAddress = entries.first { entry in
             peerURLs.contains { isSamePlace($0, entry.url) }
