@@ -60,8 +60,8 @@ package struct Admission: Procedure {
         /// Run `JoinProcedure`. Response: `joined`.
         case join(Newcomer)
         /// Download the database of a peer, and store it durably as `RepairFiles.receivedDatabase`.
-        /// The question has the peer's URL. It has none if the peer runs etcd, which sends its
-        /// database only through the client API. Response: `done`.
+        /// The `Question` contains the peer's URL. It contains no URL if the peer runs etcd, which
+        /// sends its database only through the client API. Response: `done`.
         case fetchDatabase(of: Member, Question)
         /// Serve the peer and metrics ports, unless they are served already. Response: `done`.
         case listen
@@ -125,7 +125,8 @@ package struct Admission: Procedure {
     private var openQuery: (query: Query, since: Instant)?
     private var hashingMilliseconds: UInt64 = 0
 
-    /// - Parameter reason: why the driver is about to stop the roles, if it is.
+    /// - Parameter reason: why the driver is about to stop the roles; `nil` if it is not stopping
+    ///   them.
     package init(_ local: LocalMember, stopping reason: StopReason? = nil) {
         self.local = local
         round = Round(local)
@@ -258,8 +259,8 @@ package struct Admission: Procedure {
 
 /// The logic of one state of `Admission`.
 protocol AdmissionState: Sendable {
-    /// Runs a round from its beginning. The round is run again after each response, so it may log,
-    /// and change files other than the admission record, only after its last query.
+    /// Runs a round from its beginning. The round is run again after each response. So before its
+    /// last query, it must not log, and must not change any file except the admission record.
     mutating func step(_ round: Round) throws -> Admission.Transition
 }
 

@@ -15,7 +15,7 @@ package struct AdmissionSettings: Sendable {
         /// Start as the member that the cluster lists at its address.
         case existing
         /// Bootstrap a cluster if all members of `--initial-cluster` are empty, and otherwise join
-        /// theirs.
+        /// the cluster that they already have.
         case auto
     }
 
@@ -45,9 +45,10 @@ package struct AdmissionSettings: Sendable {
     var peerURLs: [String] { newcomer.peerURLs }
     /// Whether `--join` is set.
     var joins: Bool { !newcomer.endpoints.isEmpty }
-    /// Whether the member may act without a checksum error in its own files: replace intact files,
-    /// or ask for a leadership transfer. Only `auto` permits that. `--replace` does not, because it
-    /// concerns only a member without data, and may stay in the configuration for years.
+    /// Whether the member may replace its files, or ask for a leadership transfer, even though the
+    /// files have no checksum error. Only `--initial-cluster-state auto` permits that. `--replace`
+    /// does not, because it concerns only a member without data, and may stay in the configuration
+    /// for years.
     var mayHealItself: Bool { repairs && clusterState == .auto }
 }
 

@@ -87,7 +87,8 @@ package final class LocalMember: Sendable {
         var dataSummary = DataSummary()
         var opened: OpenedMember?
         var hasFinding = false
-        /// Whether this process has found itself at the peer URLs of its member.
+        /// Whether this process has confirmed that it is the one that responds at the member's peer
+        /// URLs.
         var isIdentified = false
         var isServing = false
         var ignoresForce = false
@@ -134,7 +135,8 @@ package final class LocalMember: Sendable {
     /// True from the detection of corruption until the member serves again.
     package var isRepairing: Bool { status.withLock { $0.hasFinding || $0.record.phase != .idle } }
     /// Whether a restart of the process must ignore `--force-new-cluster`. The operator meant it
-    /// for one startup; a second time, it would remove the members that have joined since.
+    /// for one startup; if it were applied a second time, it would remove the members that have
+    /// joined since.
     package var ignoresForce: Bool { status.withLock { $0.ignoresForce || $0.opened != nil } }
     var forcesNewCluster: Bool { settings.forcesNewCluster && !ignoresForce }
     var unixSeconds: Int { CivilDate(clock.now().wall).unixSeconds }
@@ -161,8 +163,8 @@ package final class LocalMember: Sendable {
         if wasBehind { logger.info("caught up with the cluster; voting again") }
     }
 
-    /// Clears the parts of the admission record that apply only until the member serves. Ignores a
-    /// write error, so the caller calls it again later.
+    /// Clears the parts of the admission record that apply only until the member serves. A write
+    /// error is ignored, so call this again later.
     func recordService() {
         try? update { record in
             record.abstention = nil

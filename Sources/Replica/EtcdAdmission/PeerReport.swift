@@ -82,7 +82,7 @@ package struct PeerReport: Sendable {
     /// A random number for each startup, which distinguishes two processes with one member ID; 0
     /// for etcd.
     package var process: UInt64 = 0
-    /// `.none` and 0 while no files are open.
+    /// The member ID and the cluster ID; `.none` and 0 while no files are open.
     package var member = MemberID.none
     package var clusterID: UInt64 = 0
     /// The members that the process knows. Empty without files, and until a new member has received
@@ -113,7 +113,8 @@ package struct PeerReport: Sendable {
 
     package var isEtcd: Bool { process == 0 }
     package var isRunning: Bool { state == .member && !members.isEmpty }
-    /// Whether the process is about to replace its own member, and waits only for other members.
+    /// Whether the process is about to remove its old member ID and rejoin under a new one, and
+    /// waits only for other members.
     package var isLeaving: Bool {
         (state == .needsNewID || state == .empty) && situation ?? .noMajority == .noMajority
     }

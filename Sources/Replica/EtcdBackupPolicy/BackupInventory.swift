@@ -72,8 +72,8 @@ struct BackupInventory: Sendable {
         return own.filter { expired.contains($0) || older.contains($0) }
     }
 
-    /// Returns the fewest oldest of `backups` whose sizes add up to `bytes`, or all of them, and
-    /// their total size.
+    /// Chooses from `backups`, oldest first, until their total size reaches `bytes` or none are
+    /// left. Returns the chosen backups and their total size.
     func oldest(of backups: [StoredBackup], bytes: Int) -> (chosen: [StoredBackup], bytes: Int) {
         var chosen: [StoredBackup] = []
         var freed = 0
@@ -109,8 +109,8 @@ struct BackupInventory: Sendable {
     // MARK: Checks
 
     /// The earlier backups to verify again, so that corruption is noticed before a restore needs
-    /// them. These are all backups if they are small. Otherwise they are taken at evenly spaced
-    /// positions in the line, which every backup passes as it ages.
+    /// them. If the backups are small, all of them are verified. Otherwise those at evenly spaced
+    /// positions in the line are; every backup moves through these positions as it ages.
     var dueForCheck: [StoredBackup] {
         let earlier = own.dropLast()
         guard let size = earlier.last?.file.size else { return [] }

@@ -85,8 +85,8 @@ package struct BackupProcedure: Procedure {
     private enum Phase {
         case idle, listing
         case readingLineage([StoredBackup])
-        /// Verifying the newest backup. If it is not intact, this member makes the backup
-        /// `otherwise`.
+        /// Verifying the newest backup. If it is not intact, this member makes a new backup, with
+        /// the name in `otherwise`.
         case checkingNewest(StoredBackup, otherwise: BackupName, member: UInt64)
         case opening(Draft)
         case saving(Draft)
@@ -141,7 +141,8 @@ package struct BackupProcedure: Procedure {
     /// The backup line that this member must leave, because a twin writes to it, too.
     private var sharedLine: String?
     /// The time by which a twin would have revealed itself with a backup. No backup is deleted
-    /// before it, because this member may be a copy, and the backups those of its original.
+    /// before that time, because this member may be a copy, and the backups may belong to the
+    /// original.
     private var aloneAt = Instant(nanoseconds: .max)
     /// Whether the deletion of expired backups was postponed because `aloneAt` had not been
     /// reached.

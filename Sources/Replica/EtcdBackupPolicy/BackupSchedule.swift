@@ -63,9 +63,9 @@ extension BackupSchedule.Retention {
 
     /// Returns the backups that are no longer kept.
     ///
-    /// A retention by age also keeps at least as many backups as are due in that time. So neither a
-    /// wrong clock nor a long time without backups deletes more than one old backup for each new
-    /// one.
+    /// A retention by age also keeps at least as many backups as the schedule makes in the
+    /// retention period. So neither a wrong clock nor a long time without backups deletes more than
+    /// one old backup for each new one.
     ///
     /// - Parameter backups: of one line, oldest first.
     func expired(

@@ -91,7 +91,7 @@ package struct AdmissionRecord: Sendable, Equatable {
 /// recorded until the member is a voter or learner again, as before.
 ///
 /// With this record, a startup without a WAL replaces the former member, whatever the bootstrap
-/// settings are. It never bootstraps a cluster, and does not offer that to its peers.
+/// settings are. It never bootstraps a cluster, and sends its peers no offer to bootstrap one.
 package struct Rejoin: Sendable, Hashable {
     /// The ID to replace. With `.none`, the member replaces any member with its name, or else joins
     /// as an additional one.
@@ -129,7 +129,7 @@ package struct Replacement: Sendable, Hashable {
         self.voters = voters
     }
 
-    /// Whether the cluster lacks a voter in place of a removed one: it has fewer voters than the
+    /// Whether a removed voter has not been replaced yet: the cluster has fewer voters than the
     /// record expects, or an even number of them.
     package static func hasVacancy(among members: [Member], after record: Replacement?) -> Bool {
         let voters = members.count { !$0.isLearner }

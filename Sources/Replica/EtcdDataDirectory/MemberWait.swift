@@ -14,8 +14,9 @@ package struct MemberWait: Sendable, Hashable {
     /// from a member that serves.
     package static let path = "/members/wait"
     /// The HTTP path on the client port of a peer. The response has a line for each waiting member:
-    /// its ID in hexadecimal, a space, and `text`. It needs no authentication, which is impossible
-    /// without a leader, and so omits the reasons.
+    /// its ID in hexadecimal, a space, and `text`. The request needs no authentication, because
+    /// authentication is impossible without a leader. Since anyone can read the response, it omits
+    /// each member's `reason`.
     package static let relayPath = "/members/waiting"
 
     package let activity: Activity

@@ -4,7 +4,7 @@ package import RuntimeCore
 
 /// A reason why a member waits or exits at startup. The raw value is the field `situation` in the
 /// log, and the heading of a section in troubleshooting.md. If members name different situations,
-/// an operator resolves them in the order of the cases.
+/// an operator resolves them in the order in which the cases are declared here.
 package enum Situation: String, Sendable, CaseIterable {
     /// The cluster requires a password or a certificate, and rejects this member's requests.
     case noLogin = "no-login"

@@ -33,7 +33,7 @@ package struct ReplicaConfiguration: Sendable {
     package var serverVersion: SemanticVersion
     /// Whether the member serves the v2 API.
     package var servesV2 = true
-    /// Whether this member refuses snapshots until a leader's Raft log has matched its own.
+    /// Whether this member refuses snapshots until its Raft log has been found to match a leader's.
     package var refusesSnapshots = false
     /// A member with a higher value is preferred as leader.
     package var leaderPriority: Int8 = 0

@@ -25,9 +25,9 @@ package struct Proposal: Sendable {
     package enum Forwarding: Sendable, Hashable {
         /// A client request. A follower may forward it to the leader.
         case allowed
-        /// A proposal that is valid only while this member leads the given term, because a newer
-        /// leader may know better. It is never forwarded, and fails as `.notLeader` in any other
-        /// term.
+        /// A proposal that is valid only while this member leads the given term, because a later
+        /// leader may have newer information. It is never forwarded, and fails as `.notLeader` in
+        /// any other term.
         case leaderOnly(Term)
     }
 
@@ -137,7 +137,8 @@ package enum WALOutput: Sendable {
     /// Every request up to this number is durable.
     case persisted(UInt64)
     indirect case snapshotSaved(SnapshotMetadata)
-    /// The disk is full, and nothing is acknowledged until it has room again; `nil` when it has.
+    /// The disk is full, and nothing is acknowledged until it has room again; `nil` means that
+    /// there is room again.
     case storageFull(String?)
     /// The disk has failed, and the member must stop.
     case failed(String)

@@ -80,8 +80,8 @@ package final class ReplicaStatus: Sendable {
         raftState == .leader && now.nanoseconds < leadsUntilValue.load(ordering: .acquiring)
     }
     /// The last time at which all three roles were known to make progress; `nil` before the first
-    /// tick. It is the last tick of the consensus role, or the earlier time since which the WAL
-    /// role or the apply role has kept work waiting.
+    /// tick. Normally it is the last tick of the consensus role. If work is waiting for the WAL
+    /// role or the apply role, it is the time when that wait began.
     package var lastProgressAt: Instant? {
         let value = lastProgressValue.load(ordering: .relaxed)
         return value == 0 ? nil : Instant(nanoseconds: value)
@@ -128,7 +128,8 @@ package final class ReplicaStatus: Sendable {
         set { predecessorValue.withLock { $0 = newValue } }
     }
 
-    /// Whether followers may have applied a revocation of the lease that this leader has not.
+    /// Whether followers may have applied a revocation of the lease that this leader has not
+    /// applied yet.
     package func lacksRevocation(of lease: Int64) -> Bool {
         revocations.contain(lease, after: applied, upTo: committed)
     }

@@ -71,8 +71,8 @@ package final class ComparisonPoints: Sendable {
         points.withLock { $0 = $0.suffix(Self.keptCount - 1) + [point] }
     }
 
-    /// Returns the hash of the keys, with the other parts if the request names a known point. Call
-    /// it from one thread at a time.
+    /// Returns the hash of the keys, and also the checksums in `ComparisonPoint.parts` if the
+    /// request names a known point. Call it from one thread at a time.
     ///
     /// - Parameter read: computes the hash of the keys.
     package func hash(

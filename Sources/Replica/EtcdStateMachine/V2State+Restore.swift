@@ -56,10 +56,10 @@ extension V2State {
         }
     }
 
-    /// Returns whether the keys of the newest snapshot, which are in memory now, and the entries
-    /// after it give the whole v2 store. If so, the copy in the database is not needed. Ignoring it
-    /// is safer: after a restore by etcd, it belongs to another Raft log, and nothing may show
-    /// that.
+    /// Returns whether the whole v2 store can be rebuilt from the newest snapshot, whose keys are
+    /// in memory now, and the entries after it. If so, the copy in the database is not needed, and
+    /// it is safer to ignore it: after a restore by etcd, that copy belongs to another Raft log,
+    /// and this may be impossible to detect.
     package func followsFromLog(beside backend: Backend) -> Bool {
         if V2KeysRecords.areOnlyCopy(in: backend) || DatabaseRecords.hasDowngrade(in: backend) {
             return false
@@ -126,8 +126,8 @@ extension V2State {
     /// Marks the copy as not current if it comes from a snapshot that has only the membership.
     ///
     /// Call it after `restore` in a cluster whose version was lowered below 3.6. There, etcd 3.6 or
-    /// later may have written the snapshot and dropped the keys. Such a snapshot cannot be told
-    /// from that of etcd 3.5 without keys.
+    /// later may have written the snapshot and dropped the keys. Such a snapshot looks the same as
+    /// a snapshot of etcd 3.5 from a cluster that has no v2 keys.
     package func rejectMembershipOnly(at index: LogIndex) {
         content.write { content in
             guard content.status.isCurrent, content.status.lastChange == index,

@@ -82,11 +82,13 @@ package final class V3State {
         package var bcryptCost: Int
         /// Bytes that may wait in memory while the disk is full; beyond this, the member stops.
         package var backlogBytesMax: Int
-        /// Free space that the database file may keep, however small it is.
+        /// The free space that the database file may keep without being shrunk, however small the
+        /// file is.
         package var freeBytesMax: Int
         /// The memory that this process and its part of the page cache may use.
         package var memoryBytes: Int
-        /// The pause between two saves of the key index, and the least number of changes for one.
+        /// The pause between two saves of the key index, and the minimum number of changes that a
+        /// save requires.
         package var indexSaveMilliseconds: UInt64 = 10_000
         package var indexChangesMin = 100_000
         /// How many bytes of the key index are saved in each step. There are ten steps per second.

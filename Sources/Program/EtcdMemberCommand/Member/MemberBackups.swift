@@ -29,8 +29,8 @@ struct MemberBackups: Sendable {
 
     private var queries: MemberQueries { MemberQueries(handler: handler, loop: loop) }
 
-    /// Makes backups until the calling task is cancelled. Does not wait for a backup in progress
-    /// then.
+    /// Makes backups until the calling task is cancelled. On cancellation, it does not wait for a
+    /// backup in progress.
     ///
     /// - Parameter isPublished: whether the member has joined its cluster.
     func run(isPublished: @escaping @Sendable () -> Bool) async {

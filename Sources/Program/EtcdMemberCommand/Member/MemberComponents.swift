@@ -298,8 +298,9 @@ struct MemberComponents: Sendable {
         audit?.log.reopen()
     }
 
-    /// Closes the connections to peers, and ends the threads and event loops as far as they are
-    /// idle. Call it after the roles have stopped and the listeners have closed.
+    /// Closes the connections to peers, and ends the worker threads. Also ends the event loops,
+    /// unless a worker thread is still busy. Call it after the roles have stopped and the listeners
+    /// have closed.
     func shutdown() async {
         queries.client.shutdown()
         if await threads.shutdown() { try? await loops.shutdown() }

@@ -107,7 +107,7 @@ final class MemberListeners: Sendable {
     }
 
     /// Closes the connections of peers. Call it after the transport has ended their streams. The
-    /// grace period lets a long response finish, such as the remaining lease times for the next
-    /// leader.
+    /// grace period lets a long response finish, such as the remaining TTLs of the leases for the
+    /// next leader.
     func drainPeers() async { await peers.drain(graceMilliseconds: 1_000) }
 }

@@ -51,8 +51,8 @@ struct MemberStart: AdmissionHost {
 
     /// Binds the ports, checks the data directory, and opens every file that the settings name.
     ///
-    /// Creates no WAL and contacts no other member. So a failure here leaves nothing behind that
-    /// would override the corrected settings.
+    /// Creates no WAL and contacts no other member. So after a failure here, the operator can
+    /// correct the settings and start again: no WAL is left behind that would override them.
     ///
     /// - Parameter onRemoval: called when a peer says that this member was removed.
     init(
@@ -247,7 +247,8 @@ struct MemberStart: AdmissionHost {
                 }, event: onEvent))
     }
 
-    /// With the gate `InitialCorruptCheck`, throws if a peer has other keys at the same revision.
+    /// Throws if the feature gate `InitialCorruptCheck` is enabled, and a peer has different keys
+    /// at the same revision.
     func checkCorruption(of member: OpenedFiles, _ parts: MemberComponents) async throws {
         // A member that creates a new cluster has no peers to compare with.
         guard config.featureGates.contains(.initialCorruptCheck),

@@ -5,7 +5,7 @@ import EtcdRequestDispatch
 import RuntimeCore
 
 extension RequestLimits {
-    /// Returns `nil` if none are configured.
+    /// Creates the configured rate limits. Returns `nil` if there are none.
     convenience init?(_ config: ServerConfig, now: Instant) {
         if config.userRate == 0, config.prefixRates.isEmpty { return nil }
         self.init(

@@ -5,8 +5,8 @@ import NIOPosix
 import RuntimePosix
 import Synchronization
 
-/// Lets an event loop run the consensus role on its own thread after it has posted a message to
-/// that role, which saves a thread switch. Callable from any thread.
+/// Lets an event loop that has posted a message to the consensus role run that role on the loop's
+/// thread, which saves a thread switch. Callable from any thread.
 final class BorrowingLoops: Sendable {
     private final class Borrower: Sendable {
         let loop: any EventLoop
@@ -29,9 +29,10 @@ final class BorrowingLoops: Sendable {
         loopIDs = loops.map { ObjectIdentifier($0) }
     }
 
-    /// Makes the role run after a message was posted to it. An event loop runs the role itself
-    /// after its current events, so that it holds no lock and their messages form one batch. Any
-    /// other thread wakes the role's own thread.
+    /// Makes the role run after a message was posted to it. If the caller is an event loop, the
+    /// loop runs the role after it has handled its current events. By then the loop holds no lock,
+    /// and the messages from all those events form one batch. Any other thread wakes the role's own
+    /// thread.
     func notePost() {
         guard let loop = MultiThreadedEventLoopGroup.currentEventLoop,
             let position = loopIDs.firstIndex(of: ObjectIdentifier(loop))

@@ -9,7 +9,7 @@ extension RoleThread {
     ///
     /// - Parameters:
     ///   - build: creates the role on the thread, so that it need not be Sendable.
-    ///   - route: called on the thread of the run, after each run with outputs.
+    ///   - route: called after each run that has produced outputs, on the thread that ran the role.
     func host<R: Role & ~Copyable>(
         _ mailbox: Mailbox<R.Input>, clock: any Clock,
         build: @escaping @Sendable () -> R, route: @escaping @Sendable ([R.Output]) -> Void

@@ -53,7 +53,7 @@ package struct JoinSurvey: Sendable {
 struct ClusterView: Sendable {
     enum State: Sendable, Hashable {
         case running, lost
-        /// The member does not respond, but the leader has not confirmed that for long enough.
+        /// The member does not respond, but it is too early to count it as lost.
         case unknown
     }
 

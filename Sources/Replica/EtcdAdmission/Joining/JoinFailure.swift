@@ -22,7 +22,7 @@ package struct JoinFailure: Sendable, CustomStringConvertible {
 
     /// - Parameters:
     ///   - isUnavailable: whether the member is unavailable, or has not responded in time.
-    /// - reports: returns whether the response is the given error, ignoring any IDs in it.
+    ///   - reports: returns whether the response is the given error, ignoring any IDs in it.
     package init(_ message: String, isUnavailable: Bool, reports: (ServerError) -> Bool) {
         let advice = Self.advice.first { $0.errors.contains(where: reports) }?.text
         description =

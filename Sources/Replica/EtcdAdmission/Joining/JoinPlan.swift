@@ -32,8 +32,8 @@ struct JoinPlan: Sendable {
     /// fail.
     private static let linkGraceMilliseconds: UInt64 = 3_000
     /// How long to watch another learner. If it has not become a voter by then, it is assumed to be
-    /// a permanent learner. If it is in fact replacing the same lost member, it later finds the
-    /// place taken.
+    /// a permanent learner. If that learner is in fact replacing the same lost member, it will
+    /// later find that this member has already done so.
     private static let learnerObservationMilliseconds: UInt64 = 10_000
 
     private let name: String
@@ -138,8 +138,9 @@ struct JoinPlan: Sendable {
         return mustRemove || lost.isLearner || hasOwnAddress(lost) ? .remove(lost) : .add
     }
 
-    /// Returns why this member must wait while `learners` reach `--max-learners`. Returns `nil` if
-    /// it may skip being a learner, and directly take the place of a lost voter.
+    /// Handles a cluster that has no room for another learner under `--max-learners`. Returns the
+    /// reason why this member must wait, or `nil` if it may join directly as a voter in place of a
+    /// lost one.
     private mutating func situation(
         _ learners: [Member], replacing lost: Member?, _ survey: JoinSurvey
     )

@@ -243,10 +243,10 @@ package struct JoinProcedure: Procedure {
         }
     }
 
-    /// Whether a voter without a name may be the lost member, and not a newly added one: the list
-    /// may just lack the entry that published its name. The ID of a lost member must not be used
-    /// again, because it has voted and acknowledged entries. Only the record of an earlier attempt
-    /// tells the two apart.
+    /// Whether a voter without a name may be the lost member. Such a voter looks newly added, but
+    /// the member list may just be older than the Raft entry that published its name. The ID of a
+    /// lost member must not be used again, because it has voted and acknowledged entries. Only the
+    /// record of an earlier attempt can tell a lost member from a new one.
     private func mayBeLost(_ member: Member) -> Bool {
         !newcomer.replaces.isEmpty && plan.replacement?.lost ?? member.id == member.id
     }

@@ -39,7 +39,7 @@ package struct Newcomer: Sendable, Hashable {
     /// different URL.
     ///
     /// - Parameters:
-    /// - known: URLs to try before those of `--join`.
+    ///   - known: URLs to try before those of `--join`.
     ///   - own: the client URLs of this process.
     package func endpoints(attempt: Int, known: [String], own: [String]) throws(BootstrapError)
         -> [String]

@@ -24,7 +24,8 @@ struct Electorate: Sendable {
     /// The other voters that run and vote.
     var voting: [Member] { others.filter { peers[$0]?.isRunning == true } }
 
-    /// Returns whether a member that abstains, and has had no leader for so many seconds, may vote.
+    /// Returns whether a member that has stopped voting for `reason` may vote again, after it has
+    /// had no leader for `seconds`.
     ///
     /// - Parameter isContradicted: whether a peer knows that the member has acknowledged more than
     ///   its WAL has.
@@ -48,9 +49,9 @@ struct Electorate: Sendable {
     /// Whether the quorum needs this member, and its vote cannot lose an entry that any voter still
     /// has. False while a voter is unreachable or empty, because its real data is unknown.
     ///
-    /// Of the members that may have lost entries, only as many vote as the quorum lacks, and those
-    /// with the most entries. Each of them is then needed for an election, so the longest Raft log
-    /// wins.
+    /// The members that may have lost entries are ranked, with the most up-to-date Raft log first.
+    /// If the other voters are N votes short of a quorum, only the first N ranked members may vote.
+    /// An election then needs all N votes, so the most up-to-date Raft log wins.
     var needsMember: Bool {
         var doubtful = [(id: localID, dataSummary: own)]
         var lacking = members.quorum

@@ -14,8 +14,8 @@ import Raft
 /// its former peers reveal the mistake.
 struct OriginalCluster: Sendable {
     let callers: [PeerReport]
-    /// Whether this member must serve no client. Otherwise the callers may be left over from a
-    /// cluster that the operator has given up, and are only reported.
+    /// Whether this member must serve no client. If false, the members that connect may be left
+    /// over from a cluster that the operator has given up, and are only reported.
     let excludesService: Bool
     let notice: Notice
 

@@ -24,7 +24,8 @@ package struct RepairPlan: Sendable {
         case recover([Member])
         /// Start with the WAL that has lost its end, and receive the lost entries from the leader.
         case catchUp
-        /// No peer has better files: continue the WAL that has lost its end from the database.
+        /// The WAL has lost its end, and no peer has better files: continue the WAL from the last
+        /// entry that the database has applied.
         case continueLog
         /// Keep the ID and the WAL, and download the database of one of these members.
         case fetchDatabase(from: [Member])

@@ -7,7 +7,8 @@ import Raft
 import RuntimeCore
 
 /// The logic of a member with an empty data directory. It creates no WAL until the member has an
-/// ID, so a failure here leaves nothing behind that would override the corrected settings.
+/// ID. So after a failure here, the operator can correct the settings and start again: no WAL is
+/// left behind that would override them.
 struct FirstStart: AdmissionState {
     private static let pauseMilliseconds: UInt64 = 500
     /// The pause after a failed join. It is longer, because each attempt may make the cluster check
@@ -79,8 +80,9 @@ struct FirstStart: AdmissionState {
     // MARK: The states `new` and `existing`
 
     /// Handles a member whose `--initial-cluster` lists only itself, but whose cluster may have
-    /// grown since. If a quorum of that cluster connects, the member catches up with it; if fewer
-    /// members connect, it throws. Returns `nil` if none connects.
+    /// grown since. If a quorum of that cluster connects to this process, the member catches up
+    /// with the cluster. Throws if some members connect, but fewer than a quorum. Returns `nil` if
+    /// none connects.
     private mutating func returnToCallers(_ own: Member, _ round: Round) throws
         -> Admission.Transition?
     {
@@ -126,8 +128,8 @@ struct FirstStart: AdmissionState {
         return try round.create(.newCluster(local: own, initialMembers: configured))
     }
 
-    /// Starts as the member that the cluster has at this address. If that one has run before, it
-    /// abstains until it has caught up.
+    /// Starts as the member that the cluster has at this address. If that member has run before, it
+    /// does not vote until it has caught up.
     private func take(_ own: Member, _ configured: [Member], _ round: Round) throws
         -> Admission.Transition
     {

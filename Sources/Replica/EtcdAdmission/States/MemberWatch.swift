@@ -304,8 +304,8 @@ struct MemberWatch: AdmissionState {
         }
     }
 
-    /// Returns the notice that says why a member that does not vote cannot catch up. Lets the
-    /// member vote again if that is safe and the quorum needs it.
+    /// Handles a member that has stopped voting: returns a notice that says why it cannot catch up.
+    /// Lets the member vote again if that is safe and the quorum needs it.
     private mutating func waitBehind(_ responses: [PeerReport], _ round: Round) throws -> Notice? {
         let local = round.local
         let status = opened.replica.status

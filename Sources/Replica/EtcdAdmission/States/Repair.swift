@@ -258,8 +258,9 @@ struct Repair: AdmissionState {
         return (own.first?.members ?? []).compactMap { member in own[member].map { (member, $0) } }
     }
 
-    /// Returns the members whose keys no other member contradicts, or which a majority of the
-    /// voters confirms. A member whose hash cannot be compared contradicts nobody.
+    /// Returns the members whose keys can be trusted: either no other member contradicts their
+    /// hash, or a majority of the voters confirms it. A member whose hash cannot be compared
+    /// contradicts nobody.
     private func agreeing(_ all: [PeerReport], _ round: Round) throws -> Set<MemberID> {
         let running = running(in: all)
         let ids = Set(running.map(\.member.id))

@@ -91,8 +91,8 @@ extension Round {
     }
 
     /// Returns the error for corruption that an earlier run has recorded. Returns `nil` if there is
-    /// none, or if the member is, or is forced to become, a cluster of its own. The usual checks of
-    /// the files apply then.
+    /// none. Also returns `nil` if the member cannot rebuild its database from its WAL, and is the
+    /// only member or has `--force-new-cluster`. The usual checks of the files apply then.
     private func recordedFailure() throws -> BootstrapError? {
         guard var corruption = local.record.corruption else { return nil }
         let isAlone = local.forcesNewCluster || local.files.origin().members.count == 1

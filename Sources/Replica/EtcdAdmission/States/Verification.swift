@@ -94,9 +94,9 @@ struct Verification: AdmissionState {
         return original?.notice
     }
 
-    /// Throws if `--join` is set, but the data is that of the only member of another cluster. That
-    /// happens when the service was started before `--join` was set. All other members ignore
-    /// `--join` when they restart.
+    /// Throws if `--join` is set, but the data directory belongs to a different, single-member
+    /// cluster. That happens when the service was started before `--join` was set. All other
+    /// members ignore `--join` when they restart.
     private func checkJoinedCluster(_ round: Round) throws {
         guard round.settings.joins, case .clusterID(let id?) = try round.ask(.clusterOfJoin),
             id != opened.clusterID
@@ -160,9 +160,9 @@ struct Verification: AdmissionState {
         return .wait(milliseconds: Self.identityPauseMilliseconds, notice)
     }
 
-    /// Waits for a quorum before a member with a new WAL may vote. Its ID follows from the
-    /// settings, so it may have voted before, with a data directory that is gone, and only peers
-    /// know that. The member could not serve without a quorum anyway.
+    /// Waits for a quorum before a member with a new WAL may vote. Its ID is derived from the
+    /// settings, so the same ID may have voted before, with a data directory that is now lost. Only
+    /// the peers would know that. The member could not serve without a quorum anyway.
     private mutating func checkNewLog(_ responding: [PeerReport], _ round: Round) throws
         -> Admission.Transition
     {

@@ -17,7 +17,7 @@ extension Bootstrap {
     ///
     /// - Parameters:
     ///   - snapshot: the newest usable snapshot, or one of index 0.
-    /// - committed: the committed entries after it, from which the lineage may be derived.
+    ///   - committed: the committed entries after it, from which the lineage may be derived.
     ///   - cluster: the membership of that snapshot, for a database of an older release that has
     ///     none.
     ///   - savesIndex: whether the key index is saved for the next startup, and used.

@@ -45,9 +45,10 @@ extension Bootstrap {
         return backend.flatMap { DatabaseRecords.schemaVersion(in: $0) } ?? .etcd33
     }
 
-    /// Returns the cluster version that the last such entry sets. It includes entries that are not
-    /// known to be committed, because the WAL's commit index may lag. That is safe: a version is
-    /// proposed only if this member has run as it, or as the target of a downgrade.
+    /// Returns the cluster version from the last of `entries` that sets one. The search includes
+    /// entries that are not known to be committed, because the WAL's commit index may lag. That is
+    /// safe: a version is proposed only if this member has run as that version, or if it is the
+    /// target of a downgrade.
     private static func lastVersion(in entries: [Entry]) -> String? {
         for entry in entries.reversed()
         where entry.kind == .normal && entry.data.count <= versionEntryBytesMax {

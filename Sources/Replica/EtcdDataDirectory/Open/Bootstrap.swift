@@ -59,7 +59,8 @@ package struct BootstrapError: AdvisableError, Sendable, CustomStringConvertible
             adviceTopic: AdviceTopic(of: cause))
     }
 
-    /// The cluster has removed this member. The systemd unit does not restart after its exit code.
+    /// The cluster has removed this member. The process exits with a code for which systemd does
+    /// not restart it.
     package static let removed = BootstrapError(
         description: "the member has been permanently removed from the cluster; the data-dir used "
             + "by this member must be removed", exitCode: 3, situation: .removed)
@@ -112,8 +113,8 @@ package enum Bootstrap {
     ///
     /// - Parameters:
     ///   - initialMembers: the members of a new cluster; empty when joining an existing one, whose
-    ///     leader then sends the WAL.
-    /// - release: the release of etcd whose encoding the first entries have.
+    ///     leader then sends the Raft log.
+    ///   - release: the release of etcd whose encoding the first entries have.
     package static func create(
         _ directory: DataDirectory, in fileSystem: any FileSystem & Sendable, localID: MemberID,
         clusterID: UInt64, initialMembers: [Member], release: SemanticVersion = .etcd37,

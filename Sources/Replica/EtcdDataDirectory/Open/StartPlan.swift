@@ -157,8 +157,9 @@ package struct StartPlan {
         return contents
     }
 
-    /// Whether the snapshot has an intact file without data, as a leader of etcd 3.8 sends it even
-    /// while the cluster version is 3.0. The database is then all that the member has received.
+    /// Whether the snapshot has an intact file without data. A leader that runs etcd 3.8 sends such
+    /// snapshots, even while the cluster version is 3.0. The database is then all that the member
+    /// has received.
     private static func hasEmptyFile(_ record: WALSnapshot, _ snapshotter: Snapshotter) throws
         -> Bool
     {
@@ -214,7 +215,8 @@ struct StoredDatabase {
     private(set) var applied = LogIndex(0)
     private(set) var appliedTerm = Term(0)
     private(set) var cluster = Cluster()
-    /// Why the v2 keys of a single member cannot be read. Other members get them from their peers.
+    /// Why the v2 keys cannot be read, in a single-member cluster. In a larger cluster, a member
+    /// gets them from its peers.
     private(set) var v2KeysCorruption: V2KeysCorruption?
     /// Whether a checksum error may be the reason for a database that is too old.
     private var hasInvalidMeta = false

@@ -29,7 +29,7 @@ package struct WALSummary: Sendable {
     /// - Parameters:
     ///   - snapshot: the membership in the newest snapshot.
     ///   - stored: the membership in the database, whose last entry is `applied`.
-    /// - lineage: the lineage record in that database.
+    ///   - lineage: the lineage record in that database.
     package init(
         _ log: borrowing OpenedWAL, snapshot: Cluster, stored: Cluster, applied: LogIndex,
         lineage: LineageRecord

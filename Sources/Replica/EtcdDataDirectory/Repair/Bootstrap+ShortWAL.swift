@@ -13,8 +13,8 @@ extension Bootstrap {
     /// its IDs, its peers and all v3 keys; it lacks the v2 writes of the lost entries.
     ///
     /// The member may have voted or acknowledged entries after that snapshot. So it must not vote,
-    /// unless the other members have no quorum without it. After a crash, the WAL is as short as
-    /// before.
+    /// unless the other members have no quorum without it. If a crash interrupts this function, the
+    /// WAL stays as short as it was.
     ///
     /// - Returns: the last entry in the database.
     /// - Throws: unless the WAL is intact, belongs to the database, and ends before it.

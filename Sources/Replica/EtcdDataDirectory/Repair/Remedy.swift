@@ -159,7 +159,8 @@ package struct Remedy: Sendable, CustomStringConvertible {
         return (local, isAlone, cluster.members.count > 1)
     }
 
-    /// Returns the membership in the database or else in a snapshot file, and the WAL after it.
+    /// Returns the membership, from the database or else from a snapshot file. Also returns the
+    /// readable part of the WAL that follows that database or snapshot.
     static func salvage(
         _ directory: DataDirectory, _ database: StoredDatabase?, in fileSystem: any FileSystem
     ) -> (Cluster, WALSalvage) {

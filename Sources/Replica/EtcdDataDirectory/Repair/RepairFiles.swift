@@ -54,7 +54,7 @@ package struct RepairFiles: Sendable {
         return record
     }
 
-    /// Changes the record, and writes it if it differs from the file then.
+    /// Changes the admission record, and writes the result unless the file already contains it.
     package func update(_ change: (inout AdmissionRecord) -> Void) throws(FileError) {
         var record = try readRecord()
         let wasValid = record.isValid
@@ -85,8 +85,8 @@ package struct RepairFiles: Sendable {
 
     /// Reads the whole database if `busErrorMark` exists, and records corruption if that fails.
     ///
-    /// An unreadable sector raises SIGBUS when it is reached through the mapping. The signal alone
-    /// is no proof, because it has other causes, too.
+    /// An unreadable sector raises SIGBUS when it is reached through the database's memory mapping.
+    /// The signal alone is no proof, because it has other causes, too.
     package func examineBusError() throws(FileError) {
         guard (try? files.info(busErrorMark)) != nil else { return }
         if record.corruption == nil, try files.info(directory.database) != nil {

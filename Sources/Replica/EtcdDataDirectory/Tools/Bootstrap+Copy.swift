@@ -17,8 +17,9 @@ extension Bootstrap {
     /// - Parameters:
     ///   - copy: must not have a WAL.
     ///   - localID: the ID of the new member.
-    ///   - includesV3: whether to copy the keys of the v3 API. The member must not run then.
-    ///     Otherwise it may, and the copy has all writes that it had committed before the call.
+    ///   - includesV3: whether to copy the keys of the v3 API. If true, the member must be stopped.
+    ///     If false, it may be running, and the copy has all v2 writes that it had committed before
+    ///     the call.
     package static func copy(
         _ source: DataDirectory, to copy: DataDirectory, localID: MemberID, clusterID: UInt64,
         includesV3: Bool, in fileSystem: any FileSystem & Sendable

@@ -26,19 +26,20 @@ extension Bootstrap {
     /// entries that remove the other members and end the backup line, in one write that is durable
     /// on return.
     ///
-    /// Entries that are not known to be committed stay. A follower only learns from a later message
-    /// that an acknowledged write was committed, and no other member will return with a different
-    /// WAL. Only the removal of this member itself is dropped, with all entries after it. A WAL
-    /// that ends before the database's applied index is rejected and not changed, because it would
-    /// have a gap.
+    /// Entries that are not known to be committed are kept. They may be acknowledged writes,
+    /// because a follower learns of a commit only from a later message. Keeping them is safe,
+    /// because no other member will return with a different WAL. The only exception is such an
+    /// entry that removes this member: it is dropped, with all entries after it. A WAL that ends
+    /// before the database's applied index is rejected and not changed, because it would have a
+    /// gap.
     ///
     /// - Parameters:
     ///   - applied: the last entry whose effects the database contains. It was committed, even if
     ///     the WAL does not contain that commit index yet.
     ///   - peerURLs: the peer URLs of this member, in case the WAL does not contain it.
     ///   - movesTo: new peer URLs of this member; `nil` keeps the present ones.
-    /// - requestID: a random number. Right after a restore, the ID of the lineage is derived from
-    ///   it.
+    ///   - requestID: a random number. Right after a restore, the ID of the lineage is derived from
+    ///     it.
     package static func forceNewCluster(
         _ opened: inout OpenedWAL, applied: LogIndex, peerURLs: [String],
         movesTo: [String]? = nil, requestID: UInt64 = 0

@@ -12,7 +12,7 @@ package import RuntimeCore
 
 extension Bootstrap {
     /// Applies the requests of a WAL that `database` does not contain yet, as far as the WAL can be
-    /// read, including entries that are not known to be committed, as `forceNewCluster` does. Skips
+    /// read. Like `forceNewCluster`, it includes entries that are not known to be committed. Skips
     /// the membership, which a restore creates from scratch. Never changes `source`.
     ///
     /// - Parameter source: the data directory from which the database was copied.

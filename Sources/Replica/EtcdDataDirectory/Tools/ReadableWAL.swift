@@ -15,7 +15,8 @@ package struct ReadableWAL {
     private(set) var entries: [Entry] = []
     /// The index of the last entry that the database contains after `entries` are applied.
     package private(set) var last = LogIndex(0)
-    /// Why some writes may be missing even then; `nil` if the WAL is complete.
+    /// Why some writes may be missing even after `entries` are applied; `nil` if the WAL is
+    /// complete.
     package private(set) var corruption: String?
     /// Whether the WAL began with a restore. The backup of that restore, or an earlier one, can
     /// have the same members, terms and indexes as a later state, so a wrong database cannot be

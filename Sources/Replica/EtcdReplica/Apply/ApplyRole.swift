@@ -103,7 +103,8 @@ package struct ApplyRole: Role {
     private var shrinking: FileShrinking
     private var indexSaving: IndexSaving
     private var scrubbing: Scrubbing
-    /// Since when the database has had enough free space while the NOSPACE alarm is still active.
+    /// The time since which the database has had enough free space; set only while the NOSPACE
+    /// alarm is still active.
     private var roomSince: Instant?
     let databases: SnapshotDatabases
     private var nextCheck: Instant

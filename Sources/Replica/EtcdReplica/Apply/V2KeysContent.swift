@@ -30,7 +30,8 @@ package struct V2KeysContent {
         requestMilliseconds = settings.requestMilliseconds
     }
 
-    /// Begins an attempt unless one is in progress. A second entry could replace newer keys.
+    /// Begins an attempt unless one is in progress, because the entry of a second attempt could
+    /// overwrite newer keys.
     mutating func save(
         _ v2State: V2State, _ status: ReplicaStatus, appliedTerm: Term,
         _ outputs: inout [ApplyOutput]

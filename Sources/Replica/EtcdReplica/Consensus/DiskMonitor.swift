@@ -12,9 +12,9 @@ struct DiskMonitor {
     static let slowFactor: UInt64 = 3
     /// How long a disk must stay slow, or fast again, before the change counts.
     static let lastingMilliseconds: UInt64 = 5_000
-    /// A member that has given up leadership because of its disk has recovered when its writes stay
-    /// below this latency, or below a third of their former latency. It has also recovered when
-    /// they stay below `slowMilliseconds` for `probationMilliseconds`.
+    /// The latency below which a disk counts as recovered, after it has made its member give up
+    /// leadership. The disk also counts as recovered when its writes stay below a third of their
+    /// former latency, or stay below `slowMilliseconds` for `probationMilliseconds`.
     private static let recoveredMilliseconds: UInt64 = 20
     private static let probationMilliseconds: UInt64 = 60_000
     /// A disk whose writes keep taking this long is reported as slow, even if the disks of the

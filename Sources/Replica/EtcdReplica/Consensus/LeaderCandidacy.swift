@@ -16,8 +16,8 @@ struct LeaderCandidacy: Equatable {
     var health: MemberHealth = []
     /// The number of members that have connected to the sender's peer port; 0 if it is not known.
     var callers: UInt8 = 0
-    /// For how many more seconds leaders should wait longer than usual before they transfer
-    /// leadership because of a slow disk.
+    /// The remaining seconds of the back-off for slow disks. During the back-off, a leader with a
+    /// slow disk waits longer than usual before it transfers leadership.
     var backOffSeconds: UInt16 = 0
 
     var isHealthy: Bool { health.isEmpty }

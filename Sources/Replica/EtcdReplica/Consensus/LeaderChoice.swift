@@ -287,9 +287,9 @@ struct LeaderChoice {
         }.max { rank($0) < rank($1) }
     }
 
-    /// Returns whether this member and the follower can connect to each other, and at least as many
-    /// members reach the follower as reach this member. This matters because followers must connect
-    /// to their leader to forward keep-alives.
+    /// Returns whether this member and the follower can connect to each other, and the follower has
+    /// incoming connections from at least as many members as this member has. This matters because
+    /// followers must connect to their leader to forward keep-alives.
     private func isReachable(_ follower: FollowerRecord) -> Bool {
         guard let link = sensors.link(follower.id) else { return true }
         let callers = follower.candidacy.callers
@@ -373,8 +373,9 @@ struct LeaderChoice {
     }
 
     /// Returns a transfer to this member if it has a positive priority and the leader runs etcd,
-    /// which knows no priorities. The member waits twice as long as a leader would, because it
-    /// cannot remember its own crashes.
+    /// which knows no priorities. The member waits twice as long as a leader that runs etcd-swift
+    /// would. Such a leader backs off from a member that keeps crashing, but a member cannot
+    /// remember its own crashes.
     private mutating func requestForPriority(_ now: Instant, _ raft: RaftStatus) -> Transfer? {
         let wait = 2 * stableMilliseconds
         guard settings.leaderPriority > 0, settings.changesLeaderProactively, canReplaceEtcd(raft),
@@ -401,9 +402,9 @@ struct LeaderChoice {
 
     /// Returns whether a refused connection indicates that the leader's process has ended.
     ///
-    /// Returns false while a connection that the leader has opened is still up, because then a
-    /// proxy or a firewall has refused. Also returns false if this member is not connected to a
-    /// quorum.
+    /// Returns false while a connection that the leader has opened is still up, because the refusal
+    /// then came from a proxy or a firewall. Also returns false if this member is not connected to
+    /// a quorum.
     func hasLeaderEnded(_ raft: RaftStatus) -> Bool {
         guard settings.changesLeaderProactively, sensors.link(raft.leader)?.inbound != true else {
             return false

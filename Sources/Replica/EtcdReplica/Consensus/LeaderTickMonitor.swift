@@ -8,7 +8,7 @@ import RuntimeCore
 ///
 /// A partitioned leader still ticks on time, and steps down only after up to two election timeouts.
 /// So it is trusted for at most one election timeout after the last responses of a quorum. Its
-/// successor extends all leases by that time.
+/// successor extends all leases by one election timeout.
 struct LeaderTickMonitor {
     /// How long the leader is trusted after a tick: three ticks (etcd's value), or half an election
     /// timeout if that is longer. Followers that have received the heartbeat of the last tick do

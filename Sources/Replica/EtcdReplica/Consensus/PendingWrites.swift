@@ -14,7 +14,7 @@ struct PendingWrites {
     /// The last hard state that was sent to the WAL role.
     private var lastHardState = HardState.initial
 
-    /// Sends the parts of `ready` that must be written to the WAL role.
+    /// Sends the WAL role those parts of `ready` that must be written to disk.
     ///
     /// A `Ready` with nothing to make durable is complete when all earlier ones are. A new commit
     /// index alone is written at once, but without an fsync. It is written because a disaster
@@ -96,8 +96,8 @@ struct OutstandingReady {
     }
 
     /// Merges `next` into this `Ready`; neither of them needs a write. A new message replaces the
-    /// previous message to the same member if it supersedes it. Otherwise the queue would grow with
-    /// every heartbeat while the disk is full.
+    /// previous message to the same member if that one has become unnecessary (see `supersedes`).
+    /// Otherwise the queue would grow with every heartbeat while the disk is full.
     mutating func join(_ next: Ready) {
         number = next.number
         for message in next.messagesAfterPersist {

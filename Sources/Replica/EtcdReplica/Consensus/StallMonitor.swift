@@ -12,8 +12,8 @@ import RuntimeCore
 struct StallMonitor {
     /// A thread that gets less than 1/`workingShare` of the elapsed time counts as waiting.
     private static let workingShare: UInt64 = 10
-    /// The longest time after an expensive entry during which slow writes are not held against the
-    /// disk.
+    /// The longest time after an expensive entry during which slow writes do not count as a fault
+    /// of the disk.
     private static let excuseMillisecondsMax: UInt64 = 30_000
     /// An apply role that works on one entry for longer is taken to be in an endless loop.
     private static let entryMillisecondsMax: UInt64 = 300_000
@@ -103,7 +103,8 @@ struct StallMonitor {
 
     /// Returns whether this leader's WAL hangs: the followers have committed an entry within half
     /// an election timeout, and the leader has still not stored it a whole election timeout later.
-    /// Slower followers do not count, because they would hardly win an election.
+    /// If the followers took longer to commit, the WAL does not count as hanging, because such slow
+    /// followers would be unlikely to win an election.
     func doesLogHang(now: Instant) -> Bool {
         guard let since = slowerThanQuorum?.since else { return false }
         return now >= max(since, excusedUntil).advanced(byMilliseconds: electionMilliseconds)

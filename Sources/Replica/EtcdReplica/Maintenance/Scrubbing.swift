@@ -67,7 +67,7 @@ struct Scrubbing {
     private var nextStep: Instant?
     /// The repair of a corrupted WAL segment; `nil` again when startup no longer needs the segment.
     private var healing: WALHealing?
-    /// Whether a new snapshot file waits for an entry that has not been proposed yet.
+    /// Whether a Raft entry must still be proposed, so that a new snapshot file can be saved.
     private var needsEntry = false
 
     init(of v3State: V3State, status: ReplicaStatus, clock: any Clock, logger: Logger, now: Instant)

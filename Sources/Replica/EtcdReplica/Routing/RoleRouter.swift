@@ -91,8 +91,8 @@ package final class RoleRouter: Sendable {
     }
 
     /// Posts the results of requests to the apply role, or drops them if its mailbox is full.
-    /// Nothing else bounds their number if the apply role hangs. The requests of dropped results
-    /// time out.
+    /// Without that limit, results would pile up while the apply role hangs. A request whose result
+    /// is dropped times out.
     private func reply(_ input: ApplyInput) {
         if apply.count < Limits.roleQueueMax { apply.postReserved(input) }
     }

@@ -11,8 +11,9 @@ import Raft
 package import RuntimeCore
 
 /// The leader's periodic corruption check. It hashes its own keys, asks the peers for their hashes,
-/// and hashes again. A read barrier precedes each own hash, so that no healthy peer can be ahead of
-/// the second one. It raises the CORRUPT alarm for members that differ.
+/// and hashes again. The leader waits for a read barrier before each of its two hashes, so that no
+/// healthy peer can have reported a later revision than the second hash. The check raises the
+/// CORRUPT alarm for members that differ.
 package struct CorruptionChecker: CoordinatedProcedure {
     package typealias Outcome = Never
 

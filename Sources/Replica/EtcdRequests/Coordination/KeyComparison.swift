@@ -21,8 +21,9 @@ package import RuntimeCore
 /// peer without a comparable hash is asked for its status, which shows whether the same entries
 /// have led to other revisions there. Differences in users, leases and v2 keys are only logged.
 ///
-/// A database that was received from a peer would only repeat that peer's vote. So it has no vote
-/// until a majority without such copies, or all voters, have agreed with it.
+/// Each member's hash counts as a vote. A database that was copied from a peer would only repeat
+/// that peer's vote, so it has no vote until it is confirmed. It is confirmed when it agrees with
+/// all voters, or with a majority in which copied databases are not counted.
 package struct KeyComparison: CoordinatedProcedure {
     package typealias Outcome = Never
 

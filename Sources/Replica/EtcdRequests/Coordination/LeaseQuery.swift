@@ -42,7 +42,8 @@ package struct LeaseQuery: CoordinatedProcedure {
 
     private enum Phase {
         case starting
-        /// Waits until the entries are applied that were committed when the request arrived.
+        /// Waits until this member has applied all entries that were committed when the request
+        /// arrived.
         case catchingUp
         /// Waits for a read barrier, which shows that this member leads and knows all leases.
         case confirming
@@ -73,7 +74,8 @@ package struct LeaseQuery: CoordinatedProcedure {
     /// response.
     private static let leaderCheckMilliseconds: UInt64 = 100
     /// For how long after a lease has expired a keep-alive waits for the revocation. etcd waits
-    /// without a limit, but the responses for live leases may be queued behind this one.
+    /// without a limit. Here the wait is limited, because the responses for live leases may be
+    /// queued behind this one.
     private static let revocationMilliseconds: UInt64 = 500
     /// How long a request from a peer waits for the applied index, and again for a read barrier.
     /// The time is short because a stalled leader may have been replaced, and the peer can then try

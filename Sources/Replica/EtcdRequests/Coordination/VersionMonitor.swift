@@ -9,8 +9,9 @@ package import RuntimeCore
 
 /// A procedure that maintains the cluster version. While this member leads, it requests the
 /// versions of all members every few seconds. It proposes the lowest of them if that is higher than
-/// the cluster version, or else the target of a downgrade. It ends a downgrade once all members run
-/// the target version. On every member, it also checks the copies of the v2 keys.
+/// the cluster version. During a downgrade, it proposes the target version instead. It ends a
+/// downgrade once all members run the target version. On every member, it also checks the copies of
+/// the v2 keys.
 ///
 /// A new term starts a check at once, so that a new cluster gets its version without delay.
 package struct VersionMonitor: CoordinatedProcedure {
@@ -25,8 +26,9 @@ package struct VersionMonitor: CoordinatedProcedure {
         var servers: [SemanticVersion?] = []
     }
 
-    /// How many rounds the first cluster version waits for members that are still starting. It is
-    /// worth waiting, because that version determines which requests the Raft log may contain.
+    /// For how many rounds the leader waits for members that are still starting, before it proposes
+    /// the first cluster version. It is worth waiting, because that version determines which
+    /// requests the Raft log may contain.
     private static let firstVersionAttempts = 5
     private static let attemptMilliseconds: UInt64 = 500
     private static let timeoutMilliseconds: UInt64 = 1_000

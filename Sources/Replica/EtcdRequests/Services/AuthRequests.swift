@@ -77,8 +77,8 @@ package final class AuthRequests: Sendable {
     /// valid. Call it when a linearizable read is permitted.
     ///
     /// If the user already has this password, nothing is proposed, and the user's tokens stay
-    /// valid. Otherwise many clients would lose their watches each time that a provisioning script
-    /// runs.
+    /// valid. Without this exception, many clients would lose their watches each time that a
+    /// provisioning script runs.
     package func changePassword(
         _ request: AuthUserChangePasswordRequest, context: CallContext,
         for requester: PasswordRequester, address: ReplyAddress

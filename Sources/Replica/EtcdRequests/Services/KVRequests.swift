@@ -89,8 +89,9 @@ package final class KVRequests: Sendable {
     /// Returns whether `rangeRevisionError` must be called before the transaction is proposed.
     ///
     /// A member that runs etcd before 3.7 checks the revisions of a transaction's ranges only if it
-    /// has proposed the transaction, and otherwise applies its writes. If this member proposed a
-    /// transaction and then rejected it, the keys of the members would differ.
+    /// has proposed the transaction, and otherwise applies the writes without that check. So if
+    /// this member proposed a transaction and rejected it only when applying it, the keys of the
+    /// members would differ.
     package func mustCheckRanges(_ request: TxnRequest) -> Bool {
         RequestChecks.hasRangeRevisions(request) && !RequestChecks.isReadOnly(request)
             && (replica.members.clusterRelease ?? .etcd35) < .etcd37
@@ -120,7 +121,8 @@ package final class KVRequests: Sendable {
         return reads.startRead(isLocal: request.serializable)
     }
 
-    /// Serves a range request on the calling thread. Call it at the time that `range` has returned.
+    /// Serves a range request on the calling thread. Call it at once or after a barrier, as the
+    /// result of `range` says.
     ///
     /// - Parameters:
     ///   - bytesMax: the size limit of keys and values; beyond it, the error is `responseTooLarge`.

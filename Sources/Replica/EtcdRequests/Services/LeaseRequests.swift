@@ -53,9 +53,9 @@ package final class LeaseRequests: Sendable {
         return response
     }
 
-    /// Returns the remaining TTLs of the leases for the next leader. From then on, this member
-    /// renews no lease in the requested term. Returns `nil` if this member has not seen a later
-    /// term yet. Does not wait for any role.
+    /// Returns the remaining TTLs of the leases, which the next leader has asked for. From then on,
+    /// this member renews no lease in the requested term. Returns `nil` if this member has not seen
+    /// a later term yet. Does not wait for any role.
     package func handOver(_ request: LeaseTimesRequest) -> LeaseTimes? {
         guard replica.status.term.rawValue > request.term else { return nil }
         // Read the index first, so that the leases are at least as new as the index.

@@ -68,11 +68,13 @@ package final class V2Requests: Sendable {
 
     // MARK: Equal copies
 
-    /// Suspends v2 writes while a member cannot store them, and makes all copies equal again after
-    /// the last such member has left. Call it every few seconds on every member.
+    /// Suspends v2 writes while any member cannot store v2 keys. After the last such member has
+    /// left, makes all members' copies of the v2 keys equal again. Call it every few seconds on
+    /// every member.
     ///
-    /// While the v2 API is not in use, no entry is needed, because `writeError` rejects the first
-    /// write. So the WAL of a mixed cluster contains nothing that etcd's tools do not know.
+    /// While the v2 API is not in use, no Raft entry is needed to suspend writes, because
+    /// `writeError` rejects the first write. So the WAL of a mixed cluster contains nothing that
+    /// etcd's tools do not know.
     package func checkCopies() {
         // Before the first applied entry, the apply role may not have restored the keys.
         guard replica.status.applied > 0 else { return }

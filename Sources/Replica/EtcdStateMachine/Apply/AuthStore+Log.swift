@@ -8,7 +8,7 @@ import RuntimeCore
 
 extension AuthStore {
     /// Logs a warning if authentication is enabled and uses simple tokens. Called at startup, and
-    /// when authentication is enabled.
+    /// when a request enables authentication.
     package func warnAboutSimpleTokens(_ logger: Logger) {
         guard isEnabled, case .simple = tokens else { return }
         logger.warning("simple token is not cryptographically signed")

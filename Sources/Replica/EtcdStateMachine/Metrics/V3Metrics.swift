@@ -72,7 +72,8 @@ package final class V3Metrics: Sendable {
         backendCommit.observe(nanoseconds: parts.total)
     }
 
-    /// Writes the durations of merging, placing and writing under bbolt's names.
+    /// Writes the durations of database commits and their phases. Merging, placing and writing
+    /// appear under bbolt's names: `rebalance`, `spill` and `write`.
     fileprivate func writeCommits(into text: inout MetricsText) {
         text.histogram(
             "etcd_disk_backend_commit_duration_seconds",

@@ -104,7 +104,7 @@ package enum ClusterRecords {
     /// members stay equal.
     ///
     /// The names and client URLs in the store are kept. Until a member has published its
-    /// attributes, other members can know different ones for it, or none.
+    /// attributes, other members may each have a different name and client URLs for it, or none.
     package static func match(_ cluster: Cluster, in store: V2Store) {
         let present = (try? self.cluster(in: store)) ?? Cluster()
         var cluster = cluster

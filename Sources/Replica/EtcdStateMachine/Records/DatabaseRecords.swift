@@ -139,9 +139,9 @@ package enum DatabaseRecords {
         backend.put(removedMembers, key: Bytes("\(id)"), value: removedValue)
     }
 
-    /// Removes the members that `cluster` does not contain from the database; both must be as of
-    /// the same entry. Restores by older releases of etcd left such members behind, and etcd 3.6
-    /// and later list them again.
+    /// Deletes the database's records of members that are not in `cluster`. The database and
+    /// `cluster` must reflect the same Raft entry. Restores by older releases of etcd left such
+    /// members behind, and etcd 3.6 and later list them again.
     package static func removeUnknownMembers(
         to cluster: Cluster, from backend: Backend, logger: Logger
     ) {

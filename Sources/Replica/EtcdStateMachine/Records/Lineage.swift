@@ -24,8 +24,8 @@ package struct Lineage: Sendable, Hashable {
     var idIndex = LogIndex(0)
     /// The term of the last entry; 0 if it is not known.
     var term = Term(0)
-    /// Whether this term still needs its mark in `id`: all of its entries so far were seen, and
-    /// none had a request.
+    /// Whether this term still needs its mark (the hash of its first request) in `id`: all of its
+    /// entries so far were seen, and none had a request.
     var awaitsMark = false
     /// The current backup line. Its index is that of the entry that has set it.
     package var branch = LineageBranch(0, index: 0)
@@ -83,8 +83,8 @@ package struct Lineage: Sendable, Hashable {
     }
 
     /// Sets the lineage ID or the backup line that `change` names, unless another change has set it
-    /// after the entry that the sender knew. So the first of concurrent changes wins, and a
-    /// replayed change has no effect.
+    /// since the last entry that the sender of `change` had applied. So the first of concurrent
+    /// changes wins, and a replayed change has no effect.
     ///
     /// - Parameter applied: the applied index of the database, which is ahead of `entry` in a
     ///   replay.

@@ -73,9 +73,10 @@ package struct V2KeysRecords {
 
     // MARK: received databases
 
-    /// Writes this member's v2 keys into the received database at `path`, unless that has newer
-    /// ones. The received database is about to replace the member's own, whose keys may be the only
-    /// complete copy in the cluster. A later startup uses them as a copy that is not current.
+    /// Writes this member's v2 keys into the received database at `path`, unless that database has
+    /// newer v2 keys. The received database is about to replace the member's own, whose keys may be
+    /// the only complete copy in the cluster. A later startup uses them as a copy that is not
+    /// current.
     package static func keep(
         _ status: V2KeysStatus, _ store: () -> Bytes, of current: Backend, in path: String
     ) throws(BackendError) {
@@ -151,8 +152,8 @@ package struct V2KeysRecords {
     }
 
     /// Returns the clients' v2 keys in the database as key-value pairs; `nil` if it has no saved
-    /// store. The key of a directory ends with a slash. The lease is 1 if the node or a directory
-    /// above it has a TTL.
+    /// store. The key of a directory ends with a slash. The `lease` field of a pair is 1 if the
+    /// node or a directory above it has a TTL.
     ///
     /// - Throws: if the keys are corrupted, or are not those of the database's applied index.
     package static func keys(in backend: Backend) throws -> [KeyValue]? {

@@ -9,8 +9,9 @@ package enum WALVersion {
     /// The field number of a request that only etcd's tests propose. The request has no effect.
     static let testField = 9900
 
-    /// Returns the oldest release that can read the entries after the newest snapshot. Requests of
-    /// 3.6 and 3.7 require no more than 3.5, so only a test request can raise it.
+    /// Returns the oldest release that can read the entries after the newest snapshot. etcd 3.5 can
+    /// read the requests of 3.6 and 3.7, so only a test request can make the result higher than
+    /// 3.5.
     ///
     /// - Parameter log: the WAL directory.
     package static func required(by log: String, in fileSystem: any FileSystem & Sendable) throws
