@@ -66,7 +66,7 @@ extension ProgramCommand {
         etcd-swift snapshot remove s3://backups/etcd --line 5c1f0e7a --keep 1
         """,
         "snapshot restore": """
-        # Restore a cluster with a single member
+        # Restore a cluster with a single member. Writes after the backup are lost.
         etcd-swift snapshot restore backup.db --data-dir /var/lib/etcd-swift
 
         # Restore the member a of three. Restore the same file for b and c, too.

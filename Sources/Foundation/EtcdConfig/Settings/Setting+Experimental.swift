@@ -63,7 +63,8 @@ extension Setting {
     static let unsafe: [Setting] = [
         Setting(
             "force-new-cluster", .bool, "false", .unsafe,
-            "For disaster recovery: keep the data, and remove all other members from the cluster."),
+            "For disaster recovery: keep the data, and remove all other members from the cluster. "
+                + "Writes that this member has not received are lost."),
         Setting(
             "unsafe-no-fsync", .bool, "false", .unsafe,
             "Skip fsync, so that a power failure loses acknowledged writes.",

@@ -110,9 +110,8 @@ final class PeerDisagreements: Sendable {
     private static func correction(_ rejection: String) -> String? {
         switch rejection {
         case PeerRejection.clusterIDMismatch:
-            "bootstrap all members of a new cluster with the same --initial-cluster and "
-                + "--initial-cluster-token; a member that joins a running cluster needs an empty "
-                + "data directory and --initial-cluster-state=existing"
+            "check that all members were bootstrapped with the same --initial-cluster and "
+                + "--initial-cluster-token; see troubleshooting.md#cluster-id-mismatch"
         case PeerRejection.receiverMismatch:
             "check that each peer URL in --initial-cluster, or in `etcdctl member list`, matches "
                 + "the --listen-peer-urls of that member"

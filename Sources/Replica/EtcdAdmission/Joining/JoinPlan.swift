@@ -91,7 +91,8 @@ struct JoinPlan: Sendable {
             let step =
                 hasOwnAddress(lost)
                 ? "If it has moved away from this address, run: etcdctl member update "
-                    + "\(lost.id) --peer-urls=ITS-URL" : "Stop it before you replace it"
+                    + "\(lost.id) --peer-urls=ITS-URL"
+                : "Stop it before you replace it, or omit --replace to add a member"
             throw BootstrapError(
                 description: "--replace: member \(lost.title) is running. \(step)")
         }

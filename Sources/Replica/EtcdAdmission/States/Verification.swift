@@ -219,6 +219,6 @@ extension Round {
         BootstrapError(
             description: "member \(opened.id) is already running at \(place), so "
                 + "\(settings.directory.root) is a copy of its data directory. Give this process "
-                + "its own, empty --data-dir", situation: .copy)
+                + "its own, empty --data-dir, and start it with --join", situation: .copy)
     }
 }

@@ -59,9 +59,8 @@ package struct InitialCorruptionCheck: CoordinatedProcedure {
         switch comparison.result {
         case .equal: break
         case .differ(let wrong) where wrong.contains(localID):
-            return "a majority has another hash at revision \(revision). To replace this member's "
-                + "keys with those of the majority, move its data directory and any --wal-dir "
-                + "away, and start it with --join and --replace with this member's name"
+            return "a majority has another hash at revision \(revision). Check which members have "
+                + "the right keys; see troubleshooting.md#found-data-inconsistency"
         case .differ(let wrong): round.logOutvotedPeers(wrong)
         case .undecided:
             return "the hashes at revision \(revision) differ, and no majority shows which is "

@@ -124,9 +124,9 @@ extension Diagnosis {
                         "\($0.member) has \($0.dataSummary); \(member.title) serves \(keys) keys "
                         + "at revision \(revision) now",
                     step: "check that the cluster runs on the right data directories. The "
-                        + "commands below need stopped members: the first discards the data of "
-                        + "\($0.member), and the second keeps it in place of the cluster's; first "
-                        + "see troubleshooting.md#other-data",
+                        + "commands below need stopped members. The first discards the data of "
+                        + "\($0.member). The second discards the cluster's data, and needs more "
+                        + "steps. Before you run either, see troubleshooting.md#other-data",
                     next: .host(
                         "etcd-swift recover --from peers --data-dir DIRECTORY", member: $0.member,
                         topic: .offlineTool),
