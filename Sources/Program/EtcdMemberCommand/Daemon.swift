@@ -144,7 +144,7 @@ package enum Daemon {
             // If the directory cannot be read, assume that it has a WAL. Validation then does not
             // demand bootstrap settings, and the startup reports the real error.
             isInitialized: { data, wal in
-                (try? Bootstrap.hasLog(
+                (try? Bootstrap.hasWAL(
                     DataDirectory(root: data, walDirectory: wal), in: PosixFileSystem())) ?? true
             }, invalidVariables: ProcessEnvironment.entries.filter { !$0.contains("=") },
             resolve: HostAddresses.resolve, sharesAuthority: SharedAuthority.exists,

@@ -81,7 +81,7 @@ package final class LocalMember: Sendable {
         var reason = ""
         var hasTriedJoin = false
         /// Why the promotion of this learner cannot proceed; `nil` if it can.
-        var promotionObstacle: Situation?
+        var promotionSituation: Situation?
         var offer: FoundingOffer?
         /// A summary of the data in the corrupted files, which peers see during a repair.
         var dataSummary = DataSummary()
@@ -131,7 +131,7 @@ package final class LocalMember: Sendable {
     package var record: AdmissionRecord { status.withLock { $0.record } }
     package var opened: OpenedMember? { status.withLock { $0.opened } }
     /// Why the member waits, if it does.
-    package var situation: Situation? { status.withLock { $0.situation ?? $0.promotionObstacle } }
+    package var situation: Situation? { status.withLock { $0.situation ?? $0.promotionSituation } }
     /// True from the detection of corruption until the member serves again.
     package var isRepairing: Bool { status.withLock { $0.hasFinding || $0.record.phase != .idle } }
     /// Whether a restart of the process must ignore `--force-new-cluster`. The operator meant it
@@ -269,7 +269,7 @@ package final class LocalMember: Sendable {
         let status = status.withLock { $0 }
         if status.isServing, status.state == .member { return nil }
         return MemberWait(
-            activity(status), situation: status.situation ?? status.promotionObstacle,
+            activity(status), situation: status.situation ?? status.promotionSituation,
             reason: status.reason)
     }
 
@@ -304,7 +304,7 @@ package final class LocalMember: Sendable {
         report.canWrite = false
         // Withdraw the offer if there is a WAL now: a volume may have been mounted since the last
         // round.
-        if status.offer != nil, (try? Bootstrap.hasLog(settings.directory, in: fileSystem)) != false
+        if status.offer != nil, (try? Bootstrap.hasWAL(settings.directory, in: fileSystem)) != false
         {
             report.offer = nil
         }

@@ -170,7 +170,7 @@ package final class Replica: Sendable {
     /// Creates the WAL role.
     ///
     /// - Parameter onWritten: receives the index up to which replies may be sent to clients.
-    package func makeLogRole(
+    package func makeWALRole(
         wal: WAL, snapshotter: Snapshotter, onWritten: @escaping (LogIndex) -> Void = { _ in }
     ) -> WALRole {
         WALRole(

@@ -36,7 +36,7 @@ package final class ReplicaStatus: Sendable {
     private let applyStalledValue = Atomic<Bool>(false)
     private let slowDiskValue = Atomic<UInt64>(0)
     private let healthValue = Atomic<UInt8>(0)
-    private let durableLogValue = Locked<DurableWAL?>(nil)
+    private let durableWALValue = Locked<DurableWAL?>(nil)
     private let watchBacklogValue = Atomic<Int>(0)
     private let abstainsValue = Atomic(false)
     private let leadsAloneValue = Atomic(true)
@@ -45,7 +45,7 @@ package final class ReplicaStatus: Sendable {
     private let differingValue = Locked<[MemberID]>([])
     private let damageValue = Locked<StorageCorruption?>(nil)
     private let failureTopicValue = Locked<AdviceTopic?>(nil)
-    private let healedLogValue = Locked<WALHealing.Finding?>(nil)
+    private let healedWALValue = Locked<WALHealing.Finding?>(nil)
     private let acknowledgements = Locked<[MemberID: Acknowledgement]>([:])
     private let predecessorValue = Locked<Predecessor?>(nil)
     let revocations = PendingRevocations()
@@ -150,17 +150,17 @@ package final class ReplicaStatus: Sendable {
 
     /// Removes and returns a corrupted WAL segment that is no longer needed, and that the caller
     /// should move aside; `nil` if there is none.
-    package func takeHealedLog() -> WALHealing.Finding? { healedLogValue.withLock { $0.take() } }
+    package func takeHealedWAL() -> WALHealing.Finding? { healedWALValue.withLock { $0.take() } }
 
-    func publish(healedLog: WALHealing.Finding) { healedLogValue.withLock { $0 = healedLog } }
+    func publish(healedLog: WALHealing.Finding) { healedWALValue.withLock { $0 = healedLog } }
 
     /// The number of watch commands that the apply role has received but not executed.
     package var watchBacklog: Int { watchBacklogValue.load(ordering: .relaxed) }
 
     /// The part of the WAL that the scrub may read; `nil` before the WAL role exists.
-    var durableLog: DurableWAL? { durableLogValue.withLock { $0 } }
+    var durableWAL: DurableWAL? { durableWALValue.withLock { $0 } }
 
-    func publish(durableLog: DurableWAL) { durableLogValue.withLock { $0 = durableLog } }
+    func publish(durableWAL: DurableWAL) { durableWALValue.withLock { $0 = durableWAL } }
 
     /// Whether this member neither votes nor campaigns, because it may have lost a vote or entries
     /// that it had acknowledged. The consensus role sets it together with `hasLostEntries`; the

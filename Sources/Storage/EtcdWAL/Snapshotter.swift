@@ -67,17 +67,17 @@ package final class Snapshotter {
         }
     }
 
-    /// Returns the latest snapshot that the WAL in `logDirectory` records, and the latest recorded
+    /// Returns the latest snapshot that the WAL in `walDirectory` records, and the latest recorded
     /// snapshot that has a usable file. Changes nothing.
     ///
     /// The WAL segments before the latest snapshot file are read only if that file is not usable.
-    package func loadNewest(recordedIn logDirectory: String) throws(WALError) -> (
+    package func loadNewest(recordedIn walDirectory: String) throws(WALError) -> (
         record: WALSnapshot?, file: Snapshot?
     ) {
         func load(from index: LogIndex) throws(WALError) -> (record: WALSnapshot?, file: Snapshot?)
         {
             let records = try WAL.validSnapshots(
-                fileSystem: fileSystem, directory: logDirectory, from: index)
+                fileSystem: fileSystem, directory: walDirectory, from: index)
             return (records.max { $0.index < $1.index }, try loadNewest(matching: records))
         }
         let names = try withFileErrors { () throws(FileError) in try list() }

@@ -72,7 +72,7 @@ package struct WALScrub: Sendable {
         let isInLog = position.segment <= log.end.segment
         let problem: String?
         do throws(FileError) {
-            problem = try isInLog ? readLog(count, in: fileSystem) : readSnapshot(in: fileSystem)
+            problem = try isInLog ? readWAL(count, in: fileSystem) : readSnapshot(in: fileSystem)
         } catch {
             guard error.kind == .inputOutput else { throw error }
             problem = error.description
@@ -132,7 +132,7 @@ package struct WALScrub: Sendable {
 
     /// Verifies about `count` bytes of a segment. Returns a description of the problem, or `nil` if
     /// they are intact.
-    private mutating func readLog(_ count: Int, in fileSystem: any FileSystem) throws(FileError)
+    private mutating func readWAL(_ count: Int, in fileSystem: any FileSystem) throws(FileError)
         -> String?
     {
         let directory = WALDirectory(fileSystem: fileSystem, path: log.directory)

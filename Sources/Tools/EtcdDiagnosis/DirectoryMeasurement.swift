@@ -50,7 +50,7 @@ enum DirectoryMeasurement {
             }
         }
         if directory != DataDirectory(root: directory.root, walDirectory: "") {
-            found.logDirectory = directory.log
+            found.walDirectory = directory.wal
         }
         // A member with a lineage conflict is usually still running, and holds the lock on its
         // files.
@@ -58,9 +58,9 @@ enum DirectoryMeasurement {
         if found.conflict != nil { return found }
         let inspection = try DataDirectoryInspection(directory)
         found.remedy = inspection.remedy?.description
-        found.damages = inspection.findings
+        found.fileErrors = inspection.findings
             .filter { $0.severity == .corruption }.map { "\($0.path): \($0.text)" }
-        if found.damages.isEmpty {
+        if found.fileErrors.isEmpty {
             try await measure(
                 directory, BackendQuota(setting: config?.quotaBackendBytes ?? 0), &found)
         }

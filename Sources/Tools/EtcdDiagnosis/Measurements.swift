@@ -107,14 +107,14 @@ struct Measurements: Sendable {
     /// The cluster version in the data directory, if this program has run in it.
     var directoryVersion: SemanticVersion?
     /// The corruption that `etcd-swift check` finds in the data directory, one text for each error.
-    var damages: [String] = []
+    var fileErrors: [String] = []
     /// The description of a lineage conflict with its peers that the member has recorded in its
     /// data directory; `nil` if there is none.
     var conflict: String?
-    /// The advice for repairing `damages` that loses the least data.
+    /// The advice for repairing `fileErrors` that loses the least data.
     var remedy: String?
     /// The WAL directory, if it is not in the data directory.
-    var logDirectory: String?
+    var walDirectory: String?
     /// The size of the largest database, if it was too large for a comparison of the members' keys;
     /// otherwise 0.
     var uncomparedBytes: Int64 = 0

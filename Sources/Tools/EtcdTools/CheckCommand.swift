@@ -30,7 +30,7 @@ enum CheckCommand {
                 DataDirectory(
                     root: invocation.text("data-dir"), walDirectory: invocation.text("wal-dir")))
             ToolOutput.write(format == "json" ? json(survey) : text(survey))
-            return survey.damages == 0 ? 0 : ToolExit.failure
+            return survey.problemCount == 0 ? 0 : ToolExit.failure
         })
 
     // MARK: Text output
@@ -38,10 +38,10 @@ enum CheckCommand {
     static func text(_ survey: DataDirectoryInspection) -> String {
         var lines = summary(survey)
         for finding in survey.findings { lines.append(line(finding)) }
-        switch survey.damages {
+        switch survey.problemCount {
         case 0: lines.append("\(survey.directory.root) has no problems")
         case 1: lines.append("\(survey.directory.root) has 1 problem")
-        default: lines.append("\(survey.directory.root) has \(survey.damages) problems")
+        default: lines.append("\(survey.directory.root) has \(survey.problemCount) problems")
         }
         if let other = survey.remedy?.alternative { lines.append("alternative: \(other)") }
         if let remedy = survey.remedy { lines.append("next: \(remedy)") }
@@ -87,7 +87,7 @@ enum CheckCommand {
     // MARK: JSON output
 
     static func json(_ survey: DataDirectoryInspection) -> String {
-        var text = "{\"sound\":\(survey.damages == 0)"
+        var text = "{\"sound\":\(survey.problemCount == 0)"
         if let log = survey.log {
             if let metadata = log.metadata {
                 text += ",\"member\":\"\(MemberID(metadata.nodeID))\",\"cluster\":\""

@@ -38,7 +38,7 @@ package struct DataDirectoryInspection {
     /// The newest snapshot that the WAL refers to, if its file is missing.
     private var missingSnapshot: (path: String, index: LogIndex)?
 
-    var damages: Int { findings.count { $0.severity == .corruption } }
+    var problemCount: Int { findings.count { $0.severity == .corruption } }
 
     /// Whether a member could start. It can if only files that it does not read are corrupted.
     var canStart: Bool {
@@ -60,7 +60,7 @@ package struct DataDirectoryInspection {
         } catch {
             throw ToolError(error)
         }
-        try readLog()
+        try readWAL()
         try readSnapshots()
         try readDatabase()
         try checkStart()
@@ -70,7 +70,7 @@ package struct DataDirectoryInspection {
                 .corruption, directory.admission,
                 "the member has recorded corruption: \(corruption)")
         }
-        guard damages > 0, !isRemoved, log != nil || database != nil else { return }
+        guard problemCount > 0, !isRemoved, log != nil || database != nil else { return }
         remedy = Remedy(
             directory, in: files, isDatabaseCorrupted: database != nil && database?.revision == nil)
     }
@@ -83,17 +83,17 @@ package struct DataDirectoryInspection {
 
     // MARK: WAL
 
-    private mutating func readLog() throws(ToolError) {
+    private mutating func readWAL() throws(ToolError) {
         do throws(WALError) {
             let survey = try directory.showingProgress("checking") { () throws(WALError) in
-                try WAL.survey(fileSystem: files, directory: directory.log)
+                try WAL.survey(fileSystem: files, directory: directory.wal)
             }
             findings += survey.findings
             log = survey
         } catch {
             guard error.kind == .missing else { throw ToolError(error) }
             add(
-                .corruption, directory.log,
+                .corruption, directory.wal,
                 "there is no WAL: no member has run here, or it used --wal-dir")
         }
     }
@@ -224,7 +224,7 @@ package struct DataDirectoryInspection {
             } catch let mismatch as StorageMismatch {
                 add(.corruption, mismatch.path, mismatch.description)
             } catch let error as WALError where error.isCorruption {
-                add(.corruption, directory.log, error.description)
+                add(.corruption, directory.wal, error.description)
             } catch {
                 throw ToolError("\(error)")
             }

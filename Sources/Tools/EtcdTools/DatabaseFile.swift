@@ -45,9 +45,9 @@ extension DataDirectory {
         _ action: String, _ body: () throws(Failure) -> Result
     ) throws(Failure) -> Result {
         let files = PosixFileSystem()
-        let names = (try? files.list(log)) ?? []
-        let sizes = names.map { (try? files.info("\(log)/\($0)"))??.size ?? 0 }
-        return try ProgressLine.during("\(action) \(log)", of: sizes.reduce(0, +), body)
+        let names = (try? files.list(wal)) ?? []
+        let sizes = names.map { (try? files.info("\(wal)/\($0)"))??.size ?? 0 }
+        return try ProgressLine.during("\(action) \(wal)", of: sizes.reduce(0, +), body)
     }
 }
 

@@ -18,7 +18,7 @@ enum Ownership {
         let user = status.st_uid
         let group = status.st_gid
         do throws(FileError) {
-            for path in [directory.member, directory.log] {
+            for path in [directory.member, directory.wal] {
                 // The WAL is often on another disk, behind a symbolic link.
                 guard let place = realpath(path, nil) else { continue }
                 defer { free(place) }

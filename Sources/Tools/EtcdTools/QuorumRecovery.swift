@@ -56,7 +56,7 @@ struct QuorumRecovery {
         // Throws if a member is using the directory.
         _ = try DataDirectoryInspection(directory)
         do {
-            let index = try Bootstrap.continueLog(of: directory, in: PosixFileSystem())
+            let index = try Bootstrap.continueWAL(of: directory, in: PosixFileSystem())
             try Ownership.restore(directory)
             return [
                 "the WAL continues from the database, after entry \(index)",

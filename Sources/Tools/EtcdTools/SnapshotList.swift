@@ -71,7 +71,7 @@ enum SnapshotList {
         } catch {
             return error.description
         }
-        var situation = "there is no room for a copy in TMPDIR"
+        var reason = "there is no room for a copy in TMPDIR"
         if let copy, isCopied {
             do throws(BackendError) {
                 let backend = try Backend.openReadOnly(
@@ -83,11 +83,11 @@ enum SnapshotList {
                 if case .corrupt = error {
                     return "\(store.url)/\(file.name) is corrupted: \(error)"
                 }
-                situation = error.description
+                reason = error.description
             }
         }
         ToolOutput.note(
-            "verified only the SHA-256", ["name": file.name, "reason": situation], level: "warn")
+            "verified only the SHA-256", ["name": file.name, "reason": reason], level: "warn")
         return nil
     }
 }

@@ -37,7 +37,7 @@ struct SnapshotRestore {
     func run() async throws(ToolError) {
         let madeRoot = try checkDirectories()
         let fields: KeyValuePairs = [
-            "path": source, "wal-dir": directory.log, "data-dir": directory.root,
+            "path": source, "wal-dir": directory.wal, "data-dir": directory.root,
             "snap-dir": directory.snapshots,
         ]
         ToolOutput.note("restoring snapshot", fields)
@@ -124,11 +124,11 @@ struct SnapshotRestore {
             throw ToolError("data-dir \"\(directory.root)\" not empty or could not be read")
         }
         do throws(FileError) {
-            if try files.info(directory.log) == nil { return root == nil }
+            if try files.info(directory.wal) == nil { return root == nil }
         } catch {
             throw ToolError(error)
         }
-        throw ToolError("wal-dir \"\(directory.log)\" exists")
+        throw ToolError("wal-dir \"\(directory.wal)\" exists")
     }
 
     /// Downloads the backup into the data directory. Verifies the digest at its end, and leaves the
@@ -230,7 +230,7 @@ struct SnapshotRestore {
             guard let corruption = log.corruption else {
                 ToolOutput.note(
                     "applied the WAL beside the database",
-                    ["wal-dir": origin.log, "index": "\(log.last)"])
+                    ["wal-dir": origin.wal, "index": "\(log.last)"])
                 guard ontoBackup, log.beginsWithRestore else { return }
                 ToolOutput.note(
                     "the WAL begins with an earlier restore; the result is correct only if the "
@@ -249,13 +249,13 @@ struct SnapshotRestore {
             problem = "\(error)"
             outcome = "the last writes may be lost"
         }
-        let hasLog = (try? Bootstrap.hasLog(origin, in: files)) == true
+        let hasWAL = (try? Bootstrap.hasWAL(origin, in: files)) == true
         let advice =
             "; if the member used --wal-dir, make wal-dir a symbolic link to that directory, and "
             + "restore again"
         ToolOutput.note(
             "cannot apply the whole WAL beside the database",
-            ["wal-dir": origin.log, "error": problem, "result": outcome + (hasLog ? "" : advice)],
+            ["wal-dir": origin.wal, "error": problem, "result": outcome + (hasWAL ? "" : advice)],
             level: "warn")
         revision.lacksWrites = true
     }
@@ -268,7 +268,7 @@ struct SnapshotRestore {
     /// Deletes the files that this restore has created, and ignores errors. `checkDirectories` has
     /// made sure that none existed before.
     private func removeAll(_ madeRoot: Bool) {
-        _ = try? files.removeTree(directory.log)
+        _ = try? files.removeTree(directory.wal)
         _ = try? files.removeTree(directory.member)
         if madeRoot { _ = try? files.removeTree(directory.root) }
     }

@@ -74,7 +74,7 @@ enum StorageMigration {
         let files = PosixFileSystem()
         do {
             let required = try directory.showingProgress("reading") {
-                try WALVersion.required(by: directory.log, in: files)
+                try WALVersion.required(by: directory.wal, in: files)
             }
             let backend = try Backend.open(
                 path: directory.database, in: files, buckets: V3State.buckets,

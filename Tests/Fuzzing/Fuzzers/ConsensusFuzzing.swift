@@ -53,7 +53,7 @@ private struct LyingPeers {
 
     private mutating func restart() {
         member.kill()
-        let log = FuzzedMember.directory.log
+        let log = FuzzedMember.directory.wal
         do {
             let findings = try WAL.survey(fileSystem: disk, directory: log).findings
             promise(findings.isEmpty, "the member has damaged its log: \(findings)")

@@ -45,7 +45,7 @@ final class FuzzedMember {
     }
 
     /// Creates the log of member 1 in a new cluster.
-    static func createLog(on disk: ExactDisk, members ids: [MemberID]) -> OpenedWAL {
+    static func createWAL(on disk: ExactDisk, members ids: [MemberID]) -> OpenedWAL {
         succeeding {
             try Bootstrap.create(
                 directory, in: disk, localID: 1, clusterID: 7, initialMembers: members(ids),
@@ -83,7 +83,7 @@ final class FuzzedMember {
 
     /// Creates and starts member 1 of a new cluster.
     static func create(on disk: ExactDisk, members ids: [MemberID]) -> FuzzedMember {
-        createLog(on: disk, members: ids).wal.close()
+        createWAL(on: disk, members: ids).wal.close()
         guard let member = start(on: disk) else {
             preconditionFailure("a new member does not start")
         }
@@ -108,7 +108,7 @@ final class FuzzedMember {
         last = (opened.entries.last?.index ?? start.index, opened.entries.last?.term ?? start.term)
         consensus = replica.makeConsensusRole(
             Replica.ConsensusStart(opened), random: RandomSource(seed: 1))
-        log = replica.makeLogRole(wal: opened.wal, snapshotter: opened.snapshotter)
+        log = replica.makeWALRole(wal: opened.wal, snapshotter: opened.snapshotter)
         apply = replica.makeApplyRole(v3: v3State)
     }
 

@@ -32,7 +32,7 @@ enum WALFuzzing {
                 checksum = CRC32C.extend(checksum, with: Bytes(content))
                 segment += frame(WALRecord(kind: kind, crc: checksum, data: Bytes(content)))
             } else if kind == 6 {
-                disk.store(segment, at: "\(directory.log)/\(name.text)")
+                disk.store(segment, at: "\(directory.wal)/\(name.text)")
                 var numbers = FuzzInput(content)
                 name = SegmentName(
                     sequence: numbers.number(bytes: 8),
@@ -42,11 +42,11 @@ enum WALFuzzing {
                 segment += content
             }
         }
-        disk.store(segment, at: "\(directory.log)/\(name.text)")
+        disk.store(segment, at: "\(directory.wal)/\(name.text)")
 
-        _ = try? WAL.survey(fileSystem: disk, directory: directory.log)
+        _ = try? WAL.survey(fileSystem: disk, directory: directory.wal)
         disk.files.endProcess()
-        let recorded = try? WAL.validSnapshots(fileSystem: disk, directory: directory.log)
+        let recorded = try? WAL.validSnapshots(fileSystem: disk, directory: directory.wal)
         if let record = recorded?.last, record.index > 0 {
             let voters = record.confState ?? ConfState(voters: [1])
             let members = FuzzedMember.members(voters.voters)
@@ -74,7 +74,7 @@ enum WALFuzzing {
         log.append(WALSnapshot(metadata))
         log.append(HardState(term: metadata.term, vote: .none, commit: metadata.index))
         disk.store(
-            log.bytes, at: "\(directory.log)/\(SegmentName(sequence: 0, firstIndex: 0).text)")
+            log.bytes, at: "\(directory.wal)/\(SegmentName(sequence: 0, firstIndex: 0).text)")
         store(snapshot, on: disk)
         _ = try? Snapshotter(fileSystem: disk, directory: directory.snapshots).survey()
         return startTwice(on: disk)

@@ -31,7 +31,7 @@ private final class WALReader: ReplyPort {
     func deliver(_ replies: [AddressedReply]) {
         let start = WALSnapshot(index: 0, term: 0)
         if let found = try? WAL.read(
-            fileSystem: PosixFileSystem(), directory: directory.log, at: start)
+            fileSystem: PosixFileSystem(), directory: directory.wal, at: start)
         {
             content.yield(found)
         }

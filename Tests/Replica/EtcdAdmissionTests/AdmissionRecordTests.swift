@@ -56,9 +56,9 @@ struct AdmissionRecordTests {
     }
 
     @Test("a damaged record stops only a member without a log", arguments: [false, true])
-    func corrupted(hasLog: Bool) throws {
+    func corrupted(hasWAL: Bool) throws {
         let members = [Member(id: 1, peerURLs: ["http://a:1"], name: "a")]
-        if hasLog {
+        if hasWAL {
             try Bootstrap.create(
                 directory, in: disk, localID: 1, clusterID: 7, initialMembers: members,
                 segmentBytes: 4_096
@@ -74,9 +74,9 @@ struct AdmissionRecordTests {
         var admission = Admission(
             LocalMember(settings, files: disk, clock: ManualClock(), seed: 1, logger: .silent))
         switch admission.run(.wake, now: ManualClock.start.monotonic) {
-        case .ask(let query): #expect(hasLog && query == .open(.restart(forcesNewCluster: false)))
+        case .ask(let query): #expect(hasWAL && query == .open(.restart(forcesNewCluster: false)))
         case .finish(.stop(.failed(let error))):
-            #expect(!hasLog && error.situation == .missingFiles)
+            #expect(!hasWAL && error.situation == .missingFiles)
         default: Issue.record("the start neither opens its files nor ends")
         }
     }

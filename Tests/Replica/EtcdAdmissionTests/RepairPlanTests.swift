@@ -74,7 +74,7 @@ struct RepairPlanTests {
         case .stop: "stop"
         case .recover(let sound): "recover \(sound.map(\.id.rawValue))"
         case .catchUp: "catch up"
-        case .continueLog: "continue"
+        case .continueWAL: "continue"
         case .fetchDatabase(let sources): "fetch \(sources.map(\.id.rawValue))"
         case .rejoin(let rejoin): "replace \(rejoin.formerID)"
         }

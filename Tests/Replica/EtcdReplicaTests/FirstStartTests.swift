@@ -50,7 +50,7 @@ struct FirstStartTests {
         _ = try? create()
         disk.syncsBeforeFailure = nil
         disk.losePower()
-        let opened = try Bootstrap.hasLog(directory, in: disk) ? open() : create()
+        let opened = try Bootstrap.hasWAL(directory, in: disk) ? open() : create()
         #expect(opened.entries.map(\.index) == [1, 2, 3])
         #expect(opened.hardState == HardState(term: 1, vote: .none, commit: 3))
         opened.wal.close()
@@ -89,7 +89,7 @@ struct FirstStartTests {
                 return text.contains("/data/member/snap/db holds entries up to 9")
                     && text.contains("there is no log in /log/wal")
             }
-            #expect(try !Bootstrap.hasLog(directory, in: disk))
+            #expect(try !Bootstrap.hasWAL(directory, in: disk))
         }
     }
 
@@ -118,7 +118,7 @@ struct FirstStartTests {
         try Bootstrap.restore(
             directory, in: disk, localID: FirstStartTests.initialMembers[0].id,
             initialMembers: FirstStartTests.initialMembers, revisionBump: 0)
-        #expect(try Bootstrap.hasLog(directory, in: disk))
+        #expect(try Bootstrap.hasWAL(directory, in: disk))
     }
 
     // MARK: after a killed process
@@ -142,12 +142,12 @@ struct FirstStartTests {
         for entry in [large, last] {
             try opened.wal.append(entries: [entry], hardState: nil, mustSync: true)
         }
-        let segments = try disk.list(directory.log).filter { $0.hasSuffix(".wal") }
+        let segments = try disk.list(directory.wal).filter { $0.hasSuffix(".wal") }
         try #require(segments.count == 2)
-        let name = "\(directory.log)/\(segments[1])"
-        let prepared = "\(directory.log)/0.tmp"
+        let name = "\(directory.wal)/\(segments[1])"
+        let prepared = "\(directory.wal)/0.tmp"
         try disk.rename(name, to: prepared)
-        try disk.syncDirectory(directory.log)
+        try disk.syncDirectory(directory.wal)
         try disk.rename(prepared, to: name)
         disk.endProcess()
         #expect(try open().entries.last == last)

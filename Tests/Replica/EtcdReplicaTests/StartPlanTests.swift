@@ -48,7 +48,7 @@ struct StartPlanTests {
             try opened.wal.saveSnapshot(WALSnapshot(metadata))
         }
         opened.wal.close()
-        try disk.write([1], to: "\(directory.log)/0.tmp")
+        try disk.write([1], to: "\(directory.wal)/0.tmp")
         try disk.write([1], to: "\(directory.snapshots)/db.tmp.1")
     }
 
@@ -67,8 +67,8 @@ struct StartPlanTests {
     }
 
     private func segments() throws -> [String] {
-        try disk.list(directory.log).filter { $0.hasSuffix(".wal") }.map {
-            "\(directory.log)/\($0)"
+        try disk.list(directory.wal).filter { $0.hasSuffix(".wal") }.map {
+            "\(directory.wal)/\($0)"
         }
     }
 
@@ -80,7 +80,7 @@ struct StartPlanTests {
     private func expectRejection(_ reason: String, advice: String = "--replace") throws {
         func files() throws -> [String: [UInt8]] {
             var found: [String: [UInt8]] = [:]
-            for folder in [directory.log, directory.snapshots] {
+            for folder in [directory.wal, directory.snapshots] {
                 for name in try disk.list(folder) { found[name] = disk["\(folder)/\(name)"] }
             }
             return found
@@ -96,7 +96,7 @@ struct StartPlanTests {
         try makeLog()
         try makeDatabase(applied: LogIndex(applied))
         #expect(try open().entries.count == 10)
-        #expect(disk["\(directory.log)/0.tmp"] == nil)
+        #expect(disk["\(directory.wal)/0.tmp"] == nil)
     }
 
     @Test("entries that the database has applied count as committed")
@@ -196,7 +196,7 @@ struct StartPlanTests {
     // MARK: etcd 3.8
 
     @Test("without a snapshot file, a complete log is replayed")
-    func wholeLog() throws {
+    func wholeWAL() throws {
         try makeLog(hasSnapshotFile: false)
         try makeDatabase(applied: 22)
         let opened = try open()

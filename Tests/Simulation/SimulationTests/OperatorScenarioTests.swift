@@ -30,7 +30,7 @@ extension OperatorSimulation {
 
     /// Restarts a member with invalid bytes after the last record of its WAL.
     func tearTail(of number: Int) throws {
-        let (member, log) = (cluster.members[number], SimulatedMember.directory.log)
+        let (member, log) = (cluster.members[number], SimulatedMember.directory.wal)
         stop(member)
         let last = try #require(WAL.survey(fileSystem: member.disk, directory: log).segments.last)
         let records = try member.disk.contents(of: last.path).prefix(last.usedBytes)

@@ -179,7 +179,7 @@ final class SimulatedMember {
             guard let opened = opened.take() else { preconditionFailure("the roles have started") }
             let consensus = replica.makeConsensusRole(
                 Replica.ConsensusStart(opened), random: random)
-            let log = replica.makeLogRole(wal: opened.wal, snapshotter: opened.snapshotter) {
+            let log = replica.makeWALRole(wal: opened.wal, snapshotter: opened.snapshotter) {
                 [router] in if diskFaults.crashImage == nil { router.releaseReplies(upTo: $0) }
             }
             let apply = replica.makeApplyRole(v3: v3State, peers: connectivity)
@@ -452,7 +452,7 @@ final class SimulatedMember {
         respondedUpTo = 0
         // Garbage in the log cannot be told from damage to acknowledged entries, and is no effect
         // of a mere crash: segments are filled with zeros before they are used.
-        disk.crash(plan.crashMode, sparing: SimulatedMember.directory.log, random: &random)
+        disk.crash(plan.crashMode, sparing: SimulatedMember.directory.wal, random: &random)
     }
 
     // MARK: scheduling

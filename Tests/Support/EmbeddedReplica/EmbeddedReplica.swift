@@ -38,7 +38,7 @@ final class EmbeddedReplica {
         let v2State = V2State()
         var cluster = Cluster()
         let opened: OpenedWAL
-        if try Bootstrap.hasLog(directory, in: files) {
+        if try Bootstrap.hasWAL(directory, in: files) {
             opened = try Bootstrap.open(directory, in: files)
             cluster = try Bootstrap.restoreState(of: opened, into: v2State)
         } else {
@@ -63,7 +63,7 @@ final class EmbeddedReplica {
             listeners: RoleRouter.Listeners(
                 send: { _ in }, background: ImmediatePool(), syncs: ImmediatePool(),
                 peers: { _ in }, event: { [events] in _ = events.post($0) }))
-        log = replica.makeLogRole(
+        log = replica.makeWALRole(
             wal: opened.wal, snapshotter: opened.snapshotter, onWritten: router.releaseReplies)
         handler = RequestHandler(
             replica, consensus: mailboxes.consensusPort, apply: mailboxes.applyPort,

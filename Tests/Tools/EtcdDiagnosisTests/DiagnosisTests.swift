@@ -145,7 +145,7 @@ private let faults: [Fault] = [
             etcd_swift_hash_mismatch{member="c",member_id="3"} 1
             """)
     },
-    Fault("damaged-files", .problem, "db: page 7") { $0.damages = ["db: page 7"] },
+    Fault("damaged-files", .problem, "db: page 7") { $0.fileErrors = ["db: page 7"] },
     Fault("space-low", .warning, "(90 %)", "/registry/events/ 40 MB, 'a b' 5.0 MB") {
         $0.members[0].status?.dbSizeInUse = 90 << 20
         $0.prefixes = [

@@ -25,7 +25,7 @@ import Testing
 
     /// The end of a segment's records.
     private func usedBytes(_ segment: Int) throws -> Int {
-        let survey = try WAL.survey(fileSystem: place.files, directory: place.data.log)
+        let survey = try WAL.survey(fileSystem: place.files, directory: place.data.wal)
         return survey.segments[segment].usedBytes
     }
 
@@ -71,7 +71,7 @@ import Testing
         try file.write([UInt8](repeating: 0, count: end - from), at: from)
         file.close()
         let survey = try DataDirectoryInspection(place.data)
-        #expect(survey.damages == 0)
+        #expect(survey.problemCount == 0)
         #expect(survey.findings.first?.severity == .note)
         #expect(survey.findings.first?.path == last)
         #expect(survey.findings.first?.text.contains("incomplete") == true)
@@ -84,7 +84,7 @@ import Testing
         try file.truncate(to: try usedBytes(1) - 100)
         file.close()
         let survey = try DataDirectoryInspection(place.data)
-        #expect(survey.damages >= 1)
+        #expect(survey.problemCount >= 1)
         #expect(survey.findings[0].path == names[1])
         #expect(survey.findings[0].text.contains("the file has"))
     }
@@ -95,13 +95,13 @@ import Testing
         let end = try usedBytes(1)
         let file = try place.files.open(names[1], .readWrite, permissions: 0o600)
         // Complete records are missing.
-        let survey = try WAL.survey(fileSystem: place.files, directory: place.data.log)
+        let survey = try WAL.survey(fileSystem: place.files, directory: place.data.wal)
         #expect(survey.findings.isEmpty)
         let record = 8 + 320
         try file.write([UInt8](repeating: 0, count: end - record), at: record)
         file.close()
         let after = try DataDirectoryInspection(place.data)
-        #expect(after.damages >= 1)
+        #expect(after.problemCount >= 1)
         #expect(after.findings[0].path == names[1] || after.findings[0].path == names[2])
         #expect(after.log?.lastIndex == 43)
     }
@@ -120,7 +120,7 @@ import Testing
         try place.files.remove(place.data.database)
         try place.makeDatabase(place.data.database, keys: 10, applied: 44)
         let survey = try DataDirectoryInspection(place.data)
-        #expect(survey.damages == 1)
+        #expect(survey.problemCount == 1)
         #expect(survey.findings[0].path == place.data.database)
         #expect(survey.findings[0].text.contains("the WAL ends at 43"))
     }
@@ -134,7 +134,7 @@ import Testing
             try place.damage(place.data.database, at: page * 4096 + 8)
         }
         let survey = try DataDirectoryInspection(place.data)
-        #expect(survey.damages >= 1)
+        #expect(survey.problemCount >= 1)
         #expect(survey.findings.allSatisfy { $0.path == place.data.database })
         #expect(survey.findings[0].text.hasPrefix("page "))
     }
@@ -164,7 +164,7 @@ import Testing
         #expect(missing.findings.first?.path == path)
         #expect(missing.findings.first?.text.contains("recorded in the WAL, but missing") == true)
         // The log starts at the beginning, so that a start does not need the snapshot.
-        #expect(missing.canStart && missing.damages == 1)
+        #expect(missing.canStart && missing.problemCount == 1)
     }
 
     @Test("A missing directory and one in use are errors")

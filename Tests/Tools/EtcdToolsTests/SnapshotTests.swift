@@ -188,12 +188,12 @@ import Testing
                 hardState: HardState(term: 2, vote: .none, commit: 3), mustSync: true)
         }
         opened.wal.close()
-        let log = try place.files.list(origin.log).map { try place.bytes("\(origin.log)/\($0)") }
+        let log = try place.files.list(origin.wal).map { try place.bytes("\(origin.wal)/\($0)") }
         let survey = try await DataDirectoryInspection(
             restore(origin.database, skipsDigest: true, isAlone: isAlone))
         #expect(survey.findings.isEmpty)
         #expect(survey.database?.revision == (isAlone ? 6 : 4))
-        let after = try place.files.list(origin.log).map { try place.bytes("\(origin.log)/\($0)") }
+        let after = try place.files.list(origin.wal).map { try place.bytes("\(origin.wal)/\($0)") }
         #expect(after == log)
     }
 

@@ -83,7 +83,7 @@ final class ToolDirectory {
     }
 
     func segments() throws -> [String] {
-        try files.list(data.log).filter { $0.hasSuffix(".wal") }.map { "\(data.log)/\($0)" }
+        try files.list(data.wal).filter { $0.hasSuffix(".wal") }.map { "\(data.wal)/\($0)" }
     }
 
     func bytes(_ path: String) throws -> [UInt8] { try files.contents(of: path) }

@@ -72,12 +72,12 @@ struct MemberStart: AdmissionHost {
         }
         let directory = DataDirectory(config)
         let files = PosixFileSystem()
-        let hasLog = try Bootstrap.hasLog(directory, in: files)
-        StartLog.starting(config, isInitialized: hasLog, logger: logger)
-        if config.forceNewCluster, !hasLog {
+        let hasWAL = try Bootstrap.hasWAL(directory, in: files)
+        StartLog.starting(config, isInitialized: hasWAL, logger: logger)
+        if config.forceNewCluster, !hasWAL {
             logger.warning(
                 "ignoring --force-new-cluster, because there is no WAL; check the data directory",
-                metadata: ["wal-dir": "\(directory.log)"])
+                metadata: ["wal-dir": "\(directory.wal)"])
         }
         ports = try ReservedPorts(config, inherited: systemd.inheritedSockets, logger: logger)
         let loops = EventLoops(count: EventLoops.suitableCount)

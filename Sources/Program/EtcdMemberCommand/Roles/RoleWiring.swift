@@ -60,7 +60,7 @@ final class RoleWiring: Sendable {
         }
         log.host(mailboxes.log, clock: clock) {
             let (wal, snapshotter) = files.take()
-            return replica.makeLogRole(
+            return replica.makeWALRole(
                 wal: wal, snapshotter: snapshotter, onWritten: router.releaseReplies)
         } route: {
             router.route($0)

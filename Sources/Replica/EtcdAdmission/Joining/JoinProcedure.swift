@@ -93,7 +93,7 @@ package struct JoinProcedure: Procedure {
         do {
             // The operator may have mounted the volume of the member that is to be replaced.
             if !newcomer.isDryRun,
-                try Bootstrap.hasLog(local.settings.directory, in: local.fileSystem)
+                try Bootstrap.hasWAL(local.settings.directory, in: local.fileSystem)
             {
                 throw BootstrapError(
                     description: "the data directory now contains a WAL. Start the member again")

@@ -104,7 +104,7 @@ package struct PromotionProcedure: Procedure {
             $0.hasAddedItself =
                 $0.hasAddedItself && !newcomer.promotes && replica.members.isLocalLearner
         }
-        member.status.withLock { $0.promotionObstacle = nil }
+        member.status.withLock { $0.promotionSituation = nil }
         return .finish(())
     }
 
@@ -200,7 +200,7 @@ package struct PromotionProcedure: Procedure {
     }
 
     private func warn(_ reason: String, _ situation: Situation, unless reported: String) {
-        member.status.withLock { $0.promotionObstacle = situation }
+        member.status.withLock { $0.promotionSituation = situation }
         if reason == reported { return }
         var metadata = member.settings.platform.logFields(for: situation)
         metadata["error"] = "\(reason)"

@@ -56,7 +56,7 @@ struct OriginalCluster: Sendable {
         }
         let directory = settings.directory
         let names = callers.map(\.title).joined(separator: ", ")
-        let log = directory.log.hasPrefix(directory.member) ? "" : " and \(directory.log)"
+        let log = directory.wal.hasPrefix(directory.member) ? "" : " and \(directory.wal)"
         notice = .otherData(
             against: callers,
             reason: "this member has bootstrapped a second cluster, with \(opened.dataSummary), "

@@ -26,7 +26,7 @@ package struct RepairPlan: Sendable {
         case catchUp
         /// The WAL has lost its end, and no peer has better files: continue the WAL from the last
         /// entry that the database has applied.
-        case continueLog
+        case continueWAL
         /// Keep the ID and the WAL, and download the database of one of these members.
         case fetchDatabase(from: [Member])
         /// Move all files aside, and rejoin under a new ID.
@@ -64,7 +64,7 @@ package struct RepairPlan: Sendable {
             localID: origin.localID ?? .none, own: origin.dataSummary, members: origin.members,
             peers: peers)
         if corruption.evidence == .shortLog, electorate.needsMember {
-            return .continueLog
+            return .continueWAL
         }
         let step = replacement(for: corruption, peers)
         switch step {

@@ -30,7 +30,7 @@ struct FirstStart: AdmissionState {
         let local = round.local
         let settings = round.settings
         began = began ?? round.now
-        if round.responses.isEmpty, try Bootstrap.hasLog(settings.directory, in: local.fileSystem) {
+        if round.responses.isEmpty, try Bootstrap.hasWAL(settings.directory, in: local.fileSystem) {
             local.logger.info("the data directory now contains a WAL; starting with it")
             return .stop(.repaired)
         }

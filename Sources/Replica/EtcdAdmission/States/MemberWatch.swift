@@ -118,7 +118,7 @@ struct MemberWatch: AdmissionState {
         if local.isServing, exchange(&isReturning, with: false) {
             finish(local) { try $0.finish() }
         }
-        if let healed = status.takeHealedLog() {
+        if let healed = status.takeHealedWAL() {
             finish(local) { try $0.setAside(healed, at: local.unixSeconds) }
         }
         return .wait(milliseconds: Self.pollMilliseconds, notice)

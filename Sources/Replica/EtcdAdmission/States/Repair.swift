@@ -61,7 +61,7 @@ struct Repair: AdmissionState {
         let local = round.local
         // The operator has deleted the record of the corruption, or has moved the files away.
         if try wasRecorded && local.files.readRecord().corruption == nil
-            || !Bootstrap.hasLog(round.settings.directory, in: local.fileSystem)
+            || !Bootstrap.hasWAL(round.settings.directory, in: local.fileSystem)
         {
             return .stop(.repaired)
         }
@@ -168,13 +168,13 @@ struct Repair: AdmissionState {
             verdict = .lostQuorum(corruption, intact: intact)
         case .catchUp:
             try local.change {
-                try $0.acceptShortLog(
+                try $0.acceptShortWAL(
                     applied: plan.origin.applied, segmentBytes: settings.segmentBytes)
             }
             return .stop(.repaired)
-        case .continueLog:
+        case .continueWAL:
             let index = try local.change { _ in
-                try Bootstrap.continueLog(
+                try Bootstrap.continueWAL(
                     of: settings.directory, in: local.fileSystem,
                     segmentBytes: settings.segmentBytes)
             }

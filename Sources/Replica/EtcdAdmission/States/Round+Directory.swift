@@ -21,7 +21,7 @@ extension Round {
     /// Chooses the next state from the content of the data directory: empty, corrupted or usable.
     func examineDirectory() throws -> Admission.Transition {
         let directory = settings.directory
-        guard try Bootstrap.hasLog(directory, in: local.fileSystem) else {
+        guard try Bootstrap.hasWAL(directory, in: local.fileSystem) else {
             try Bootstrap.checkUnused(directory, in: local.fileSystem)
             return .enter(.empty(FirstStart()))
         }
@@ -76,7 +76,7 @@ extension Round {
         let directory = settings.directory
         let files = local.fileSystem
         if try AdmissionRecord.read(from: directory, in: files) != nil { return }
-        guard try Bootstrap.hasLog(directory, in: files) else {
+        guard try Bootstrap.hasWAL(directory, in: files) else {
             throw BootstrapError(
                 description: "\(directory.admission) fails its checksum, and there is no WAL. "
                     + "Delete that file, and start with --initial-cluster-state auto and all "

@@ -59,7 +59,7 @@ struct Verification: AdmissionState {
             around: opened, and: opened.summary.isNew ? round.callers : [])
         let peers = survey.reports.filter { $0.clusterID == opened.clusterID }
         if let transition = try checkIdentity(peers, round) { return transition }
-        if opened.summary.isNew { return try checkNewLog(peers, round) }
+        if opened.summary.isNew { return try checkNewWAL(peers, round) }
         return admit(among: peers, round)
     }
 
@@ -102,11 +102,11 @@ struct Verification: AdmissionState {
             id != opened.clusterID
         else { return }
         let directory = round.settings.directory
-        let hasOwnLog = !directory.log.hasPrefix(directory.member)
+        let hasOwnWAL = !directory.wal.hasPrefix(directory.member)
         throw BootstrapError.settings(
             "--join: the data directory \(directory.root) belongs to a member of another cluster. "
                 + "To give up its keys and join, move "
-                + "\(directory.member)\(hasOwnLog ? " and \(directory.log)" : "") aside")
+                + "\(directory.member)\(hasOwnWAL ? " and \(directory.wal)" : "") aside")
     }
 
     /// Throws if the cluster has removed this member. A member that has joined but has received
@@ -163,7 +163,7 @@ struct Verification: AdmissionState {
     /// Waits for a quorum before a member with a new WAL may vote. Its ID is derived from the
     /// settings, so the same ID may have voted before, with a data directory that is now lost. Only
     /// the peers would know that. The member could not serve without a quorum anyway.
-    private mutating func checkNewLog(_ responding: [PeerReport], _ round: Round) throws
+    private mutating func checkNewWAL(_ responding: [PeerReport], _ round: Round) throws
         -> Admission.Transition
     {
         // A cluster that has had a leader may have other members by now.

@@ -125,7 +125,7 @@ extension Bootstrap {
         guard applied > 0 else { return }
         throw BootstrapError(
             description: "the database \(directory.database) holds entries up to \(applied), but "
-                + "there is no WAL in \(directory.log). If the WAL is on another disk, mount it "
+                + "there is no WAL in \(directory.wal). If the WAL is on another disk, mount it "
                 + "or set --wal-dir, which loses nothing",
             situation: .missingFiles)
     }

@@ -12,12 +12,12 @@ package import RuntimeCore
 /// The paths of a member's files (Protocol/peer-and-disk.md 4).
 package struct DataDirectory: Sendable, Hashable {
     package let root: String
-    package let log: String
+    package let wal: String
 
     /// - Parameter walDirectory: the value of `--wal-dir`; empty for the default `member/wal`.
     package init(root: String, walDirectory: String) {
         self.root = root
-        log = walDirectory.isEmpty ? "\(root)/member/wal" : walDirectory
+        wal = walDirectory.isEmpty ? "\(root)/member/wal" : walDirectory
     }
 
     package var member: String { "\(root)/member" }
@@ -99,11 +99,11 @@ extension Replica.ConsensusStart {
 package enum Bootstrap {
     /// Returns whether there is a WAL, which means that the member has run before. Throws if the
     /// WAL directory cannot be read.
-    package static func hasLog(_ directory: DataDirectory, in fileSystem: any FileSystem)
+    package static func hasWAL(_ directory: DataDirectory, in fileSystem: any FileSystem)
         throws(BootstrapError) -> Bool
     {
         do throws(WALError) {
-            return try WAL.exists(fileSystem: fileSystem, directory: directory.log)
+            return try WAL.exists(fileSystem: fileSystem, directory: directory.wal)
         } catch {
             throw BootstrapError("cannot look for the WAL", cause: error)
         }
@@ -121,7 +121,7 @@ package enum Bootstrap {
         segmentBytes: Int = Limits.walSegmentBytes
     ) throws(BootstrapError) -> OpenedWAL {
         try checkUnused(directory, in: fileSystem)
-        return try createLog(
+        return try createWAL(
             directory, in: fileSystem, localID: localID, clusterID: clusterID,
             initialMembers: initialMembers, release: release, segmentBytes: segmentBytes)
     }
@@ -129,7 +129,7 @@ package enum Bootstrap {
     /// Like `create`, but ignores an existing database.
     ///
     /// - Parameter vote: the member for which this one has voted in the first term.
-    static func createLog(
+    static func createWAL(
         _ directory: DataDirectory, in fileSystem: any FileSystem, localID: MemberID,
         clusterID: UInt64, initialMembers: [Member], release: SemanticVersion,
         vote: MemberID = .none,
@@ -145,7 +145,7 @@ package enum Bootstrap {
             var metadata: [UInt8] = []
             WALMetadata(nodeID: localID.rawValue, clusterID: clusterID).encode(into: &metadata)
             let wal = try WAL.create(
-                fileSystem: fileSystem, directory: directory.log, metadata: Bytes(metadata),
+                fileSystem: fileSystem, directory: directory.wal, metadata: Bytes(metadata),
                 entries: entries, hardState: hardState ?? .initial, segmentBytes: segmentBytes)
             return OpenedWAL(
                 wal: wal,
@@ -191,7 +191,7 @@ package enum Bootstrap {
             plan = try StartPlan(directory, in: fileSystem, snapshotter) { start in
                 examined?.close()
                 let log = try WAL.examine(
-                    fileSystem: fileSystem, directory: directory.log, at: start)
+                    fileSystem: fileSystem, directory: directory.wal, at: start)
                 examined = log
                 return log.contents
             }
@@ -205,7 +205,7 @@ package enum Bootstrap {
         do {
             let metadata = try WALMetadata(decoding: plan.contents.metadata)
             guard metadata.nodeID != MemberID.none.rawValue else {
-                throw WALError(.corrupt, "\(directory.log): the WAL has no member ID")
+                throw WALError(.corrupt, "\(directory.wal): the WAL has no member ID")
             }
             try fileSystem.createDirectory(directory.snapshots, permissions: 0o700)
             try snapshotter.removeLeftOvers()

@@ -41,21 +41,21 @@ package struct StartPlan {
     package init(_ directory: DataDirectory, in fileSystem: any FileSystem & Sendable) throws {
         let snapshotter = Snapshotter(fileSystem: fileSystem, directory: directory.snapshots)
         try self.init(directory, in: fileSystem, snapshotter) { start in
-            try WAL.read(fileSystem: fileSystem, directory: directory.log, at: start)
+            try WAL.read(fileSystem: fileSystem, directory: directory.wal, at: start)
         }
     }
 
-    /// - Parameter readLog: returns the WAL from a snapshot on. It may be called twice, and the
+    /// - Parameter readWAL: returns the WAL from a snapshot on. It may be called twice, and the
     ///   plan uses the last result.
     init(
         _ directory: DataDirectory, in fileSystem: any FileSystem & Sendable,
-        _ snapshotter: Snapshotter, readLog: (WALSnapshot) throws -> WALContents
+        _ snapshotter: Snapshotter, readWAL: (WALSnapshot) throws -> WALContents
     ) throws {
-        let (record, file) = try snapshotter.loadNewest(recordedIn: directory.log)
+        let (record, file) = try snapshotter.loadNewest(recordedIn: directory.wal)
         let newest = record ?? WALSnapshot(index: 0, term: 0)
         var start = file.map { WALSnapshot($0.metadata) } ?? WALSnapshot(index: 0, term: 0)
         // The WAL comes first, because its lock shows that another process uses the directory.
-        var log = Result { try StartPlan.read(from: start, through: newest, directory, readLog) }
+        var log = Result { try StartPlan.read(from: start, through: newest, directory, readWAL) }
         if case .failure(let error) = log,
             start.index == newest.index || (error as? WALError)?.isCorruption == false
         {
@@ -66,7 +66,7 @@ package struct StartPlan {
         // keys.
         let rebuilds =
             file == nil && newest.index > 0 && StoredDatabase.isMissing(in: directory, fileSystem)
-            && StartPlan.wholeLog(of: directory, in: fileSystem) != nil
+            && StartPlan.wholeWAL(of: directory, in: fileSystem) != nil
         let database = try StoredDatabase(
             for: rebuilds ? start : newest, of: directory, in: fileSystem)
         needsSnapshotFiles = !database.cluster.version.flatMap { SemanticVersion($0) }
@@ -76,7 +76,7 @@ package struct StartPlan {
             try !needsSnapshotFiles || StartPlan.hasEmptyFile(newest, snapshotter)
         {
             start = newest
-            log = .success(try readLog(newest))
+            log = .success(try readWAL(newest))
             isSnapshotRebuilt = true
         }
         contents = try log.get()
@@ -94,7 +94,7 @@ package struct StartPlan {
         // If a single member has corrupted v2 keys, have the database rebuilt from the WAL. The
         // member would otherwise continue without these keys, and record that loss in its WAL.
         if let corruption = database.v2KeysCorruption, newest.index > 0,
-            StartPlan.wholeLog(of: directory, in: fileSystem) != nil
+            StartPlan.wholeWAL(of: directory, in: fileSystem) != nil
         {
             throw StorageMismatch(
                 path: database.path, description: "\(database.path): \(corruption)",
@@ -110,7 +110,7 @@ package struct StartPlan {
     }
 
     /// Returns whether the only fault of the files is a WAL that ends before the database.
-    static func hasShortLog(_ directory: DataDirectory, in fileSystem: any FileSystem & Sendable)
+    static func hasShortWAL(_ directory: DataDirectory, in fileSystem: any FileSystem & Sendable)
         -> Bool
     {
         do {
@@ -124,15 +124,15 @@ package struct StartPlan {
     /// Returns the entries of the WAL if they are intact and can rebuild the database from nothing;
     /// otherwise `nil`. The WAL of a restored cluster cannot: its first snapshot, of term 1, stands
     /// for the backup.
-    static func wholeLog(of directory: DataDirectory, in fileSystem: any FileSystem) -> (
+    static func wholeWAL(of directory: DataDirectory, in fileSystem: any FileSystem) -> (
         entries: [Entry], hasSnapshots: Bool
     )? {
         guard
             let log = try? WAL.read(
-                fileSystem: fileSystem, directory: directory.log, at: WALSnapshot(index: 0, term: 0)
+                fileSystem: fileSystem, directory: directory.wal, at: WALSnapshot(index: 0, term: 0)
             ),
             let snapshots = try? WAL.validSnapshots(
-                fileSystem: fileSystem, directory: directory.log
+                fileSystem: fileSystem, directory: directory.wal
             )
             .filter({ $0.index > 0 }),
             snapshots.allSatisfy({ $0.term > 1 && log.term(at: $0.index) == $0.term })
@@ -144,9 +144,9 @@ package struct StartPlan {
     /// as happens when a snapshot from a leader has replaced the entries before it.
     private static func read(
         from start: WALSnapshot, through newest: WALSnapshot, _ directory: DataDirectory,
-        _ readLog: (WALSnapshot) throws -> WALContents
+        _ readWAL: (WALSnapshot) throws -> WALContents
     ) throws -> WALContents {
-        let contents = try readLog(start)
+        let contents = try readWAL(start)
         guard start.index == newest.index || contents.term(at: newest.index) == newest.term else {
             throw StorageMismatch(
                 path: directory.snapshots,

@@ -18,21 +18,21 @@ extension Bootstrap {
     ///
     /// - Returns: the last entry in the database.
     /// - Throws: unless the WAL is intact, belongs to the database, and ends before it.
-    package static func continueLog(
+    package static func continueWAL(
         of directory: DataDirectory, in fileSystem: any FileSystem & Sendable,
         segmentBytes: Int = Limits.walSegmentBytes
     ) throws -> LogIndex {
-        guard StartPlan.hasShortLog(directory, in: fileSystem) else {
+        guard StartPlan.hasShortWAL(directory, in: fileSystem) else {
             throw BootstrapError(
                 description: "--from database needs an intact WAL that ends before the database, "
-                    + "and \(directory.log) is not such a WAL. Run `etcd-swift check` to find the "
+                    + "and \(directory.wal) is not such a WAL. Run `etcd-swift check` to find the "
                     + "step that loses the least data",
                 adviceTopic: .offlineTool)
         }
         let snapshotter = Snapshotter(fileSystem: fileSystem, directory: directory.snapshots)
-        let newest = try snapshotter.loadNewest(recordedIn: directory.log).record
+        let newest = try snapshotter.loadNewest(recordedIn: directory.wal).record
         let log = try WAL.examine(
-            fileSystem: fileSystem, directory: directory.log,
+            fileSystem: fileSystem, directory: directory.wal,
             at: newest ?? WALSnapshot(index: 0, term: 0))
         defer { log.close() }
         var state = log.contents.hardState

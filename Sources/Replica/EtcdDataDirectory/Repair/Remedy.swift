@@ -49,7 +49,7 @@ package struct Remedy: Sendable, CustomStringConvertible {
         {
             canStart = true
             description = "Start the member. It does not need these files, so nothing is lost"
-        } else if recorded != .log, let whole = StartPlan.wholeLog(of: directory, in: fileSystem),
+        } else if recorded != .log, let whole = StartPlan.wholeWAL(of: directory, in: fileSystem),
             database?.isAhead(of: whole.entries) != true
         {
             let aside = whole.hasSnapshots ? directory.snapshots : directory.database
@@ -60,7 +60,7 @@ package struct Remedy: Sendable, CustomStringConvertible {
                 + "again, run: mv \(quoted(aside)) "
                 + quoted(Self.unused(aside, in: fileSystem))
         } else if isIntact, database?.cluster.members.count != 1,
-            StartPlan.hasShortLog(directory, in: fileSystem)
+            StartPlan.hasShortWAL(directory, in: fileSystem)
         {
             description =
                 "Start the member: it catches up by itself if the other members have a quorum, or "
@@ -87,12 +87,12 @@ package struct Remedy: Sendable, CustomStringConvertible {
         let (local, isAlone, hasPeers) = membership(database, in: fileSystem)
         let root = String(directory.root.reversed().drop { $0 == "/" }.reversed())
         let aside = DataDirectory(root: Self.unused(root, in: fileSystem), walDirectory: "")
-        let usual = DataDirectory(root: directory.root, walDirectory: "").log
+        let usual = DataDirectory(root: directory.root, walDirectory: "").wal
         var commands = [
             "mkdir \(quoted(aside.root))", "mv \(quoted(root))/* \(quoted(aside.root))",
         ]
-        if directory.log != usual, (try? fileSystem.info(directory.log)) != nil {
-            commands.insert("mv \(quoted(directory.log)) \(quoted(usual))", at: 0)
+        if directory.wal != usual, (try? fileSystem.info(directory.wal)) != nil {
+            commands.insert("mv \(quoted(directory.wal)) \(quoted(usual))", at: 0)
         }
         let step: String
         if let log {
@@ -114,7 +114,7 @@ package struct Remedy: Sendable, CustomStringConvertible {
         let urls = local?.peerURLs ?? ["PEER_URL"]
         var words = ["etcd-swift", "snapshot", "restore", aside.database, "--skip-hash-check"]
         words += ["--data-dir", root, "--name", name]
-        if directory.log != usual { words += ["--wal-dir", directory.log] }
+        if directory.wal != usual { words += ["--wal-dir", directory.wal] }
         words += ["--initial-advertise-peer-urls", urls.joined(separator: ",")]
         words += ["--initial-cluster", urls.map { "\(name)=\($0)" }.joined(separator: ",")]
         commands.append(words.map(quoted).joined(separator: " "))
@@ -126,7 +126,7 @@ package struct Remedy: Sendable, CustomStringConvertible {
             alternative = "If no member has intact files, \(restore)"
         } else if isAlone {
             description = "This is the only member, so \(restore)"
-            guard StartPlan.hasShortLog(directory, in: fileSystem) else { return }
+            guard StartPlan.hasShortWAL(directory, in: fileSystem) else { return }
             alternative =
                 "The member can also continue from its database. That keeps the cluster ID and "
                 + "the writes in the database, but loses later ones, and may use their revisions "
@@ -145,7 +145,7 @@ package struct Remedy: Sendable, CustomStringConvertible {
     package static func flags(of directory: DataDirectory) -> String {
         let isUsual = directory == DataDirectory(root: directory.root, walDirectory: "")
         return "--data-dir \(quoted(directory.root))"
-            + (isUsual ? "" : " --wal-dir \(quoted(directory.log))")
+            + (isUsual ? "" : " --wal-dir \(quoted(directory.wal))")
     }
 
     /// Returns the local member if it is known, whether it is certainly the only member, and
@@ -175,7 +175,7 @@ package struct Remedy: Sendable, CustomStringConvertible {
             cluster = saved
             index = file.metadata.index
         }
-        let log = WALSalvage(fileSystem: fileSystem, directory: directory.log, after: index)
+        let log = WALSalvage(fileSystem: fileSystem, directory: directory.wal, after: index)
         return (cluster, log)
     }
 

@@ -32,7 +32,7 @@ package struct RepairFiles: Sendable {
     /// The folder to which the last repair has moved files; `nil` if it has moved none.
     package var lastAside: String? {
         let folders =
-            [aside] + [directory.log, directory.snapshots].map { "\($0)/damaged/\(record.count)" }
+            [aside] + [directory.wal, directory.snapshots].map { "\($0)/damaged/\(record.count)" }
         return folders.first { (try? files.info($0)) != nil }
     }
     private var aside: String { aside(record.count) }
@@ -46,7 +46,7 @@ package struct RepairFiles: Sendable {
         // A recorded corruption no longer applies once the corrupted files are gone, even if an
         // operator has moved them.
         if let part = record.corruption?.part,
-            (try? Bootstrap.hasLog(directory, in: files)) == false
+            (try? Bootstrap.hasWAL(directory, in: files)) == false
                 || part == .database && StoredDatabase.isMissing(in: directory, files)
         {
             record.corruption = nil
@@ -70,7 +70,7 @@ package struct RepairFiles: Sendable {
     package func resume() throws(FileError) {
         // Write the record back, so that a corruption that has ended does not apply to new files.
         guard try readRecord().phase == .emptying else { return try update { _ in } }
-        try move(from: directory.log, as: "wal") { _ in true }
+        try move(from: directory.wal, as: "wal") { _ in true }
         try move(from: directory.snapshots, as: "snap") { _ in true }
         try move(from: directory.savedIndex, as: "index") { _ in true }
         try update {
@@ -114,9 +114,9 @@ package struct RepairFiles: Sendable {
         let database = databaseBytes ?? (try? files.info(directory.database))?.size ?? 0
         let log = 2 * segmentBytes
         let needs =
-            directory.log.hasPrefix(directory.member)
+            directory.wal.hasPrefix(directory.member)
             ? [(directory.root, min(database, .max - log) + log)]
-            : [(directory.root, database), (directory.log, log)]
+            : [(directory.root, database), (directory.wal, log)]
         for (path, needed) in needs {
             guard let free = files.availableBytes(at: path), free < needed else { continue }
             return "the volume of \(path) has \(SizeText.text(free)) of free space, and the new "
@@ -133,7 +133,7 @@ package struct RepairFiles: Sendable {
     package func rebuilds(after corruption: StorageCorruption) -> Bool {
         guard corruption.part == .database,
             corruption.evidence == .unreadable || record.isInterruptedRebuild(corruption),
-            let log = StartPlan.wholeLog(of: directory, in: files)
+            let log = StartPlan.wholeWAL(of: directory, in: files)
         else { return false }
         guard
             let backend = try? Backend.openReadOnly(
@@ -162,9 +162,9 @@ package struct RepairFiles: Sendable {
     /// Moves aside a corrupted WAL segment that the running member no longer needs, and all older
     /// segments. etcd reads all segments at startup, and accepts no gap between them.
     package func setAside(_ healed: WALHealing.Finding, at unixSeconds: Int) throws(FileError) {
-        let old = try WAL.segments(through: healed.segment, in: directory.log, fileSystem: files)
+        let old = try WAL.segments(through: healed.segment, in: directory.wal, fileSystem: files)
         try update { count(&$0, at: unixSeconds) }
-        try move(from: directory.log, as: "wal", where: old.contains)
+        try move(from: directory.wal, as: "wal", where: old.contains)
     }
 
     // MARK: From peers
@@ -172,14 +172,14 @@ package struct RepairFiles: Sendable {
     /// Lets the next startup use a WAL that ends before its database, which has applied the entries
     /// up to `applied`. The leader sends the lost entries again, and the member does not vote
     /// meanwhile.
-    package func acceptShortLog(applied: LogIndex, segmentBytes: Int) throws {
+    package func acceptShortWAL(applied: LogIndex, segmentBytes: Int) throws {
         try update { record in
             record.fetchedIndex = applied
             record.abstention = .lostEntries
         }
         // Without snapshot files, as after etcd 3.8, a startup needs the WAL up to the database.
-        guard StartPlan.hasShortLog(directory, in: files) else { return }
-        _ = try Bootstrap.continueLog(of: directory, in: files, segmentBytes: segmentBytes)
+        guard StartPlan.hasShortWAL(directory, in: files) else { return }
+        _ = try Bootstrap.continueWAL(of: directory, in: files, segmentBytes: segmentBytes)
     }
 
     /// Throws unless `receivedDatabase` is intact, lists `member`, and has reached the newest
@@ -193,7 +193,7 @@ package struct RepairFiles: Sendable {
         guard StoredDatabase(backend).cluster.member(member) != nil else {
             throw BootstrapError(description: "the received database has no member \(member)")
         }
-        let snapshots = try? WAL.validSnapshots(fileSystem: files, directory: directory.log)
+        let snapshots = try? WAL.validSnapshots(fileSystem: files, directory: directory.wal)
         let database = StoredDatabase(backend)
         guard let newest = snapshots?.map(\.index).max(), database.applied < newest else { return }
         let reason = "it has not applied entry \(newest) yet"
@@ -260,7 +260,7 @@ package struct RepairFiles: Sendable {
     ///   list no peers.
     package func giveUp(at unixSeconds: Int, asVoter: Bool = false) throws {
         // The files are gone already: the cluster has removed the member while it waited to rejoin.
-        if record.rejoin != nil, try !Bootstrap.hasLog(directory, in: files) {
+        if record.rejoin != nil, try !Bootstrap.hasWAL(directory, in: files) {
             return try update {
                 $0.rejoin?.hasBegun = true
                 $0.wasRemoved = false

@@ -28,7 +28,7 @@ extension Bootstrap {
             let database = includesV3 ? try openUnused(source, in: fileSystem) : nil
             defer { database?.close() }
             let state = try SourceState.read(source, withV2Keys: !includesV3, in: fileSystem)
-            let commit = try copyLog(
+            let commit = try copyWAL(
                 state, to: copy, localID: localID, clusterID: clusterID, includesV3: includesV3,
                 in: fileSystem)
             if let database {
@@ -67,7 +67,7 @@ extension Bootstrap {
     }
 
     /// Writes the snapshot and the WAL of the copy, and returns its last committed entry.
-    private static func copyLog(
+    private static func copyWAL(
         _ state: SourceState, to copy: DataDirectory, localID: MemberID, clusterID: UInt64,
         includesV3: Bool, in fileSystem: any FileSystem
     ) throws -> WALSnapshot {
@@ -95,7 +95,7 @@ extension Bootstrap {
         var metadata: [UInt8] = []
         WALMetadata(nodeID: localID.rawValue, clusterID: clusterID).encode(into: &metadata)
         let wal = try WAL.create(
-            fileSystem: fileSystem, directory: copy.log, metadata: Bytes(metadata),
+            fileSystem: fileSystem, directory: copy.wal, metadata: Bytes(metadata),
             segmentBytes: Limits.walSegmentBytes)
         defer { wal.close() }
         if snapshot != nil { try wal.saveSnapshot(start) }
@@ -152,7 +152,7 @@ private struct SourceState {
     /// after them.
     private init(_ source: DataDirectory, _ withV2Keys: Bool, _ fileSystem: any FileSystem) throws {
         let files = Snapshotter(fileSystem: fileSystem, directory: source.snapshots)
-        let snapshot = try files.loadNewest(recordedIn: source.log).file
+        let snapshot = try files.loadNewest(recordedIn: source.wal).file
         let start = WALSnapshot(
             index: snapshot?.metadata.index ?? 0, term: snapshot?.metadata.term ?? 0,
             confState: snapshot?.metadata.confState)
@@ -165,7 +165,7 @@ private struct SourceState {
                 keys = try V2KeysRecords.load(unlocked: path, in: fileSystem)
             }
         }
-        var log = try WAL.read(fileSystem: fileSystem, directory: source.log, at: start)
+        var log = try WAL.read(fileSystem: fileSystem, directory: source.wal, at: start)
         // The keys contain only committed entries, which the WAL may not show as such yet.
         if let status = keys?.status,
             log.entries.contains(where: { $0.index == status.index && $0.term == status.term })
@@ -174,7 +174,7 @@ private struct SourceState {
         }
         if log.hardState.commit > log.entries.last?.index ?? start.index {
             throw BootstrapError(
-                description: "\(source.log) lacks committed entries after the snapshot at index "
+                description: "\(source.wal) lacks committed entries after the snapshot at index "
                     + "\(start.index)")
         }
         self.snapshot = snapshot

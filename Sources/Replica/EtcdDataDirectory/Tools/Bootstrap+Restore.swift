@@ -48,7 +48,7 @@ extension Bootstrap {
             DatabaseRecords.setApplied(
                 metadata.index, metadata.term, metadata.confState, in: backend)
             try backend.commit()
-            let opened = try createLog(
+            let opened = try createWAL(
                 directory, in: fileSystem, localID: localID,
                 clusterID: clusterID(of: initialMembers.map(\.id)), initialMembers: initialMembers,
                 release: .etcd35, vote: initialMembers[0].id, segmentBytes: segmentBytes)

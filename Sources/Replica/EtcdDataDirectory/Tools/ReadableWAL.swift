@@ -36,10 +36,10 @@ package struct ReadableWAL {
         let files = (survey ?? []).compactMap { try? $0.content.get() }
             .filter { $0.metadata.index <= applied && !$0.data.isEmpty }
         do throws(WALError) {
-            let recorded = try WAL.validSnapshots(fileSystem: fileSystem, directory: directory.log)
+            let recorded = try WAL.validSnapshots(fileSystem: fileSystem, directory: directory.wal)
             beginsWithRestore = recorded.contains { $0.index > 0 && $0.term == 1 }
             start = recorded.last { $0.index <= applied } ?? start
-            let log = try WAL.read(fileSystem: fileSystem, directory: directory.log, at: start)
+            let log = try WAL.read(fileSystem: fileSystem, directory: directory.wal, at: start)
             entries = log.entries
             corruption = log.invalidEnd?.description
         } catch {
@@ -47,7 +47,7 @@ package struct ReadableWAL {
             start = files.first.map { WALSnapshot($0.metadata) } ?? WALSnapshot(index: 0, term: 0)
             // Entries of lower terms were replaced by a snapshot of the leader.
             entries = WALSalvage(
-                fileSystem: fileSystem, directory: directory.log, after: start.index
+                fileSystem: fileSystem, directory: directory.wal, after: start.index
             ).entries.filter { $0.term >= start.term }
         }
         snapshot = files.first {

@@ -248,7 +248,7 @@ package struct ConsensusRole: Role, ~Copyable {
         node.tick()
         let transfer = choice.tick(
             now, raft: node.status, candidates: node.transferCandidates,
-            writes: writes.outstanding, isLogFull: isStorageFull)
+            writes: writes.outstanding, isWALFull: isStorageFull)
         begin(transfer)
         let leads = node.leadsQuorum(within: tickMonitor.quorumTicks)
         if let instant = tickMonitor.tick(now, leads: leads) {

@@ -162,7 +162,7 @@ struct LeaderChoice {
     ///   - writes: the unfinished writes, oldest first.
     mutating func tick(
         _ now: Instant, raft: RaftStatus, candidates: [MemberID], writes: Deque<OutstandingReady>,
-        isLogFull: Bool
+        isWALFull: Bool
     ) -> Transfer? {
         lead(raft.raftState == .leader ? raft.term : nil)
         let silenceMax = election / 2
@@ -176,21 +176,21 @@ struct LeaderChoice {
             writes: writes)
         // A full disk does not count as a stall: it is reported separately, and a restart would not
         // help.
-        status.publishProgress(at: isLogFull ? now : progressAt)
-        status.publish(waitedMilliseconds: isLogFull ? 0 : stalls.waitedMilliseconds)
+        status.publishProgress(at: isWALFull ? now : progressAt)
+        status.publish(waitedMilliseconds: isWALFull ? 0 : stalls.waitedMilliseconds)
         status.publish(restoresSnapshot: stalls.isRestoring)
         let endsPeriod = now >= periodEnd
         if endsPeriod { endPeriod(now) }
         defer {
             if endsPeriod { earlierCommit = raft.commit }
             // Publish after the decision, so that the metrics explain a change of leader.
-            assess(now, raft, oldestWrite: writes.first?.since, isLogFull: isLogFull)
+            assess(now, raft, oldestWrite: writes.first?.since, isWALFull: isWALFull)
         }
 
         guard raft.raftState == .leader else { return requestForPriority(now, raft) }
         guard raft.leadTransferee == .none else { return nil }
         if isStopping { return attempt(.stop, raft) { _ in true } }
-        if isLogFull { return attempt(.fullDisk, raft) { candidates.contains($0.id) } }
+        if isWALFull { return attempt(.fullDisk, raft) { candidates.contains($0.id) } }
         if let transfer = transferForStall(now, raft, among: candidates) { return transfer }
         guard endsPeriod, settings.changesLeaderProactively else { return nil }
         // If the successor needs this member's vote, the vote must reach the disk in time.
@@ -232,10 +232,10 @@ struct LeaderChoice {
 
     /// Updates the health that this member reports in heartbeats and publishes in `status`.
     private mutating func assess(
-        _ now: Instant, _ raft: RaftStatus, oldestWrite: Instant?, isLogFull: Bool
+        _ now: Instant, _ raft: RaftStatus, oldestWrite: Instant?, isWALFull: Bool
     ) {
         var own: MemberHealth = isStopping ? .stopping : []
-        if isLogFull { own.insert(.full) }
+        if isWALFull { own.insert(.full) }
         if disk.transfer != nil { own.insert(.slow) }
         status.publish(health: own)
         // A member hides a positive priority right after startup. This change lets the leader
@@ -253,10 +253,10 @@ struct LeaderChoice {
 
         let hasHealthyLeader = leader.map { ($0.stated ?? .standard).isHealthy } ?? false
         status.publish(
-            hasApplyStalled: hasHealthyLeader && !isLogFull && stalls.isApplyOverdue(now: now))
+            hasApplyStalled: hasHealthyLeader && !isWALFull && stalls.isApplyOverdue(now: now))
         let waited = now.nanoseconds(since: oldestWrite ?? now) / 1_000_000
         let hanging = waited >= election ? waited : 0
-        status.publish(slowDiskMilliseconds: isLogFull ? 0 : max(hanging, slow))
+        status.publish(slowDiskMilliseconds: isWALFull ? 0 : max(hanging, slow))
     }
 
     private func otherLinks(_ raft: RaftStatus) -> [PeerLink] {
@@ -329,7 +329,7 @@ struct LeaderChoice {
     ) -> Transfer? {
         // This matches etcd, which sends no heartbeats while its WAL hangs, and so loses
         // leadership.
-        if stalls.doesLogHang(now: now) {
+        if stalls.doesWALHang(now: now) {
             return attempt(.stall, raft) { candidates.contains($0.id) }
         }
         let patience = 2 * election

@@ -30,7 +30,7 @@ struct StallMonitor {
     private var lastTick: (at: Instant, nanoseconds: UInt64)?
     /// The last tick at which the next entry to apply was not yet in the WAL. Processor time that
     /// the apply role used before this tick was not spent on that entry.
-    private var waitedForLogAt = Instant(nanoseconds: 0)
+    private var waitedForWALAt = Instant(nanoseconds: 0)
     /// Until when an expensive entry explains delays.
     private var excusedUntil = Instant(nanoseconds: 0)
     /// The last tick that came after a long pause of the whole process or its machine.
@@ -64,7 +64,7 @@ struct StallMonitor {
             applied = (index, now)
         }
         if writes.lazy.compactMap(\.firstIndex).first ?? LogIndex(.max) <= index.next {
-            waitedForLogAt = now
+            waitedForWALAt = now
         }
         if let lastTick, now > lastTick.at.advanced(byMilliseconds: requestMilliseconds / 2) {
             resumedAt = now
@@ -92,7 +92,7 @@ struct StallMonitor {
         guard let last = exchange(&lastTick, with: (now, nanoseconds)), let applied,
             nanoseconds > last.nanoseconds + now.nanoseconds(since: last.at) / Self.workingShare
         else { return }
-        let spent = now.nanoseconds(since: max(applied.since, waitedForLogAt)) / 1_000_000
+        let spent = now.nanoseconds(since: max(applied.since, waitedForWALAt)) / 1_000_000
         guard spent >= electionMilliseconds / 2, spent <= Self.entryMillisecondsMax else { return }
         let excuse = min(2 * spent, Self.excuseMillisecondsMax)
         excusedUntil = max(excusedUntil, now.advanced(byMilliseconds: excuse))
@@ -105,7 +105,7 @@ struct StallMonitor {
     /// an election timeout, and the leader has still not stored it a whole election timeout later.
     /// If the followers took longer to commit, the WAL does not count as hanging, because such slow
     /// followers would be unlikely to win an election.
-    func doesLogHang(now: Instant) -> Bool {
+    func doesWALHang(now: Instant) -> Bool {
         guard let since = slowerThanQuorum?.since else { return false }
         return now >= max(since, excusedUntil).advanced(byMilliseconds: electionMilliseconds)
     }

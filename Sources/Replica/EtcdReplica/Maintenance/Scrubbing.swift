@@ -32,7 +32,7 @@ package struct ScrubPass: Sendable {
         do {
             if log?.isComplete == false {
                 corruption = try log?.advance(by: Self.stepBytes, in: fileSystem) {
-                    status.durableLog
+                    status.durableWAL
                 }
                 if corruption?.part == .database { snapshotCorruption = corruption.take() }
             } else {
@@ -88,7 +88,7 @@ struct Scrubbing {
     mutating func check(_ now: Instant, _ outputs: inout [ApplyOutput]) {
         guard let due = nextStep, now >= due else { return }
         nextStep = nil
-        let before = pass.take() ?? ScrubPass(log: status.durableLog.map { WALScrub($0) })
+        let before = pass.take() ?? ScrubPass(log: status.durableWAL.map { WALScrub($0) })
         let views = v3State.views
         let fileSystem = v3State.backend.fileSystem
         outputs.append(
@@ -109,7 +109,7 @@ struct Scrubbing {
         applied: LogIndex, _ now: Instant, _ snapshots: inout SnapshotSchedule,
         _ outputs: inout [ApplyOutput]
     ) -> Bool {
-        if let log = status.durableLog, let finding = healing?.finding {
+        if let log = status.durableWAL, let finding = healing?.finding {
             switch healing?.step(log, applied: applied, now: now) {
             case .wait, nil: break
             case .leaveSegment(let sequence): outputs.append(.log(.leaveSegment(sequence)))

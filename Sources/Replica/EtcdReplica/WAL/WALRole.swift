@@ -74,7 +74,7 @@ package struct WALRole: Role {
         self.clock = clock
         self.logger = logger
         self.onWritten = onWritten
-        status.publish(durableLog: DurableWAL(wal, snapshotter))
+        status.publish(durableWAL: DurableWAL(wal, snapshotter))
         nextPurge = now.advanced(byMilliseconds: Limits.purgeMilliseconds)
     }
 
@@ -88,7 +88,7 @@ package struct WALRole: Role {
 
     package mutating func run(_ inputs: [WALInput], now: ClockReading, outputs: inout [WALOutput]) {
         guard !isStopped else { return }
-        defer { status.publish(durableLog: DurableWAL(wal, snapshotter)) }
+        defer { status.publish(durableWAL: DurableWAL(wal, snapshotter)) }
         // Delete old files before writing, because they may occupy the space that the writes need.
         if now.monotonic >= nextPurge { purge(now.monotonic, limit: nextRetry == nil ? 1 : .max) }
         waiting.append(contentsOf: inputs)
@@ -314,7 +314,7 @@ package struct WALRole: Role {
     private mutating func purge(_ now: Instant, limit: Int) -> Bool {
         nextPurge = now.advanced(byMilliseconds: Limits.purgeMilliseconds)
         // Otherwise the scrub could mistake a deleted file for a lost one.
-        status.publish(durableLog: DurableWAL(wal, snapshotter))
+        status.publish(durableWAL: DurableWAL(wal, snapshotter))
         var hasPurged = false
         do throws(WALError) {
             for name in try wal.purge(keeping: settings.maxWALs, limit: limit) {

@@ -119,17 +119,17 @@ extension Diagnosis {
     }
 
     /// Reports corruption in the files of a data directory.
-    static let damages: Rule = { measured in
-        guard let first = measured.damages.first else { return [] }
+    static let fileErrors: Rule = { measured in
+        guard let first = measured.fileErrors.first else { return [] }
         return [
             Finding(
                 .problem, "damaged-files",
-                "the data directory has \(measured.damages.count) "
-                    + "error\(measured.damages.count == 1 ? "" : "s")",
+                "the data directory has \(measured.fileErrors.count) "
+                    + "error\(measured.fileErrors.count == 1 ? "" : "s")",
                 evidence: first + (measured.remedy.map { ". \($0)" } ?? ""),
                 next: .program(
                     "check --data-dir \(measured.directory)"
-                        + (measured.logDirectory.map { " --wal-dir \($0)" } ?? "")))
+                        + (measured.walDirectory.map { " --wal-dir \($0)" } ?? "")))
         ]
     }
 

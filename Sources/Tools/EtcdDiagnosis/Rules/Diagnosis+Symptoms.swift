@@ -108,7 +108,7 @@ extension Diagnosis {
                     evidence: conflict,
                     next: .program(
                         "check --data-dir \(measured.directory)"
-                            + (measured.logDirectory.map { " --wal-dir \($0)" } ?? "")))
+                            + (measured.walDirectory.map { " --wal-dir \($0)" } ?? "")))
             ]
         }
         var reported: Set<String> = []

@@ -9,7 +9,7 @@ enum Diagnosis {
     static let rules: [Rule] = [
         waits, unreachable, membersDown, leaderMissing, unhealthy, leaderChanges, evenVoters,
         unstarted,
-        learners, lag, alarms, contents, damages, fullDatabase, history, freePages, slowDisk,
+        learners, lag, alarms, contents, fileErrors, fullDatabase, history, freePages, slowDisk,
         clocks, peerPort,
         certificates, versions, downgrade, polling, watches, leases, failedProposals, slowRequests,
         brokenLinks, slowLinks, otherClusters, stalled, failingBackups, oldBackup, backupStore,

@@ -41,7 +41,7 @@ struct OwnRepairTests {
         let images = try disk.crashes {
             for _ in 0..<30 {
                 member.run(milliseconds: 100)
-                if let healed = member.replica.status.takeHealedLog() {
+                if let healed = member.replica.status.takeHealedWAL() {
                     try files.setAside(healed, at: 1)
                 }
             }
@@ -59,11 +59,11 @@ struct OwnRepairTests {
         }
         #expect(hasStarted)
         // That is all segments, as etcd reads them.
-        let survey = try WAL.survey(fileSystem: try #require(images.last), directory: directory.log)
+        let survey = try WAL.survey(fileSystem: try #require(images.last), directory: directory.wal)
         #expect(survey.findings.isEmpty)
         try member.put(40..<41)
         member.run(milliseconds: 2_000)
-        #expect(member.keyCount == 41 && member.replica.status.takeHealedLog() == nil)
+        #expect(member.keyCount == 41 && member.replica.status.takeHealedWAL() == nil)
     }
 
     // etcd serves the changed value, and panics without its database.
@@ -110,7 +110,7 @@ struct OwnRepairTests {
     func invalidEnd(isRandom: Bool) throws {
         let disk = try SimulatedDisk.ofStoppedMember(keys: 40)
         let path = try #require(disk.segments.last)
-        let end = try #require(WAL.survey(fileSystem: disk, directory: directory.log).segments.last)
+        let end = try #require(WAL.survey(fileSystem: disk, directory: directory.wal).segments.last)
         var random = RandomSource(seed: 1)
         let bytes = (0..<4_096).map { _ in isRandom ? UInt8(random.below(256)) : 0xFF }
         let corrupted = try disk.contents(of: path).prefix(end.usedBytes) + bytes
@@ -136,11 +136,11 @@ struct OwnRepairTests {
         #expect(
             corruption.evidence == .shortLog && corruption.description.contains("the WAL ends at"))
         func accept(on disk: SimulatedDisk) throws {
-            _ = try Bootstrap.continueLog(
+            _ = try Bootstrap.continueWAL(
                 of: directory, in: disk, segmentBytes: RunningMember.segmentBytes)
         }
         for image in try disk.crashes(during: { try accept(on: disk) }) {
-            if StartPlan.hasShortLog(directory, in: image) { try accept(on: image) }
+            if StartPlan.hasShortWAL(directory, in: image) { try accept(on: image) }
             let member = try RunningMember(on: image)
             try member.put(40..<41)
             #expect(member.keyCount == 41 && member.replica.members.clusterID == 7)

@@ -134,7 +134,7 @@ struct RepairTests {
         try interrupt(corruption) {
             try $0.setAllAside(for: corruption, as: rejoin, at: 1_000)
         } check: { disk, files, isDone in
-            if try Bootstrap.hasLog(directory, in: disk) {
+            if try Bootstrap.hasWAL(directory, in: disk) {
                 #expect(files.record.corruption == corruption && !isDone)
             } else {
                 let recorded = files.record.rejoin

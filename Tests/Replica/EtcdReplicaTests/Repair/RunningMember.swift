@@ -42,7 +42,7 @@ final class RunningMember {
         clock.advance(milliseconds: seconds * 1_000)
         let (directory, v2State) = (Self.directory, V2State())
         let opened =
-            try Bootstrap.hasLog(directory, in: disk)
+            try Bootstrap.hasWAL(directory, in: disk)
             ? Bootstrap.open(directory, in: disk, segmentBytes: Self.segmentBytes)
             : Bootstrap.create(
                 directory, in: disk, localID: 1, clusterID: 7, initialMembers: [Self.local],
@@ -67,7 +67,7 @@ final class RunningMember {
             listeners: RoleRouter.Listeners(
                 send: { _ in }, background: ImmediatePool(), syncs: ImmediatePool(),
                 peers: { _ in }, event: { _ in }))
-        log = replica.makeLogRole(
+        log = replica.makeWALRole(
             wal: opened.wal, snapshotter: opened.snapshotter, onWritten: router.releaseReplies)
         handler = RequestHandler(
             replica, consensus: mailboxes.consensusPort, apply: mailboxes.applyPort,
@@ -135,7 +135,7 @@ extension SimulatedDisk {
     }
 
     var segments: [String] {
-        (try? WAL.segments(through: .max, in: RunningMember.directory.log, fileSystem: self)) ?? []
+        (try? WAL.segments(through: .max, in: RunningMember.directory.wal, fileSystem: self)) ?? []
     }
 
     /// Changes a bit in each copy of the text in these files.

@@ -13,7 +13,7 @@ import Testing
 @testable import EtcdStateMachine
 
 /// A role with an empty log.
-private final class LogBench {
+private final class WALBench {
     private static let directory = DataDirectory(root: "/data", walDirectory: "")
     /// Longer entries need another segment.
     private static let segmentBytes = 4_096
@@ -26,9 +26,9 @@ private final class LogBench {
     /// - Parameter isKilledBeforeSync: whether the process ends when all inputs are written.
     init(isKilledBeforeSync: Bool = false) throws {
         let opened = try Bootstrap.create(
-            LogBench.directory, in: disk, localID: 1, clusterID: 7, initialMembers: [],
-            segmentBytes: LogBench.segmentBytes)
-        role = ReplicaFixture().replica.makeLogRole(
+            WALBench.directory, in: disk, localID: 1, clusterID: 7, initialMembers: [],
+            segmentBytes: WALBench.segmentBytes)
+        role = ReplicaFixture().replica.makeWALRole(
             wal: opened.wal, snapshotter: opened.snapshotter
         ) { [disk] _ in if isKilledBeforeSync { disk.endProcess() } }
     }
@@ -50,7 +50,7 @@ private final class LogBench {
 
     /// The numbers of the segments.
     func segments() throws -> [UInt64] {
-        try disk.list(LogBench.directory.log).filter { $0.hasSuffix(".wal") }
+        try disk.list(WALBench.directory.wal).filter { $0.hasSuffix(".wal") }
             .compactMap { UInt64($0.prefix(16), radix: 16) }
     }
 
@@ -73,7 +73,7 @@ private final class LogBench {
 
     func open() throws -> OpenedWAL {
         try Bootstrap.open(
-            LogBench.directory, in: disk, segmentBytes: LogBench.segmentBytes)
+            WALBench.directory, in: disk, segmentBytes: WALBench.segmentBytes)
     }
 }
 
@@ -93,7 +93,7 @@ struct WALRoleTests {
         "no zeros are written between large writes",
         arguments: [(5_000, 0), (100_000, 38), (1 << 20, 200)] as [(Int, UInt64)])
     func preparationPauses(bytes: Int, milliseconds: UInt64) throws {
-        let bench = try LogBench()
+        let bench = try WALBench()
         #expect(bench.run([append(1, bytes: bytes)]) == ["persisted 1"])
         var writes = 0
         bench.disk.intercept = { operation in
@@ -114,7 +114,7 @@ struct WALRoleTests {
 
     @Test("a snapshot can be used although its commit index is not written yet")
     func commitBeforeSnapshot() throws {
-        let bench = try LogBench()
+        let bench = try WALBench()
         let snapshot = Snapshot(metadata: SnapshotMetadata(index: 1, term: 1), data: Bytes("{}"))
         #expect(
             bench.run([append(1, bytes: 10), .saveSnapshot(snapshot)]) == [
@@ -130,7 +130,7 @@ struct WALRoleTests {
 
     @Test("one number reports that a whole batch is durable")
     func lastNumber() throws {
-        let bench = try LogBench()
+        let bench = try WALBench()
         #expect(bench.run((1...3).map { append($0, bytes: 10) }) == ["persisted 3"])
         let snapshot = Snapshot(metadata: SnapshotMetadata(index: 3, term: 1), data: Bytes("{}"))
         let outputs = bench.run([
@@ -143,7 +143,7 @@ struct WALRoleTests {
 
     @Test("the part of the backlog that fits is written")
     func partOfBacklog() throws {
-        let bench = try LogBench()
+        let bench = try WALBench()
         let bytes = Limits.walGroupBytesMax * 2 / 3
         bench.fill(leaving: bytes * 3 / 2)
         let backlog = (1...2).map { append($0, bytes: bytes) }
@@ -156,7 +156,7 @@ struct WALRoleTests {
 
     @Test("replies can be sent as soon as the commit index is written, before the sync")
     func writtenBeforeSync() throws {
-        let bench = try LogBench(isKilledBeforeSync: true)
+        let bench = try WALBench(isKilledBeforeSync: true)
         let outputs = bench.run([
             append(1, bytes: 10),
             .append(
@@ -172,7 +172,7 @@ struct WALRoleTests {
 
     /// Fills segments before the current one, and saves a snapshot that makes all but the last
     /// obsolete.
-    private func fillSegments(_ bench: LogBench, count: UInt64) {
+    private func fillSegments(_ bench: WALBench, count: UInt64) {
         for number in 1...count {
             #expect(bench.run([append(number, bytes: 5_000)]) == ["persisted \(number)"])
         }
@@ -183,7 +183,7 @@ struct WALRoleTests {
 
     @Test("old segments are purged in time and one by one, also under constant load")
     func purgesUnderLoad() throws {
-        let bench = try LogBench()
+        let bench = try WALBench()
         fillSegments(bench, count: 8)
         #expect(try bench.segments() == Array(0...8))
         bench.milliseconds += Limits.purgeMilliseconds
@@ -195,7 +195,7 @@ struct WALRoleTests {
 
     @Test("old segments are purged before a write is delayed by a full disk")
     func purgesForRoom() throws {
-        let bench = try LogBench()
+        let bench = try WALBench()
         fillSegments(bench, count: 8)
         bench.fill(leaving: 0)
         #expect(bench.run([append(9, bytes: 9_000, commit: 8)]) == ["persisted 9"])
@@ -204,7 +204,7 @@ struct WALRoleTests {
 
     @Test("the only old segment is used as the next one")
     func usesPreparedSegment() throws {
-        let bench = try LogBench()
+        let bench = try WALBench()
         fillSegments(bench, count: 5)
         bench.fill(leaving: 0)
         // The first entry fits into the current segment.
@@ -222,7 +222,7 @@ struct WALRoleTests {
 
     @Test("a log on a full disk closes without unacknowledged entries")
     func closesOnFullDisk() throws {
-        let bench = try LogBench()
+        let bench = try WALBench()
         bench.disk.capacity = 0
         #expect(bench.run([append(1, bytes: 10)]) == ["persisted 1"])
         #expect(bench.run([append(2, bytes: 9_000)]) == ["full"])
@@ -233,7 +233,7 @@ struct WALRoleTests {
 
     @Test("closing does not wait for room on a full disk")
     func fullWhileClosing() throws {
-        let bench = try LogBench()
+        let bench = try WALBench()
         bench.disk.capacity = 0
         #expect(bench.run([append(1, bytes: 9_000), .close]).isEmpty && bench.role.wakeAt == nil)
         #expect(try bench.reopened().entries.isEmpty)
@@ -241,7 +241,7 @@ struct WALRoleTests {
 
     @Test("delayed entries are written before the log closes, if there is room by then")
     func closesWithRoom() throws {
-        let bench = try LogBench()
+        let bench = try WALBench()
         bench.disk.capacity = 0
         #expect(bench.run([append(1, bytes: 9_000)]) == ["full"])
         bench.disk.capacity = .max
@@ -253,7 +253,7 @@ struct WALRoleTests {
 
     @Test("the next segment is allocated between large writes, so that no cut waits for that")
     func allocatesDuringPause() throws {
-        let bench = try LogBench()
+        let bench = try WALBench()
         let now = ManualClock.start.monotonic
         #expect(bench.run([append(1, bytes: 1 << 20)]) == ["persisted 1"])
         let used = bench.disk.usedBytes
@@ -265,7 +265,7 @@ struct WALRoleTests {
 
     @Test("the preparation of a segment is not retried continuously on a full disk")
     func preparesLater() throws {
-        let bench = try LogBench()
+        let bench = try WALBench()
         bench.disk.capacity = 0
         let later = ManualClock.start.monotonic.advanced(
             byMilliseconds: Limits.segmentRetryMilliseconds)
@@ -279,7 +279,7 @@ struct WALRoleTests {
 
     @Test("a disk error while closing is reported before the end")
     func failsWhileClosing() throws {
-        let bench = try LogBench()
+        let bench = try WALBench()
         bench.disk.syncsBeforeFailure = 0
         #expect(bench.run([append(1, bytes: 10), .close]) == ["failed"])
     }

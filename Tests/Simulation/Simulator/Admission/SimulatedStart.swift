@@ -66,7 +66,7 @@ extension SimulatedCluster {
     private func copySettings(to member: SimulatedMember) -> Bool {
         let lists = members.compactMap(\.process?.replica.members.list)
         guard let list = lists.first(where: { $0.contains { $0.id == member.id } }) else {
-            return (try? Bootstrap.hasLog(SimulatedMember.directory, in: member.disk)) == true
+            return (try? Bootstrap.hasWAL(SimulatedMember.directory, in: member.disk)) == true
         }
         member.settings.clusterState = .existing
         member.settings.initialMembers = ClusterFormation.initialMembers(
@@ -285,7 +285,7 @@ extension SimulatedCluster {
         }
         if member.corruption.mayNeedOperator { throw OperatorNeeded() }
         let joins = member.wasAdded || !member.settings.newcomer.endpoints.isEmpty
-        guard joins, try !Bootstrap.hasLog(SimulatedMember.directory, in: member.disk) else {
+        guard joins, try !Bootstrap.hasWAL(SimulatedMember.directory, in: member.disk) else {
             throw Violation(description: "m\(member.number) cannot continue: \(error)")
         }
         occurrences[.interruptedJoin] += 1

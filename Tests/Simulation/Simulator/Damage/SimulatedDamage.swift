@@ -11,7 +11,7 @@ import TestSupport
 
 final class SimulatedDamage {
     private static let directory = SimulatedMember.directory
-    private static let folders = [directory.log, directory.snapshots, directory.savedIndex]
+    private static let folders = [directory.wal, directory.snapshots, directory.savedIndex]
 
     private unowned let cluster: SimulatedCluster
     private var random: RandomSource

@@ -26,7 +26,7 @@ final class DiskFaults {
             let directory = SimulatedMember.directory
             return switch self {
             case .any: true
-            case .log: operation.path.hasPrefix(directory.log)
+            case .log: operation.path.hasPrefix(directory.wal)
             case .database: operation.path == directory.database
             case .snapshot:
                 operation.path.hasPrefix(directory.snapshots)

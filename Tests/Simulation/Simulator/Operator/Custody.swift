@@ -182,7 +182,7 @@ final class Custody {
         try check(
             keys(on: before, onlyCommitted: true), after: "a repair", on: member,
             followsVoters: start.local.record.rejoin?.isLearner == true)
-        if !member.hasLog, cluster.plan.hasUsers, !member.hasLogin {
+        if !member.hasWAL, cluster.plan.hasUsers, !member.hasLogin {
             throw Violation(description: "m\(member.number) moves its log aside, and cannot return")
         }
     }
@@ -206,7 +206,7 @@ final class Custody {
             let expected = member.settings.initialMembers.compactMap {
                 cluster.machine(at: $0.peerURLs)
             }
-            if !expected.contains(where: \.hasLog) { lastEmpty[member.number] = cluster.time.now }
+            if !expected.contains(where: \.hasWAL) { lastEmpty[member.number] = cluster.time.now }
         }
     }
 
@@ -278,5 +278,5 @@ final class Custody {
 }
 
 extension SimulatedMember {
-    var hasLog: Bool { (try? Bootstrap.hasLog(Self.directory, in: disk)) == true }
+    var hasWAL: Bool { (try? Bootstrap.hasWAL(Self.directory, in: disk)) == true }
 }

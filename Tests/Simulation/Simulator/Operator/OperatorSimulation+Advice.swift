@@ -56,7 +56,7 @@ extension OperatorSimulation {
             for moved in cluster.members where try updateAddress(of: moved) { return }
             try restartWithAuto([member])
         case .wrongSettings where reason.contains("has another --name"):
-            try restartWithAuto(cluster.members.filter { !$0.hasLog })
+            try restartWithAuto(cluster.members.filter { !$0.hasWAL })
         case .wrongSettings, .emptied: try restartWithAuto([member])
         case .moved where formerName(of: member).hasPrefix("m\(member.number)"):
             if try updateAddress(of: member) { return }
@@ -131,7 +131,7 @@ extension OperatorSimulation {
 
     /// `etcdctl member update`. Returns false if there is no leader, or nothing to update.
     private func updateAddress(of member: SimulatedMember) throws -> Bool {
-        guard member.hasLog, let leader = leader(of: cluster.members)?.process,
+        guard member.hasWAL, let leader = leader(of: cluster.members)?.process,
             let listed = leader.replica.members.member(member.id),
             listed.peerURLs != [member.peerURL]
         else { return false }
@@ -150,7 +150,7 @@ extension OperatorSimulation {
             custody.permitted.insert(member.number)
             let files = RepairFiles(SimulatedMember.directory, in: member.disk)
             if (try? files.giveUp(at: 0)) == nil {
-                guard member.hasLog else {
+                guard member.hasWAL else {
                     throw Violation(description: "recover --from peers rejects m\(member.number)")
                 }
                 member.disk.restore(from: SimulatedDisk())

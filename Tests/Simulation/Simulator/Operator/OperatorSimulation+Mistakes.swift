@@ -116,7 +116,7 @@ extension OperatorSimulation {
     /// Changes a letter in each written key, so that no start can miss the damage.
     private func breakFiles(of member: SimulatedMember, where isChosen: (String) -> Bool) {
         let (disk, directory) = (member.disk, SimulatedMember.directory)
-        for folder in [directory.log, directory.snapshots] {
+        for folder in [directory.wal, directory.snapshots] {
             for path in ((try? disk.list(folder)) ?? []).sorted().map({ "\(folder)/\($0)" })
             where isChosen(path) {
                 guard let bytes = disk[path] else { continue }
