@@ -5,11 +5,10 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 mdformat=.build/venv-lint/bin/mdformat
 options=(--wrap 100 --number --compact-tables)
-files=("${@:2}")
-if [ ${#files[@]} = 0 ]; then
-    # Chinese is not wrapped, because a browser shows a line break as a space.
-    mapfile -t files < <(find README.md .github config packaging scripts Sources Tests -name '*.md' ! -name '*.zh.md')
-fi
+paths=("${@:2}")
+[ ${#paths[@]} -gt 0 ] || paths=(README.md .github config packaging scripts Sources Tests)
+# Chinese is not wrapped, because a browser shows a line break as a space.
+mapfile -t files < <(find "${paths[@]}" -name '*.md' ! -name '*.zh.md')
 
 if [[ ! ${1:-} =~ ^(check|format)$ ]]; then
     echo "Usage: scripts/markdown.sh check|format [FILE...]" >&2
