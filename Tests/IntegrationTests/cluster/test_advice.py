@@ -109,7 +109,7 @@ def test_damaged_log(start, tmp_path, text, truncates, flags, v2_keys):
     kill_after_commit(member)
     damage_log(f"{member.data_dir}/member/wal", text, truncates)
     advice = refusal(member)
-    assert "only member" in advice and "--replace" not in advice and "loses any later ones" in advice
+    assert "only member" in advice and "Replace this member" not in advice and "loses any later ones" in advice
     tools_agree(member, advice)
     assert counts(follow(advice, member, tmp_path)) == (v2_keys, V3_KEYS, BILLION + 1 + V3_KEYS)
 

@@ -6,6 +6,7 @@ import os
 
 import pytest
 
+import examples
 import harness
 import rawhttp
 import releases
@@ -40,10 +41,6 @@ def diagnosis(*flags):
 
 def program_header(member):
     return rawhttp.request(harness.address_of(member.peer), "GET", "/version").header("X-Etcd-Swift")
-
-
-def follow(command):
-    harness.run([harness.OURS, *command.split()[1:]], check=True)
 
 
 @pytest.fixture
@@ -215,10 +212,10 @@ def test_restore_on_one_member(closing, backup):
     # The operator keeps its data.
     for member in cluster.members:
         member.kill()
-    follow(f"etcd-swift recover --data-dir {restored.data_dir}")
+    examples.run_on_files("keep-own-data", restored)
     expect_keys([restored.start()], backup[1])
     for member in empty:
-        follow(f"etcd-swift recover --from peers --data-dir {member.data_dir}")
+        examples.run_on_files("keep-data-of-peers", member)
         expect_keys([member.start()], backup[1])
 
 
@@ -237,7 +234,7 @@ def test_different_restores(closing, backup):
 
     # The operator keeps the data of the others.
     other.terminate()
-    follow(f"etcd-swift recover --from peers --data-dir {other.data_dir}")
+    examples.run_on_files("keep-data-of-peers", other)
     expect_keys([other.start()], backup[1])
 
 

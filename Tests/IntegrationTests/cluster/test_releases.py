@@ -5,6 +5,7 @@ and 3.7 (support/releases.py)."""
 import pytest
 
 import damage
+import examples
 import harness
 import releases
 import v3_content
@@ -220,5 +221,5 @@ def test_member_that_was_not_restored(closing, tmp_path, etcd):
     told = damage.last_entry(releases.OURS[0].run_by(forgotten).start(), damage.KEEPS_FILES)
     assert told["see"] == "troubleshooting.md#other-data"
     forgotten.terminate()
-    harness.run([harness.OURS, "recover", "--from", "peers", "--data-dir", forgotten.data_dir], check=True)
+    examples.run_on_files("keep-data-of-peers", forgotten)
     damage.expect_keys([forgotten.start()], keys)

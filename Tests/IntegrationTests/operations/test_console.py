@@ -214,7 +214,7 @@ def test_v2_keys(visit, member):
     # The name of a new key needs no slash at its start.
     page.expects_failed_requests = True
     for outcome in ("document.querySelector('.detail h2').textContent == '/fresh'",
-                    "document.querySelector('dialog').innerText.includes('The key exists already.')"):
+                    "document.querySelector('dialog').innerText.includes('The key already exists.')"):
         page.click("New key")
         page.evaluate("document.querySelector('dialog input').select()")
         page.call("Input.insertText", text="fresh")

@@ -46,10 +46,16 @@ def blocks(page):
 NAMED = {block.name: block for page in ENGLISH_PAGES for block in blocks(page) if block.name}
 
 
+def _normalized(line):
+    # A number alone on its line is a result, such as a value or an HTTP status.
+    if not line.isdigit():
+        for pattern, replacement in VARYING:
+            line = re.sub(pattern, replacement, line)
+    return line
+
+
 def _lines(text):
-    for pattern, replacement in VARYING:
-        text = "\n".join(re.sub(pattern, replacement, line) for line in text.splitlines())
-    return [line.strip() for line in text.splitlines() if line.strip()]
+    return [_normalized(line.strip()) for line in text.splitlines() if line.strip()]
 
 
 def assert_shows(name, printed):

@@ -25,3 +25,8 @@ def run(name, places=None, endpoint=None, code=0):
     assert done.returncode == code, done
     compare(name, done.stdout, places)
     return done.stdout
+
+
+def run_on_files(name, member):
+    """Runs a block on the data directory of a member. The test stops and starts the member in place of systemctl."""
+    return run(name, {DATA_DIR: member.data_dir, "systemctl": "true"})
