@@ -144,8 +144,8 @@ extension PeerReport {
     /// The path of the request, which ends with the member ID of the caller. etcd responds with
     /// 404.
     package static let path = "/members/state/"
-    /// The limit for a term in a report. The asking member adopts that term, so it must pass the
-    /// same check as the term of a Raft message.
+    /// The limit for a term in a report. The asking member adopts the reported term, so the limit
+    /// is the same as for the term of a Raft message.
     private static let termLimit: UInt64 = 1 << 62
 
     package var text: String {

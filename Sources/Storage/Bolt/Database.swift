@@ -332,8 +332,8 @@ package final class Database {
 
     // MARK: For the transaction
 
-    /// Makes the freed pages reusable that no reader can need any more. A page that transaction t
-    /// has freed is only part of states older than t.
+    /// Makes freed pages reusable once no reader can need them. If transaction t has freed a page,
+    /// only readers of a state older than t can see that page.
     private func releasePending() {
         let oldest = readTransactions.live.oldest ?? current.transactionID
         let released = pending.prefix { $0.transaction <= oldest }

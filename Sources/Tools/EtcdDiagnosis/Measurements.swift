@@ -101,7 +101,7 @@ struct Measurements: Sendable {
     var peerPortAccess: [String] = []
     /// The key prefixes that occupy the most space. Measured only if space is low.
     var prefixes: [PrefixSize] = []
-    /// The data directory; empty for a cluster.
+    /// The path of the examined data directory; an empty string if a running cluster is examined.
     var directory = ""
     var directorySpace: Space?
     /// The cluster version in the data directory, if this program has run in it.

@@ -62,7 +62,7 @@ final class SharedWatch: WatchReceiver {
         return stream.takeWaiters(of: self, includesDeferred: true)
     }
 
-    /// Creates a watch on a member that starts at revision `next`, and ends the previous watch.
+    /// Asks a member for a watch that starts at revision `next`, and ends the previous watch.
     private func begin(on kind: SharedStream.Kind) {
         let request = WatchCreateRequest(
             key: keys.key, rangeEnd: keys.end, startRevision: next, progressNotify: true,

@@ -132,8 +132,8 @@ package final class ClusterRequests: Sendable {
         return active - 1 < remaining.count / 2 + 1 ? .unhealthyCluster : nil
     }
 
-    /// Returns an error if too few voters would be started for a quorum after a promotion. The
-    /// learner itself counts as started.
+    /// Returns an error if the voters that have started would not be a quorum after a promotion.
+    /// The learner itself counts as started.
     private func promotionError() -> ServerError? {
         guard replica.configuration.strictReconfigCheck else { return nil }
         let voters = voters

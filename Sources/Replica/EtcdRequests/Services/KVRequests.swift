@@ -121,11 +121,12 @@ package final class KVRequests: Sendable {
         return reads.startRead(isLocal: request.serializable)
     }
 
-    /// Serves a range request on the calling thread. Call it at once or after a barrier, as the
-    /// result of `range` says.
+    /// Serves a range request on the calling thread. The result of `range` says whether to call
+    /// this at once or after a ReadIndex request.
     ///
     /// - Parameters:
-    ///   - bytesMax: the size limit of keys and values; beyond it, the error is `responseTooLarge`.
+    ///   - bytesMax: the limit for the total size of the returned keys and values; beyond it, the
+    ///     error is `responseTooLarge`.
     ///   - countsAll: whether the response counts all keys in the range, even beyond the request's
     ///     limit.
     package func readRange(
