@@ -300,9 +300,11 @@ struct Notice: Sendable {
         var survey = survey
         for peer in survey.reports where peer.clusterID != clusterID {
             survey.failures[peer.url] =
-                peer.clusterID == 0
-                ? "is in the state \(peer.state)"
-                : "is in another cluster, \(String(peer.clusterID, radix: 16))"
+                switch (peer.clusterID, peer.state) {
+                case (0, .empty): "is running, but has no data"
+                case (0, let state): "is in the state \(state)"
+                case (let id, _): "is in another cluster, \(String(id, radix: 16))"
+                }
         }
         let urls = missing.flatMap(\.peerURLs)
         let reason =

@@ -43,7 +43,7 @@ struct DiagnosisReport {
 
     /// The single line that is printed if there are no findings.
     private var summary: String {
-        if !measured.directory.isEmpty { return "\(measured.directory) is healthy" }
+        if !measured.directory.isEmpty { return "the files in \(measured.directory) are intact" }
         let count = measured.members.count
         let skipped = measured.uncomparedBytes
         return "the cluster is healthy: \(count) member\(count == 1 ? "" : "s")"

@@ -94,7 +94,7 @@ package struct DataDirectoryInspection {
             guard error.kind == .missing else { throw ToolError(error) }
             add(
                 .corruption, directory.wal,
-                "there is no WAL: no member has run here, or it used --wal-dir")
+                "there is no WAL: check that --data-dir and --wal-dir are those of the member")
         }
     }
 
@@ -177,7 +177,7 @@ package struct DataDirectoryInspection {
                 add(
                     snapshot == nil ? .note : .corruption, path,
                     "the database is missing"
-                        + (snapshot == nil
+                        + (snapshot == nil && log != nil
                             ? "; the member rebuilds it from the WAL at startup" : ""))
                 return
             }

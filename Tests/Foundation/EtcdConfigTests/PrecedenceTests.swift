@@ -249,7 +249,8 @@ struct ConfigFileTests {
             "/c:6: expected KEY=VALUE, found: export ETCD_CORS=*",
             "/c:7: the quotes of ETCD_WAL_DIR are not closed: '/x",
             "invalid value \"q\" for ETCD_MAX_WALS: parse error (/c:4)",
-            "unrecognized key in the configuration file (key: ETCD_NAMES, place: /c:5",
+            "unrecognized key in the configuration file (key: ETCD_NAMES, place: /c:5, "
+                + "hint: did you mean ETCD_NAME?",
         ] {
             #expect(shown.contains(line), "\(shown)")
         }

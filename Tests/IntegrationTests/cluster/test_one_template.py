@@ -96,7 +96,7 @@ def test_any_order(three, order):
     for member in (three[number] for number in order[:2]):
         probes = ("127.0.0.1", harness.free_port())
         member.flags += ["--listen-metrics-urls", "http://%s:%d" % probes]
-        logs(member, "to run with empty data directories")
+        logs(member, "only when all of them run without data")
         assert f"{three[order[2]].name}: {three[order[2]].peer}" in member.log()
         assert rawhttp.request(probes, "GET", "/livez").status == 200
         assert rawhttp.request(probes, "GET", "/readyz").status == 503
@@ -144,7 +144,7 @@ def test_two_volumes_missing(three):
     os.rename(unmounted.data_dir, f"{unmounted.directory}/volume")
     wipe(deleted)
     for member in (unmounted, deleted):
-        logs(member, "to run with empty data directories")
+        logs(member, "only when all of them run without data")
     logs(deleted, "cannot join yet", survivor.start)
     assert not has_log(unmounted) and not has_log(deleted)
     wipe(unmounted)

@@ -167,6 +167,14 @@ import Testing
         #expect(missing.canStart && missing.problemCount == 1)
     }
 
+    @Test("Without a WAL, the check does not promise that the database will be rebuilt")
+    func wrongDirectory() throws {
+        let wrong = DataDirectory(root: place.root, walDirectory: "")
+        let texts = try DataDirectoryInspection(wrong).findings.map(\.text)
+        #expect(texts.first?.contains("check that --data-dir") == true)
+        #expect(texts.contains("the database is missing"))
+    }
+
     @Test("A missing directory and one in use are errors")
     func unusable() throws {
         let nowhere = DataDirectory(root: "\(place.root)/no", walDirectory: "")

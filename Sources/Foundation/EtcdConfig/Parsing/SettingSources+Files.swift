@@ -54,7 +54,7 @@ extension SettingSources {
             guard let (name, setting) = Setting.with(variable: variable) else {
                 warn(
                     entry.key, "unrecognized key in the configuration file",
-                    ["key": entry.key, "place": place])
+                    ["key": entry.key, "place": place, "hint": hint(for: variable)])
                 continue
             }
             if entry.value.isEmpty { continue }

@@ -134,7 +134,8 @@ struct SettingSources {
             ["environment-variable": variable, "hint": hint(for: variable)])
     }
 
-    private func hint(for variable: String) -> String {
+    /// Suggests the setting that an unknown `ETCD_*` name may mean; empty if none is similar.
+    func hint(for variable: String) -> String {
         let name = variable.dropFirst(5).lowercased().replacing("_", with: "-")
         if let successor = Setting.removedFlags[name] {
             return "removed in etcd 3; use \(Setting.variable(for: successor))"

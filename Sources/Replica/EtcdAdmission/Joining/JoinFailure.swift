@@ -54,8 +54,8 @@ package struct JoinFailure: Sendable, CustomStringConvertible {
     private static let advice: [(errors: [ServerError], text: String)] = [
         (
             [.unhealthyCluster],
-            "a member of the cluster is down. Start that member; see "
-                + "troubleshooting.md#a-member-cannot-join"
+            "a member of the cluster is down. Start that member, or use --replace if it is lost; "
+                + "see troubleshooting.md#a-member-cannot-join"
         ),
         ([.tooManyLearners], otherLearner),
         (

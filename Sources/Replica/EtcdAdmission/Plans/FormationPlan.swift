@@ -144,8 +144,8 @@ package struct FormationPlan: Sendable {
         guard problems.isEmpty else {
             return .wait(
                 situation,
-                "bootstrap needs all members of --initial-cluster to run with empty data "
-                    + "directories; "
+                "found no running cluster; check that --initial-cluster lists the current members. "
+                    + "A new cluster bootstraps only when all of them run without data: "
                     + problems.joined(separator: "; "))
         }
         guard members[0].name == name else {

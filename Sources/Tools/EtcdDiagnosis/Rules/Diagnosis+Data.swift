@@ -12,7 +12,8 @@ extension Diagnosis {
             switch alarm.alarm {
             case .nospace:
                 return Finding(
-                    .problem, "no-space", "writes fail: the database of \(member) was full",
+                    .problem, "no-space",
+                    "writes fail: the database of \(member) has reached its quota",
                     evidence: "alarm NOSPACE" + usage(measured), step: compactionStep(measured),
                     next: remedy(measured))
             case .corrupt:

@@ -82,17 +82,18 @@ extension Diagnosis {
     static let repairLogins: Rule = { measured in
         let name = "etcd_swift_repair_login_missing"
         let members = measured.members.filter { $0.metrics?.latest[name] == 1 }
-        guard let first = members.first else { return [] }
+        guard !members.isEmpty else { return [] }
         return [
             Finding(
                 .note, "repair-login-missing",
-                "\(members.map(\.title).joined(separator: ", ")) "
-                    + "could not rejoin after WAL corruption, nor fetch a database from etcd, "
-                    + "for lack of credentials",
+                "a future repair may need credentials, which are missing on "
+                    + members.map(\.title).joined(separator: ", "),
                 evidence:
                     "\(name) is 1: authentication is enabled and --join-user is not set, or the "
                     + "certificate does not permit client authentication",
-                next: .memberProgram("config print | grep -i 'join\\|cert'", member: first.title))
+                step: "give these members the credentials of a user with the role root; see "
+                    + "troubleshooting.md#no-login",
+                next: .client("user list"))
         ]
     }
 

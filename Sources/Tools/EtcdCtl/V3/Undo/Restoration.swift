@@ -54,8 +54,8 @@ struct Restoration {
         }
         if wanted.absent == nil, wanted.pairs.isEmpty, present.pairs.isEmpty {
             throw ToolError(
-                "there is no such key, neither now nor in the old state. Add --prefix for a "
-                    + "prefix, or --v2 for v2 keys.")
+                "there is no such key, neither now nor in the old state. Check --prefix, --v2 and "
+                    + "--to; see troubleshooting.md#there-is-no-such-key")
         }
         let plan = UndoPlan(old: wanted, present: present, start: start, keepsNew: keepsNew)
         plan.show(isWhole: invocation.isOn("dry-run"))
