@@ -147,6 +147,8 @@ def test_one_machine(alone):
         alone.do_alone(block)
     assert alone.shell("systemctl is-enabled etcd-swift").strip() == "enabled"
     assert "is healthy" in alone.shell(tutorial.NAMED["systemd"] + "etcdctl endpoint health")
+    alone.do_alone("join-credentials")
+    assert alone.shell("runuser -u etcd-swift cat /etc/etcd-swift/join-password") == "PASSWORD\n"
     for block in ("audit-enable", "audit-check", "audit-rotate"):
         alone.do_alone(block)
     harness.eventually(alone.file("/var/log/etcd-swift/audit.log").exists, 20, "a new audit log")
@@ -406,10 +408,13 @@ def test_back_up_and_restore(machines):
     machines[0].ask("etcdctl put kept 'after the backup'; etcdctl put late 1")
     for machine in machines:
         machine.do("restore-stop")
+    # In a terminal, the next line runs although a command has failed. It must not start an empty member.
+    machines[0].attempt("set +e\n" + BLOCKS["restore"].replace("backup.db", "missing.db"))
+    assert machines[0].attempt("systemctl is-active etcd-swift").stdout == "inactive\n"
     for machine in machines:
         machine.do("restore")
     machines[0].wait_healthy()
-    machines[0].do("restore-check")
+    assert f'"Count" : {len(before)}\n' in machines[0].do("restore-check")
     for machine in machines:
         assert everything(machine) == before
         assert machine.shell(f"find {DATA} ! -user etcd-swift") == ""
