@@ -115,7 +115,8 @@ struct JoinPlanTests {
             }
         }
         #expect(
-            step(needsAllVoters: true, running: [1, 2, 4]).hasSuffix("etcdctl member remove 5"))
+            step(needsAllVoters: true, running: [1, 2, 4])
+                .hasSuffix("Start e (5); see troubleshooting.md#a-member-cannot-join"))
         #expect(step(needsAllVoters: true, running: [1, 2, 4, 5]) == "remove 3")
         #expect(step(needsAllVoters: false, running: [1, 2, 4]) == "remove 3")
     }

@@ -87,7 +87,7 @@ struct FirstStartTests {
             } throws: { error in
                 let text = "\(error)"
                 return text.contains("/data/member/snap/db holds entries up to 9")
-                    && text.contains("there is no log in /log/wal")
+                    && text.contains("there is no WAL in /log/wal")
             }
             #expect(try !Bootstrap.hasWAL(directory, in: disk))
         }

@@ -77,7 +77,7 @@ struct StartPlanTests {
     }
 
     /// Expects an error with the reason and the next step, and unchanged files.
-    private func expectRejection(_ reason: String, advice: String = "--replace") throws {
+    private func expectRejection(_ reason: String, advice: String) throws {
         func files() throws -> [String: [UInt8]] {
             var found: [String: [UInt8]] = [:]
             for folder in [directory.wal, directory.snapshots] {
@@ -188,7 +188,7 @@ struct StartPlanTests {
     func otherTerm() throws {
         try makeLog()
         try makeDatabase(applied: 22, term: 3)
-        try expectRejection("that entry has term 3 there, and 2 in the log", advice: rebuild)
+        try expectRejection("that entry has term 3 there, and 2 in the WAL", advice: rebuild)
         try makeDatabase(applied: 22, term: 3, version: "3.4.0")
         #expect(try open().entries.count == 10)
     }
@@ -228,7 +228,8 @@ struct StartPlanTests {
         try makeLog(hasSnapshotFile: false)
         try makeDatabase(applied: 22, version: "3.5.0")
         disk[try segments()[0]] = nil
-        try expectRejection("the WAL starts at index")
+        try expectRejection(
+            "the WAL starts at index", advice: "has other members, see troubleshooting.md#damaged")
     }
 
     @Test("a received snapshot without data gets the members of its configuration")

@@ -118,6 +118,7 @@ struct StartTableTests {
         let root = (0..<4).reduce(#filePath) { path, _ in parentPath(of: path) }
         let text = try PosixFileSystem().contents(of: "\(root)/packaging/manual/start.md")
         let names = String(decoding: text, as: UTF8.self).split(separator: "\n")
+            .drop { $0 != "## Startups that need no operator" }
             .filter { $0.hasPrefix("| `") }.map { String($0.split(separator: "`")[1]) }
         #expect(Set(names) == Set(Row.all.map(\.name)))
         let guide = try PosixFileSystem().contents(

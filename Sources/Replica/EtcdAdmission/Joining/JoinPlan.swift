@@ -120,7 +120,8 @@ struct JoinPlan: Sendable {
         }
         if survey.needsAllVoters, !down.isEmpty, lost != nil || abandoned != nil {
             return .waitForVoters(
-                "this release of etcd adds no member while a voter is down. Start \(list(down))")
+                "this release of etcd adds no member while a voter is down. Start \(list(down)); "
+                    + "see troubleshooting.md#a-member-cannot-join")
         }
         // The voters have just connected to this process at the address of that learner, which
         // proves that the learner no longer runs there.
