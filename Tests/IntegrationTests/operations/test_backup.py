@@ -221,7 +221,9 @@ def test_s3(s3, start, closing):
         for number in range(10):
             client.put(f"large{number}", os.urandom(1 << 20))
     eventually(lambda: metric(member, "failures_total") > 0, 30, "a failure")
-    failures = [json.loads(line) for line in member.log().splitlines() if "backup failed" in line]
+    # Another thread writes the log, so the message can appear later than the metric.
+    failures = eventually(
+        lambda: [json.loads(line) for line in member.log().splitlines() if "backup failed" in line], 30, "its message")
     assert "status 404: NoSuchBucket" in failures[0]["error"]
     urllib.request.urlopen(urllib.request.Request(f"{address}/{BUCKET}", method="PUT"))
     first = eventually(lambda: listed(url, environment=environment)[0], 30, "a backup")[0][0]
