@@ -314,7 +314,7 @@ def test_older_changes(visit, member):
     assert texts(page, ".revisions b") == [f"Revision: {each:,}" for each in reversed(revisions[2:])]
     assert "may be missing" not in page.text()
     undo(page, 57)
-    page.wait_text("etcd-swift ctl undo --from-backup takes them from a backup.")
+    page.wait_text("etcd-swift ctl undo --from-backup can restore them from a backup.")
     # The browser reports every response with an error.
     page.problems.clear()
 
@@ -437,8 +437,8 @@ def test_invalid_files(visit, member):
     good = {"key": "/invalid/a", "value": "", "unknown": 1}
     for content, text in [
             ("{", "The file is not JSON"), ("[]", "The file has no list named keys."),
-            ([good, None], "Entry 2: It needs either key or key_base64."),
-            ([good, {"key": "b"}], "Entry 2 (b): It needs either value or value_base64."),
+            ([good, None], "Entry 2: The entry needs either key or key_base64."),
+            ([good, {"key": "b"}], "Entry 2 (b): The entry needs either value or value_base64."),
             ([good, {"key": "", "value": ""}], "Entry 2: The key is empty."),
             ([good, {"key": "b", "value": 1}], "Entry 2 (b): value is not a valid string."),
             ([good, {"key": "b", "value": "\ud800"}], "Entry 2 (b): value is not a valid string."),
@@ -459,7 +459,7 @@ def test_lost_response(visit, member):
     intercept(page, "request_put", "if (count == 2) throw new TypeError('lost');")
     page.evaluate("{ const real = URL.createObjectURL; URL.createObjectURL = blob => real(window.file = blob); }")
     confirm(page)
-    page.wait_text("Start again to see what still differs")
+    page.wait_text("Start again to preview the keys that still differ")
     assert groups(page) == [
         "Result unknown: 128", "Not written (stopped early): 44", "Written: 128"]
     assert json.loads(page.evaluate("window.file.text()"))["keys"] == entries[128:]
