@@ -248,7 +248,7 @@ struct FirstStart: AdmissionState {
         guard let url = found.keys.min() else { return }
         throw BootstrapError(
             description: "member \(member.title) is already running at \(url). Give this process "
-                + "its own --name and peer URLs, and start it with --join", situation: .copy)
+                + "its own --name and peer URLs, and let it join the cluster", situation: .copy)
     }
 
     /// Creates the files of a member that the running cluster lists.

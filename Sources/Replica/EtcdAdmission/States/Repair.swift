@@ -224,8 +224,8 @@ struct Repair: AdmissionState {
         if let problem = try round.failure(of: .checkLogin(newcomer.endpoints)) {
             return BootstrapError(
                 description:
-                    "the cluster rejects its requests (\(problem)). Give it credentials with "
-                    + "--join-user and --join-password-file, or with a client certificate",
+                    "the cluster rejects its requests (\(problem)). Check its credentials: "
+                    + "--join-user and --join-password-file, or its client certificate",
                 situation: .noLogin,
                 adviceTopic: problem.adviceTopic)
         }

@@ -218,7 +218,7 @@ extension Round {
     fileprivate func copyError(of opened: OpenedMember, at place: String) -> BootstrapError {
         BootstrapError(
             description: "member \(opened.id) is already running at \(place), so "
-                + "\(settings.directory.root) is a copy of its data directory. Give this process "
-                + "its own, empty --data-dir, and start it with --join", situation: .copy)
+                + "\(settings.directory.root) is a copy of its data directory. Let this process "
+                + "join the cluster with its own, empty --data-dir", situation: .copy)
     }
 }

@@ -121,8 +121,9 @@ package struct Remedy: Sendable, CustomStringConvertible {
         let restore = "\(step). To restore, run: \(commands.joined(separator: " && "))"
         if hasPeers {
             description =
-                "Replace this member, which loses nothing if the other members have a quorum. "
-                + "Without a quorum, keep its files, and see \(Self.section)"
+                "Replace this member if it does not repair itself at startup. That loses nothing "
+                + "if the other members have a quorum. Without a quorum, keep its files, and see "
+                + Self.section
             alternative = "If no member has intact files, \(restore)"
         } else if isAlone {
             description = "This is the only member, so \(restore)"

@@ -67,8 +67,8 @@ extension Diagnosis {
                 metric: "revision_went_back")
             ?? finding(
                 .note, "backups-of-others",
-                "the backup store has other backup lines, which stay until you delete them "
-                    + "with `snapshot remove`",
+                "the backup store has other backup lines, which may hold keys that this cluster "
+                    + "lacks; see troubleshooting.md#found-backups-of-another-backup-line",
                 metric: "other_lines")
         return [
             lines,

@@ -187,8 +187,8 @@ extension Diagnosis {
     /// only copy of deleted keys. Returns `nil` if space is not low.
     private static func compactionStep(_ measured: Measurements) -> String? {
         guard let space = measured.space, space.share >= Space.watchedShare else { return nil }
-        return "save a snapshot first: `compact \(space.revision)` deletes the history of "
-            + "\(space.history) revisions, and `undo` cannot bring it back; see space.md"
+        return "save a snapshot, and then run `compact \(space.revision)`. That deletes "
+            + "\(space.history) old revisions, which `undo` cannot bring back; see space.md"
     }
 
     /// Returns the next command for a full database, chosen by what occupies the space.

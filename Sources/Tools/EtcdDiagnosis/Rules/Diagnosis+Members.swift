@@ -132,6 +132,7 @@ extension Diagnosis {
                     + (member.isLearner ? "" : ": it counts for the quorum"),
                 evidence: "member \(member.title) at \(member.peerURLs.joined(separator: ",")) "
                     + "has no name",
+                step: "start this member, or read its log. Remove it only if you do not need it",
                 next: .client("member remove \(String(member.id, radix: 16))"))
         }
     }
