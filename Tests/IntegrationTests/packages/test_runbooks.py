@@ -244,6 +244,7 @@ def test_rotate_certificates(machines):
         for name in names:
             machine.file(f"/etc/etcd-swift/tls/{name}").write_text(old[name] + new[name])
     for machine in machines:
+        machine.do("rotate-verify")
         machine.do("rotate")
     machines[0].wait_healthy()
     machines[0].do("tls-expiry")
