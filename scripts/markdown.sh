@@ -8,7 +8,7 @@ options=(--wrap 100 --number --compact-tables)
 paths=("${@:2}")
 [ ${#paths[@]} -gt 0 ] || paths=(README.md .github config packaging scripts Sources Tests)
 # Chinese is not wrapped, because a browser shows a line break as a space.
-mapfile -t files < <(find "${paths[@]}" -name '*.md' ! -name '*.zh.md')
+mapfile -t files < <(find "${paths[@]}" -name '*.md' ! -name '*.zh.md' ! -path '*/.pytest_cache/*')
 
 if [[ ! ${1:-} =~ ^(check|format)$ ]]; then
     echo "Usage: scripts/markdown.sh check|format [FILE...]" >&2
