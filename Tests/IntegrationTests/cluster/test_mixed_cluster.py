@@ -8,6 +8,7 @@ import pytest
 
 import content
 import harness
+from leadership import make_leader
 from watching import Watch
 
 GO, US = harness.REFERENCE, harness.OURS
@@ -27,18 +28,6 @@ def mixed(request):
 @pytest.fixture
 def cluster(mixed):
     return mixed.revived()
-
-
-def make_leader(cluster, binary):
-    """Restarts leaders of the other kind until one of `binary` leads."""
-    for _ in range(30):
-        leader = cluster.leader()
-        if leader.binary == binary:
-            return leader
-        leader.kill()
-        cluster.leader()
-        leader.start().wait_ready()
-    raise AssertionError(f"{binary} never became leader")
 
 
 def check_everywhere(cluster, prefix):

@@ -9,6 +9,7 @@ import pytest
 import harness
 import v3_content
 import v3_reference
+from leadership import make_leader
 from v3_client import Client, done
 from v3_reference import ETCD34, ETCD35, ETCDCTL34, ETCDCTL35, ETCDUTL35
 
@@ -121,19 +122,6 @@ def agree(cluster):
                    for member in cluster.members)
     harness.eventually(equal, 20, "equal pictures")
     return wanted
-
-
-def make_leader(cluster, binary):
-    """Moves leadership until a member of `binary` has it."""
-    for _ in range(20):
-        leader = cluster.leader()
-        if leader.binary == binary:
-            return leader
-        target = next(m for m in cluster.members if m.binary == binary)
-        number = on(target, lambda c: c.status().header.member_id)
-        on(leader, lambda c: c.call("MoveLeader", targetID=number))
-        harness.eventually(lambda old=leader: cluster.leader() is not old, 10, "a new leader")
-    raise AssertionError(f"{binary} never became leader")
 
 
 @pytest.mark.long_except("two of 3.5")
