@@ -193,8 +193,9 @@ folder(
         module(
             "EtcdBackup",
             [
-                "EtcdBackupPolicy", "EtcdConfig", "EtcdHTTPClient", "EtcdTLS", "RuntimeCore",
-                "RuntimePosix", logging, .product(name: "Crypto", package: "swift-crypto"),
+                "EtcdBackupPolicy", "EtcdConfig", "EtcdHTTPClient", "EtcdNet", "EtcdTLS", "JSON",
+                "RuntimeCore", "RuntimePosix", logging,
+                .product(name: "Crypto", package: "swift-crypto"),
             ] + nio, isSmall: true),
     ])
 
@@ -503,9 +504,9 @@ folder(
         tests(
             "EtcdBackupTests",
             [
-                "EtcdBackup", "EtcdBackupPolicy", "EtcdConfig", "Raft", "RuntimeCore",
-                "RuntimePosix", logging,
-            ]),
+                "EtcdBackup", "EtcdBackupPolicy", "EtcdConfig", "EtcdHTTPClient", "Raft",
+                "RuntimeCore", "RuntimePosix", logging,
+            ] + nio),
     ])
 
 folder(

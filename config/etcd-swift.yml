@@ -291,9 +291,16 @@ backup-s3-endpoint: ''
 # Region of the S3 bucket. If empty, AWS_REGION or us-east-1 is used.
 backup-s3-region: ''
 
-# AWS credentials file for the S3 store. If empty, AWS_ACCESS_KEY_ID and the related variables are
-# used. The file has the lines "aws_access_key_id = ..." and "aws_secret_access_key = ...".
+# AWS credentials file for the S3 store. If empty, the credentials come from the environment, a
+# shared profile or a role. The file has the lines "aws_access_key_id = ..." and
+# "aws_secret_access_key = ...".
 backup-s3-credentials-file: ''
+
+# Use the role of the EC2 instance (IMDSv2) if there are no other S3 credentials.
+backup-s3-instance-metadata: false
+
+# Where requests name the bucket: path (HOST/BUCKET), virtual (BUCKET.HOST), or auto.
+backup-s3-addressing-style: auto
 
 # Maximum time between commits of the v3 database. 0 means 100ms.
 backend-batch-interval: 0

@@ -43,12 +43,16 @@ extension BackupStore {
 
 package enum BackupStores {
     /// Returns the store at a URL. Connects only when it is used.
+    ///
+    /// - Parameter environment: the variables of AWS's tools and of proxies.
     package static func open(
-        _ location: BackupLocation, _ settings: S3Settings
+        _ location: BackupLocation, _ settings: S3Settings = S3Settings(),
+        environment: [String: String] = [:]
     ) throws(BackupError) -> any BackupStore {
         switch location {
         case .directory(let path): BackupDirectory(path)
-        case .bucket(let name, let prefix): try S3Bucket(name, prefix: prefix, settings)
+        case .bucket(let name, let prefix):
+            try S3Bucket(name, prefix: prefix, settings, environment: environment)
         }
     }
 }

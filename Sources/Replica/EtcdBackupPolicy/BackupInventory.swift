@@ -25,6 +25,7 @@ struct BackupInventory: Sendable {
     private var liveLines: [String: WallTime] = [:]
     /// Backups that were reported as corrupted or missing.
     private var lost: Set<BackupName> = []
+    private var hasLoggedRefusal = false
 
     init(_ settings: BackupProcedure.Settings, metrics: BackupMetrics, logger: Logger) {
         self.settings = settings
@@ -42,6 +43,7 @@ struct BackupInventory: Sendable {
         reportOthers(others, lineage)
         liveLines = liveLines.filter { now < $0.value.advanced(bySeconds: 86_400) }
         own = line?.backups ?? []
+        hasLoggedRefusal = false
     }
 
     mutating func add(_ backup: StoredBackup) {
@@ -50,7 +52,14 @@ struct BackupInventory: Sendable {
         own.append(backup)
     }
 
-    mutating func remove(_ backup: StoredBackup) { own.removeAll { $0 == backup } }
+    /// Records the result of a deletion; `error` is `nil` if the backup is gone. Only the first
+    /// refusal of an attempt is logged, because a store that locks backups may refuse hundreds.
+    mutating func noteDeletion(of backup: StoredBackup, error: BackupError?) {
+        guard let error else { return own.removeAll { $0 == backup } }
+        if hasLoggedRefusal { return }
+        hasLoggedRefusal = true
+        logger.warning("cannot delete an old backup", metadata: ["error": "\(error)"])
+    }
 
     /// Returns the number of corrupted or missing backups. First forgets those that precede the
     /// oldest backup of the line.

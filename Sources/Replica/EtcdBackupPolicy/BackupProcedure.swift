@@ -212,11 +212,7 @@ package struct BackupProcedure: Procedure {
             inventory.noteCheck(of: backup, error: error)
             return checkEarlier(rest)
         case (.removing(let backup, let rest, let draft), _):
-            if let error {
-                logger.warning("cannot delete an old backup", metadata: ["error": "\(error)"])
-            } else {
-                inventory.remove(backup)
-            }
+            inventory.noteDeletion(of: backup, error: error)
             return remove(rest, for: draft)
         case (_, .failed(let failure)):
             return fail(failure.description)

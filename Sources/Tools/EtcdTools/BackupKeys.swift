@@ -70,8 +70,7 @@ package enum BackupKeys {
                 store = try BackupSource.store(at: folder, invocation)
             } else {
                 try DatabaseFile.checkPresent(source)
-                store = try BackupStores.open(
-                    .directory(folder), S3Settings(endpoint: "", region: "", credentialsFile: ""))
+                store = try BackupStores.open(.directory(folder))
             }
             let file = try await store.list(prefix: name).first { $0.name == name }
             guard let file else { throw ToolError("there is no backup \(source)") }

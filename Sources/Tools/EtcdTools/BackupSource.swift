@@ -5,19 +5,13 @@ import EtcdBackupPolicy
 import EtcdCommandLine
 import EtcdConfig
 import RuntimeCore
+import RuntimePosix
 
 /// A backup in a directory or an S3-compatible store.
 struct BackupSource {
     private static let latest = "latest"
 
-    static let storeFlags: [ToolFlag] = [
-        .text(
-            "backup-s3-endpoint", "URL of the S3-compatible store (default: $AWS_ENDPOINT_URL)"),
-        .text("backup-s3-region", "Region of the bucket (default: $AWS_REGION)"),
-        .text(
-            "backup-s3-credentials-file",
-            "File with the S3 credentials (default: $AWS_ACCESS_KEY_ID and the related variables)"),
-    ]
+    static let storeFlags = S3Settings.flags
     static let lineFlag = ToolFlag.text(
         "line", "ID of the backup line to use, if the URL has several (see snapshot list)")
     /// The flags of `snapshot restore` that etcdutl does not have.
@@ -45,10 +39,7 @@ struct BackupSource {
         do {
             return try BackupStores.open(
                 try BackupLocation(url),
-                try S3Settings(
-                    endpoint: invocation.text("backup-s3-endpoint"),
-                    region: invocation.text("backup-s3-region"),
-                    credentialsFile: invocation.text("backup-s3-credentials-file")))
+                try S3Settings(text: invocation.text), environment: ProcessEnvironment.variables)
         } catch {
             throw ToolError("\(error)")
         }

@@ -58,7 +58,7 @@ private final class LoneLineage: Sendable {
         return BackupTask(
             BackupSettings(
                 location: .directory(place.path), intervalSeconds: 3_600, retention: retention,
-                s3: try S3Settings(endpoint: "", region: "", credentialsFile: "")),
+                s3: S3Settings()),
             store: store,
             member: BackupTask.Member(slot: slot) {
                 let hour = clock.now().wall.unixNanoseconds / Self.hour
@@ -248,7 +248,7 @@ private final class LoneLineage: Sendable {
             BackupSettings(
                 location: .directory(place.path), intervalSeconds: hours * 3_600,
                 retention: retention,
-                s3: try S3Settings(endpoint: "", region: "", credentialsFile: "")),
+                s3: S3Settings()),
             store: store,
             member: BackupTask.Member(
                 slot: { (0, 1) },

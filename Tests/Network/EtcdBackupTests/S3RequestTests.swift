@@ -11,17 +11,14 @@ import Testing
     private static let host = "examplebucket.s3.amazonaws.com"
 
     private func signature(
-        of request: S3Request, host: String = host, region: String = "us-east-1", token: String = ""
+        of request: S3Request, host: String = host, region: String = "us-east-1",
+        token: String? = nil
     ) -> String {
-        let credentials = S3Credentials(
-            file: """
-                [other]
-                aws_access_key_id = other
-                [default]
-                aws_access_key_id = AKIAIOSFODNN7EXAMPLE
-                aws_secret_access_key = wJalrXUtnFEMI/K7MDENG/bPxRfiCYEXAMPLEKEY
-                aws_session_token = \(token)
-                """)
+        guard
+            let credentials = S3Credentials(
+                accessKey: "AKIAIOSFODNN7EXAMPLE",
+                secretKey: "wJalrXUtnFEMI/K7MDENG/bPxRfiCYEXAMPLEKEY", sessionToken: token)
+        else { return "" }
         let headers = request.signature(
             credentials, region: region, host: host,
             at: WallTime(unixNanoseconds: 1_369_353_600_000_000_000))

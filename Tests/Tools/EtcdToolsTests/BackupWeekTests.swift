@@ -43,7 +43,7 @@ private final class Week {
         let path = "\(place.root)/db"
         backend = try Self.open(path, in: place.files)
         keys = try MVCCStore.open(backend: backend)
-        let s3 = try S3Settings(endpoint: "", region: "", credentialsFile: "")
+        let s3 = S3Settings()
         let location = BackupLocation.directory("\(place.root)/backups")
         store = try BackupStores.open(location, s3)
         let reader = keys.reader

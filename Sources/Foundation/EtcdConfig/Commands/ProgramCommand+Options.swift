@@ -93,16 +93,7 @@ extension ProgramCommand {
     ]
 
     /// The options for an S3-compatible store with backups.
-    static let storeOptions: [ToolFlag] = [
-        .text(
-            "backup-s3-endpoint", "The S3 store; AWS_ENDPOINT_URL by default.",
-            placeholder: "URL"),
-        .text("backup-s3-region", "Region of the bucket; AWS_REGION by default."),
-        .text(
-            "backup-s3-credentials-file",
-            "File with the S3 credentials; AWS_ACCESS_KEY_ID and the related variables by default.",
-            placeholder: "PATH"),
-    ]
+    static let storeOptions = S3Settings.flags
 
     static let restoreOptions: [ToolFlag] =
         directoryOptions + [

@@ -74,18 +74,40 @@ package enum BackupRetention: Sendable, Hashable {
 /// How to connect to an S3-compatible store. For an empty value, the environment variable of AWS's
 /// tools is used.
 package struct S3Settings: Sendable, Hashable {
-    /// The URL of the store, such as `https://minio.example.com:9000`.
-    package let endpoint: String
-    package let region: String
-    package let credentialsFile: String
+    /// Where a request names its bucket: in the path, or in the host name.
+    package enum AddressingStyle: String, Sendable, CaseIterable {
+        case auto, path, virtual
+    }
 
-    package init(endpoint: String, region: String, credentialsFile: String) throws(ValueError) {
+    /// The settings `--backup-s3-*` as flags of a tool.
+    package static let flags: [ToolFlag] = Setting.backup.filter { $0.name.hasPrefix("backup-s3-") }
+        .map {
+            $0.kind == .bool
+                ? .boolean($0.name, $0.help) : .text($0.name, $0.help, initial: $0.standard)
+        }
+
+    /// The URL of the store, such as `https://minio.example.com:9000`.
+    package var endpoint = ""
+    package var region = ""
+    package var credentialsFile = ""
+    package var style = AddressingStyle.auto
+    package var usesInstanceMetadata = false
+
+    package init() {}
+
+    /// - Parameter text: returns the value of a setting, such as `backup-s3-region`.
+    package init(text: (String) -> String) throws(ValueError) {
+        endpoint = text("backup-s3-endpoint")
         try S3Settings.rejectKeys(in: endpoint)
         guard endpoint.isEmpty || endpoint.hasPrefix("http://") || endpoint.hasPrefix("https://")
         else { throw ValueError("\"\(endpoint)\" is not http://HOST:PORT or https://HOST:PORT") }
-        self.endpoint = endpoint
-        self.region = region
-        self.credentialsFile = credentialsFile
+        guard let style = AddressingStyle(rawValue: text("backup-s3-addressing-style")) else {
+            throw ValueError("--backup-s3-addressing-style must be auto, path or virtual")
+        }
+        self.style = style
+        region = text("backup-s3-region")
+        credentialsFile = text("backup-s3-credentials-file")
+        usesInstanceMetadata = try GoSyntax.bool(text("backup-s3-instance-metadata"))
     }
 
     /// Throws if a URL has a user, a password or a query. The error does not quote them.

@@ -18,8 +18,14 @@ extension Setting {
             "Region of the S3 bucket. If empty, AWS_REGION or us-east-1 is used."),
         Setting(
             "backup-s3-credentials-file", .string, "", .member,
-            "AWS credentials file for the S3 store. If empty, AWS_ACCESS_KEY_ID and the related "
-                + "variables are used."
-        ),
+            "AWS credentials file for the S3 store. If empty, the credentials come from the "
+                + "environment, a shared profile or a role."),
+        Setting(
+            "backup-s3-instance-metadata", .bool, "false", .member,
+            "Use the role of the EC2 instance (IMDSv2) if there are no other S3 credentials."),
+        Setting(
+            "backup-s3-addressing-style",
+            .choice(S3Settings.AddressingStyle.allCases.map(\.rawValue)), "auto", .member,
+            "Where requests name the bucket: path (HOST/BUCKET), virtual (BUCKET.HOST), or auto."),
     ]
 }

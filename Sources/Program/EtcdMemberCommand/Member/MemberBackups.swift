@@ -36,7 +36,8 @@ struct MemberBackups: Sendable {
     func run(isPublished: @escaping @Sendable () -> Bool) async {
         let store: any BackupStore
         do throws(BackupError) {
-            store = try BackupStores.open(settings.location, settings.s3)
+            store = try BackupStores.open(
+                settings.location, settings.s3, environment: ProcessEnvironment.variables)
         } catch {
             return report(error)
         }

@@ -13,11 +13,8 @@ struct BackupRules {
         let retention = value("backup-retention") { () throws(ValueError) in
             try BackupRetention(text)
         }
-        let endpoint = settings.text("backup-s3-endpoint")
-        let region = settings.text("backup-s3-region")
-        let file = settings.text("backup-s3-credentials-file")
         let s3 = value("backup-s3-endpoint") { () throws(ValueError) in
-            try S3Settings(endpoint: endpoint, region: region, credentialsFile: file)
+            try S3Settings(text: settings.text)
         }
         let seconds = Int64(settings.nanoseconds("backup-interval") / 1_000_000_000)
         if seconds == 0 {

@@ -1,12 +1,13 @@
 //  Requests of the S3 protocol, signed with version 4 of AWS's signatures.
 
 import Crypto
+import FoundationEssentials
 import RuntimeCore
 
 struct S3Request: Sendable {
     let method: String
     /// The path, without percent-encoding. Begins with a slash.
-    let path: String
+    var path: String
     /// The query parameters, without percent-encoding.
     var query: [String: String] = [:]
     var headers: [String: String] = [:]
@@ -17,7 +18,13 @@ struct S3Request: Sendable {
 
     private var encodedPath: String { Self.encoded(path, keepingSlashes: true) }
 
-    private var encodedQuery: String {
+    private var encodedQuery: String { Self.encoded(query) }
+
+    /// The value of the header `Content-MD5`.
+    var bodyMD5: String { Data(Insecure.MD5.hash(data: body)).base64EncodedString() }
+
+    /// Returns the parameters as a query or a form, sorted by name.
+    static func encoded(_ query: [String: String]) -> String {
         query.map { (Self.encoded($0.key), Self.encoded($0.value)) }
             .sorted { $0.0 < $1.0 }.map { "\($0)=\($1)" }.joined(separator: "&")
     }
@@ -30,9 +37,7 @@ struct S3Request: Sendable {
             .text(decimals: 0).filter { !"-:.".contains($0) }
         let bodyDigest = Self.hex(SHA256.hash(data: body))
         var added = ["Host": host, "x-amz-content-sha256": bodyDigest, "x-amz-date": date]
-        if !credentials.sessionToken.isEmpty {
-            added["x-amz-security-token"] = credentials.sessionToken
-        }
+        added["x-amz-security-token"] = credentials.sessionToken
         let signed = headers.merging(added) { $1 }.map { ($0.key.lowercased(), $0.value) }
             .sorted { $0.0 < $1.0 }
         let names = signed.map(\.0).joined(separator: ";")

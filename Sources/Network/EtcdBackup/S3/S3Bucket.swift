@@ -10,45 +10,66 @@ import NIOPosix
 import RuntimeCore
 import RuntimePosix
 
-/// A backup store in an S3 bucket. It uses path-style requests, which Amazon and compatible stores
-/// support.
-struct S3Bucket: BackupStore {
+/// A backup store in an S3 bucket.
+final class S3Bucket: BackupStore {
     /// The time for sending or receiving one part, and for the store to join the parts of a file.
     private static let timeout = TimeAmount.minutes(3)
+    /// The time for a request to this machine's service for credentials.
+    private static let localTimeout = TimeAmount.seconds(5)
     private static let attemptsMax = 4
 
     let url: String
-    private let bucketPath: String
     /// The prefix of all object names. It is empty or ends with a slash.
     private let prefix: String
-    private let endpoint: String
     private let region: String
-    private let credentialsFile: String
-    private let client: HTTPClient
+    private let address: Locked<S3Address>
+    private let credentials: S3CredentialChain
+    private let exchange: S3CredentialChain.Send
 
-    init(_ bucket: String, prefix: String, _ settings: S3Settings) throws(BackupError) {
-        func chosen(_ values: String...) -> String { values.first { !$0.isEmpty } ?? "" }
-        url = "\(BackupLocation.bucket(bucket, prefix: prefix))"
-        bucketPath = "/\(bucket)"
-        self.prefix = prefix.isEmpty ? "" : "\(prefix)/"
-        region = chosen(
-            settings.region, S3Credentials.variable("AWS_REGION"),
-            S3Credentials.variable("AWS_DEFAULT_REGION"), "us-east-1")
-        let address = chosen(
-            settings.endpoint, S3Credentials.variable("AWS_ENDPOINT_URL"),
-            "https://s3.\(region).amazonaws.com")
-        endpoint = address.hasSuffix("/") ? String(address.dropLast()) : address
-        credentialsFile = settings.credentialsFile
-        var tls = TLSOptions()
-        tls.trustedCAFile = chosen(
-            S3Credentials.variable("AWS_CA_BUNDLE"), S3Credentials.variable("SSL_CERT_FILE"))
-        tls.dials = !tls.trustedCAFile.isEmpty
+    init(_ bucket: String, prefix: String, _ settings: S3Settings, environment: [String: String])
+        throws(BackupError)
+    {
+        func given(_ setting: String) -> String? { setting.isEmpty ? nil : setting }
+        let environment = environment.filter { !$0.value.isEmpty }
+        let profile = try? S3Profile(credentialsFile: settings.credentialsFile, environment)
+        let url = "\(BackupLocation.bucket(bucket, prefix: prefix))"
+        let region =
+            given(settings.region) ?? environment["AWS_REGION"]
+            ?? environment["AWS_DEFAULT_REGION"] ?? profile?["region"] ?? "us-east-1"
+        let endpoint =
+            given(settings.endpoint) ?? environment["AWS_ENDPOINT_URL_S3"]
+            ?? environment["AWS_ENDPOINT_URL"] ?? profile?["endpoint_url"]
+            ?? S3Address.amazon("s3", in: region)
         do {
-            try S3Settings.rejectKeys(in: address)
-            client = HTTPClient(
-                loops: MultiThreadedEventLoopGroup.singleton, tls: try TLSContext(tls))
+            try S3Settings.rejectKeys(in: endpoint)
+            exchange = try Self.sender(environment)
         } catch {
             throw BackupError(url, error)
+        }
+        self.url = url
+        self.prefix = prefix.isEmpty ? "" : "\(prefix)/"
+        self.region = region
+        address = Locked(S3Address(endpoint: endpoint, bucket: bucket, style: settings.style))
+        credentials = S3CredentialChain(
+            settings, environment: environment, region: region, clock: SystemClock(),
+            send: exchange)
+    }
+
+    /// Returns a function that sends requests with the CAs and the proxies of the environment.
+    private static func sender(_ environment: [String: String]) throws -> S3CredentialChain.Send {
+        var tls = TLSOptions()
+        tls.trustedCAFile = environment["AWS_CA_BUNDLE"] ?? environment["SSL_CERT_FILE"] ?? ""
+        tls.dials = !tls.trustedCAFile.isEmpty
+        let loops = MultiThreadedEventLoopGroup.singleton
+        let client = HTTPClient(loops: loops, tls: try TLSContext(tls))
+        let proxies = HTTPProxyChoice(environment: environment)
+        return { request, isLocal in
+            var request = request
+            request.proxy = isLocal ? nil : try proxies.proxy(for: request.origin)
+            return try await client.execute(
+                request, on: loops.next(), timeout: isLocal ? localTimeout : timeout,
+                maximumBody: BackupTransfer.partBytes + 1 << 20
+            ).get()
         }
     }
 
@@ -62,19 +83,19 @@ struct S3Bucket: BackupStore {
         var files: [StoredFile] = []
         var query = ["list-type": "2", "delimiter": "/", "prefix": self.prefix + prefix]
         while true {
-            let page = try await send(S3Request(method: "GET", path: bucketPath, query: query))
+            let page = try await send(S3Request(method: "GET", path: "/", query: query))
             let text = String(buffer: page.body)
             guard text.contains("</ListBucketResult>") else {
                 throw BackupError("\(url): the list of files is incomplete")
             }
             for item in text.split(separator: "<Contents>").dropFirst() {
                 let item = String(item)
-                guard let name = Self.element("Key", of: item)?.split(separator: "/").last,
-                    let size = Self.element("Size", of: item).flatMap({ Int($0) })
+                guard let name = item.xmlElement("Key")?.split(separator: "/").last,
+                    let size = item.xmlElement("Size").flatMap({ Int($0) }), size >= 0
                 else { throw BackupError("\(url): unexpected list of files") }
                 files.append(StoredFile(name: String(name), size: size))
             }
-            guard Self.element("IsTruncated", of: text) == "true" else { return files }
+            guard text.xmlElement("IsTruncated") == "true" else { return files }
             guard let last = files.last, query["start-after"] != self.prefix + last.name else {
                 throw BackupError("\(url): the store does not continue the list of files")
             }
@@ -103,7 +124,7 @@ struct S3Bucket: BackupStore {
     ) async throws {
         let path = path(name)
         let start = try await send(S3Request(method: "POST", path: path, query: ["uploads": ""]))
-        guard let upload = Self.element("UploadId", of: String(buffer: start.body)) else {
+        guard let upload = String(buffer: start.body).xmlElement("UploadId") else {
             throw BackupError("\(url)/\(name): the store did not begin an upload")
         }
         do {
@@ -148,79 +169,81 @@ struct S3Bucket: BackupStore {
     /// Frees nothing. A lifecycle rule of the bucket must delete incomplete uploads.
     func reclaimSpace() async -> Int? { nil }
 
-    private func path(_ name: String) -> String { "\(bucketPath)/\(prefix)\(name)" }
+    private func path(_ name: String) -> String { "/\(prefix)\(name)" }
 
     // MARK: Requests
 
-    /// Sends a signed request. Retries with growing pauses after network errors, server errors and
-    /// status 429.
+    /// Signs and sends a request, whose path is relative to the bucket. Retries with growing pauses
+    /// after network errors, server errors, status 429 and expired credentials.
     @discardableResult
     private func send(_ request: S3Request) async throws(BackupError) -> HTTPClientResponse {
-        let credentials = try S3Credentials.read(file: credentialsFile)
         var attempt = 1
         while true {
+            let signed = httpRequest(request, try await credentials.current())
             let failure: BackupError
-            switch await exchange(httpRequest(request, credentials)) {
-            case .success(let response):
+            var isFinal = false
+            do {
+                let response = try await exchange(signed, false)
                 // The store may report a late error in a response that began as a success.
                 let isLate =
                     request.method == "POST" && String(buffer: response.body).contains("<Error>")
                 if response.status < 300, !isLate { return response }
-                failure = error(request, response)
-                if failure.kind == .full { throw failure }
-                if (300..<500).contains(response.status), response.status != 429 { throw failure }
-            case .failure(let error): failure = error
+                let code = String(buffer: response.body).xmlElement("Code") ?? ""
+                if address.withLock({ $0.adapt(toErrorCode: code) }) { continue }
+                // Amazon has no quotas; MinIO and Ceph report them in these ways.
+                let isFull = response.status == 507 || code.hasSuffix("QuotaExceeded")
+                failure = BackupError(
+                    "\(url): \(request.method) \(request.path): \(response.errorText)",
+                    kind: isFull ? .full : response.status == 416 ? .corrupted : .other)
+                if code == "ExpiredToken" {
+                    await credentials.discard()
+                } else {
+                    isFinal =
+                        isFull || (300..<500).contains(response.status) && response.status != 429
+                }
+            } catch {
+                failure = BackupError(url, error)
             }
-            guard attempt < Self.attemptsMax,
+            guard !isFinal, attempt < Self.attemptsMax,
                 (try? await Task.sleep(for: .seconds(1 << (attempt - 1)))) != nil
             else { throw failure }
             attempt += 1
         }
     }
 
-    private func exchange(
-        _ request: HTTPClientRequest
-    ) async -> Result<HTTPClientResponse, BackupError> {
-        do {
-            return .success(
-                try await client.execute(
-                    request, on: MultiThreadedEventLoopGroup.singleton.next(),
-                    timeout: Self.timeout, maximumBody: BackupTransfer.partBytes + 1 << 20
-                ).get())
-        } catch {
-            return .failure(BackupError(url, error))
-        }
-    }
-
     private func httpRequest(
         _ request: S3Request, _ credentials: S3Credentials
     ) -> HTTPClientRequest {
-        let host = String(endpoint.split(separator: "/").last ?? "")
+        let address = address.withLock { $0 }
+        var request = request
+        request.path = address.path(of: request.path)
+        // A bucket with Object Lock requires a checksum. This is the one that all stores know.
+        if request.method == "PUT" { request.headers["Content-MD5"] = request.bodyMD5 }
+        let host = String(address.origin.split(separator: "/").last ?? "")
         let signature = request.signature(
             credentials, region: region, host: host, at: SystemClock().now().wall)
         let headers = request.headers.merging(signature) { $1 }
         return HTTPClientRequest(
-            method: request.method, origin: endpoint, target: request.target,
+            method: request.method, origin: address.origin, target: request.target,
             headers: HTTPHeaders(headers.map { ($0.key, $0.value) }),
             body: ByteBuffer(bytes: request.body))
     }
+}
 
-    private func error(_ request: S3Request, _ response: HTTPClientResponse) -> BackupError {
-        let text = String(buffer: response.body)
-        let details = ["Code", "Message"].compactMap { Self.element($0, of: text) }
-        // Amazon has no quotas; MinIO and Ceph report them in these ways.
-        let isFull = response.status == 507 || details.first?.hasSuffix("QuotaExceeded") == true
-        return BackupError(
-            "\(url): \(request.method) \(request.path): "
-                + (["status \(response.status)"] + details).joined(separator: ": "),
-            kind: isFull ? .full : response.status == 416 ? .corrupted : .other)
+extension HTTPClientResponse {
+    /// The status, with the code and the message of an AWS error, as in `status 404: NoSuchBucket`.
+    var errorText: String {
+        (["status \(status)"] + ["Code", "Message"].compactMap(String(buffer: body).xmlElement))
+            .joined(separator: ": ")
     }
+}
 
+extension String {
     /// Returns the content of the first XML element with this name.
-    private static func element(_ name: String, of text: String) -> String? {
-        guard let start = text.firstRange(of: "<\(name)>"),
-            let end = text[start.upperBound...].firstRange(of: "</\(name)>")
+    func xmlElement(_ name: String) -> String? {
+        guard let start = firstRange(of: "<\(name)>"),
+            let end = self[start.upperBound...].firstRange(of: "</\(name)>")
         else { return nil }
-        return String(text[start.upperBound..<end.lowerBound])
+        return String(self[start.upperBound..<end.lowerBound])
     }
 }

@@ -1,0 +1,73 @@
+//  The credentials for an S3-compatible store, and the profiles in which AWS's tools keep them.
+
+import EtcdBackupPolicy
+import EtcdConfig
+import RuntimeCore
+import RuntimePosix
+
+struct S3Credentials: Sendable, Hashable {
+    let accessKey: String
+    let secretKey: String
+    /// `nil` for permanent credentials.
+    let sessionToken: String?
+
+    /// Returns `nil` if one of the two keys is missing.
+    init?(accessKey: String?, secretKey: String?, sessionToken: String?) {
+        guard let accessKey, let secretKey else { return nil }
+        self.accessKey = accessKey
+        self.secretKey = secretKey
+        self.sessionToken = sessionToken
+    }
+}
+
+/// One section of AWS's shared files, `~/.aws/config` and `~/.aws/credentials`.
+struct S3Profile {
+    /// The value of `AWS_PROFILE`, or `default`.
+    let name: String
+    private var values: [String: String] = [:]
+
+    /// Reads the profile from both files.
+    ///
+    /// - Throws: only if `credentialsFile` is not empty and cannot be read. The other files are
+    ///   optional.
+    init(credentialsFile: String, _ environment: [String: String]) throws(BackupError) {
+        name = environment["AWS_PROFILE"] ?? "default"
+        func read(_ variable: String, otherwise name: String) -> [UInt8] {
+            let path = environment[variable] ?? environment["HOME"].map { "\($0)/.aws/\(name)" }
+            return path.flatMap { try? PosixFileSystem().readToEnd($0) } ?? []
+        }
+        add(read("AWS_CONFIG_FILE", otherwise: "config"))
+        do {
+            add(
+                credentialsFile.isEmpty
+                    ? read("AWS_SHARED_CREDENTIALS_FILE", otherwise: "credentials")
+                    : try PosixFileSystem().readToEnd(credentialsFile))
+        } catch {
+            throw BackupError("cannot read the credentials for the S3 store: \(error)")
+        }
+    }
+
+    var isEmpty: Bool { values.isEmpty }
+
+    subscript(key: String) -> String? { values[key] }
+
+    var credentials: S3Credentials? {
+        S3Credentials(
+            accessKey: self["aws_access_key_id"], secretKey: self["aws_secret_access_key"],
+            sessionToken: self["aws_session_token"])
+    }
+
+    /// Adds the lines `key = value` of this profile's section, and those before the first section.
+    private mutating func add(_ file: [UInt8]) {
+        var isOwn = true
+        for line in String(decoding: file, as: UTF8.self).split(whereSeparator: \.isNewline) {
+            let parts = line.split(separator: "=", maxSplits: 1).map(\.trimmingBlanks)
+            if let heading = parts.first, heading.hasPrefix("[") {
+                let section = heading.dropFirst().prefix { $0 != "]" }.trimmingBlanks
+                isOwn = section == name || section == "profile \(name)"
+            } else if isOwn, parts.count == 2, !parts[1].isEmpty {
+                values[parts[0].lowercased()] = parts[1]
+            }
+        }
+    }
+}

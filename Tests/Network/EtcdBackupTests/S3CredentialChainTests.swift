@@ -1,0 +1,162 @@
+//  The sources of S3 credentials. A function stands for all servers, so that no test has a socket.
+
+import EtcdBackupPolicy
+import EtcdConfig
+import EtcdHTTPClient
+import NIOCore
+import NIOHTTP1
+import RuntimeCore
+import RuntimePosix
+import TestSupport
+import Testing
+
+@testable import EtcdBackup
+
+/// STS, a container agent and the instance metadata. Credentials are valid for an hour, and their
+/// access key is the number of requests so far.
+private final class RoleServers: Sendable {
+    let clock = ManualClock()
+    let status = Locked(200)
+    private let received = Locked<[String]>([])
+
+    var requests: [String] { received.withLock { $0 } }
+
+    func respond(to request: HTTPClientRequest, isLocal: Bool) -> HTTPClientResponse {
+        let words =
+            [isLocal ? "local" : "remote", request.method, request.origin + request.target]
+            + request.headers.map(\.value) + [String(buffer: request.body)]
+        received.withLock { $0.append(words.joined(separator: " ").trimmingBlanks) }
+        let fields = [
+            "AccessKeyId": "\(requests.count)", "SecretAccessKey": "secret",
+            isLocal ? "Token" : "SessionToken": "session",
+            "Expiration": CivilDate(clock.now().wall.advanced(bySeconds: 3_600)).text(),
+        ]
+        let body =
+            switch request.target {
+            case "/latest/api/token": "imds-token"
+            case "/latest/meta-data/iam/security-credentials/": "etcd\n"
+            case "/": fields.map { "<\($0)>\($1)</\($0)>" }.joined()
+            default: "{" + fields.map { "\"\($0)\":\"\($1)\"" }.joined(separator: ",") + "}"
+            }
+        return HTTPClientResponse(
+            status: status.withLock { $0 }, headers: [:], body: ByteBuffer(string: body))
+    }
+}
+
+@Suite(.oneAtATime) struct S3CredentialChainTests {
+    private static let container = ["AWS_CONTAINER_CREDENTIALS_FULL_URI": "http://127.0.0.1:9/role"]
+
+    private let place = TemporaryDirectory()
+    private let servers = RoleServers()
+
+    private func chain(_ environment: [String: String], file: String = "", metadata: Bool = false)
+        -> S3CredentialChain
+    {
+        var settings = S3Settings()
+        settings.credentialsFile = file
+        settings.usesInstanceMetadata = metadata
+        return S3CredentialChain(
+            settings, environment: environment, region: "cn-north-1", clock: servers.clock,
+            send: servers.respond)
+    }
+
+    private func write(_ text: String, to name: String) throws -> String {
+        let path = "\(place.path)/\(name)"
+        try PosixFileSystem().createDirectory(parentPath(of: path), permissions: 0o700)
+        try PosixFileSystem().write(Array(text.utf8), to: path)
+        return path
+    }
+
+    private func keys(_ name: String) -> String {
+        "aws_access_key_id = \(name)\r\naws_secret_access_key=a=b\naws_session_token =\n"
+    }
+
+    @Test("The file of the settings precedes the environment, which precedes profiles and roles")
+    func order() async throws {
+        _ = try write("[other]\n\(keys("other"))[default]\n\(keys("home"))", to: ".aws/credentials")
+        _ = try write("[profile third]\n\(keys("third"))", to: ".aws/config")
+        var environment = Self.container
+        environment["HOME"] = place.path
+        #expect(
+            try await chain(environment).current()
+                == S3Credentials(accessKey: "home", secretKey: "a=b", sessionToken: nil))
+        for name in ["other", "third"] {
+            environment["AWS_PROFILE"] = name
+            #expect(try await chain(environment).current().accessKey == name)
+        }
+        environment["AWS_ACCESS_KEY_ID"] = "variable"
+        environment["AWS_SECRET_ACCESS_KEY"] = "secret"
+        #expect(try await chain(environment).current().accessKey == "variable")
+        let fromFile = chain(environment, file: "\(place.path)/keys")
+        for name in ["first", "rotated"] {
+            _ = try write(keys(name), to: "keys")
+            #expect(try await fromFile.current().accessKey == name)
+        }
+        #expect(servers.requests.isEmpty)
+    }
+
+    @Test("Each kind of role is requested by its protocol, and only STS through a proxy")
+    func protocols() async throws {
+        let token = try write("a+b\n", to: "token")
+        for environment in [
+            ["AWS_WEB_IDENTITY_TOKEN_FILE": token, "AWS_ROLE_ARN": "arn:r"],
+            [
+                "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI": "/v2/id",
+                "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE": token,
+            ],
+            ["AWS_EC2_METADATA_SERVICE_ENDPOINT": "http://[::1]/"],
+        ] {
+            #expect(
+                try await chain(environment, metadata: true).current().sessionToken == "session")
+        }
+        #expect(
+            servers.requests == [
+                "remote POST https://sts.cn-north-1.amazonaws.com.cn/ "
+                    + "application/x-www-form-urlencoded Action=AssumeRoleWithWebIdentity"
+                    + "&RoleArn=arn%3Ar&RoleSessionName=etcd-swift&Version=2011-06-15"
+                    + "&WebIdentityToken=a%2Bb",
+                "local GET http://169.254.170.2/v2/id a+b",
+                "local PUT http://[::1]/latest/api/token 60",
+                "local GET http://[::1]/latest/meta-data/iam/security-credentials/ imds-token",
+                "local GET http://[::1]/latest/meta-data/iam/security-credentials/etcd imds-token",
+            ])
+    }
+
+    @Test(
+        "The instance metadata is opt-in, and never replaces a source that is wrong",
+        arguments: [
+            ([:], "--backup-s3-instance-metadata"),
+            (["AWS_EC2_METADATA_DISABLED": "True"], "forbids"),
+            (["AWS_PROFILE": "typo"], "the profile [typo]"),
+            (["AWS_WEB_IDENTITY_TOKEN_FILE": "/no/token"], "AWS_ROLE_ARN"),
+            (["AWS_WEB_IDENTITY_TOKEN_FILE": "/no/token", "AWS_ROLE_ARN": "r"], "/no/token"),
+            (["AWS_CONTAINER_CREDENTIALS_FULL_URI": "http://127.example.com/"], "needs https"),
+            (["AWS_CONTAINER_CREDENTIALS_RELATIVE_URI": ".example.com/"], "needs https"),
+        ])
+    func noFallback(environment: [String: String], message: String) async {
+        let error = await #expect(throws: BackupError.self) {
+            try await chain(environment, metadata: !environment.isEmpty).current()
+        }
+        #expect(error?.description.contains(message) == true)
+        #expect(servers.requests.isEmpty)
+    }
+
+    @Test("A role is refreshed early, and outlasts a failing server until it expires")
+    func refresh() async throws {
+        let chain = chain(Self.container)
+        func key(afterMinutes minutes: UInt64) async -> String? {
+            servers.clock.advance(milliseconds: minutes * 60_000)
+            return try? await chain.current().accessKey
+        }
+        #expect(await key(afterMinutes: 0) == "1")
+        #expect(await key(afterMinutes: 29) == "1")
+        #expect(await key(afterMinutes: 2) == "2")
+        await chain.discard()
+        #expect(await key(afterMinutes: 0) == "3")
+        servers.status.withLock { $0 = 500 }
+        #expect(await key(afterMinutes: 40) == "3")
+        #expect(await key(afterMinutes: 1) == "3")
+        #expect(servers.requests.count == 4)
+        #expect(await key(afterMinutes: 20) == nil)
+    }
+}
