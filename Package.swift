@@ -625,7 +625,8 @@ folder(
 
 let fuzzed: [Target.Dependency] =
     [
-        "Bolt", "EtcdAuth", "EtcdBackend", "EtcdDataDirectory", "EtcdRequestDispatch", "EtcdGRPC",
+        "Bolt", "EtcdAuth", "EtcdBackend", "EtcdBackup", "EtcdConfig", "EtcdDataDirectory",
+        "EtcdRequestDispatch", "EtcdGRPC",
         "EtcdHTTP", "EtcdHTTPClient", "EtcdHTTPServer", "EtcdMVCC", "EtcdMembership", "EtcdNet",
         "EtcdProto", "EtcdRequests", "EtcdReplica", "EtcdStateMachine", "EtcdTLS", "EtcdTransport",
         "EtcdWAL", "JSON", "LoneMember", "Raft", "RuntimeCore", "Simulator", nioTesting,

@@ -285,6 +285,9 @@ backup-interval: 1h
 # Number of backups to keep, or their maximum age, such as 720h. 0 keeps all.
 backup-retention: '168'
 
+# Public age keys (age1...) to encrypt backups to, comma separated. Empty turns encryption off.
+backup-recipients: ''
+
 # URL of the S3-compatible store. If empty, AWS_ENDPOINT_URL or Amazon S3 is used.
 backup-s3-endpoint: ''
 

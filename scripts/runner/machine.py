@@ -12,7 +12,7 @@ import time
 import commands
 
 # The Debian packages for each folder of Tests/IntegrationTests. Each one needs those of EVERY_FOLDER.
-EVERY_FOLDER = "curl etcd-client etcd-server openssl python3-venv"
+EVERY_FOLDER = "age curl etcd-client etcd-server openssl python3-venv"
 FOLDERS = {
     "clients": "nftables nginx",
     "cluster": "dnsmasq-base iproute2 nftables strace",

@@ -47,8 +47,10 @@ struct BackupDirectory: BackupStore {
         try await blocking { files in
             try files.createDirectory(path, permissions: 0o700)
             // Another member may still be writing an incomplete file that is less than a day old.
-            try removeIncomplete(
-                files, before: SystemClock().now().wall.advanced(bySeconds: -86_400))
+            if BackupName(name) != nil {
+                try removeIncomplete(
+                    files, before: SystemClock().now().wall.advanced(bySeconds: -86_400))
+            }
             try files.open(incomplete, .replace, permissions: 0o600).close()
         }
         do {

@@ -35,6 +35,11 @@ package protocol BackupStore: Sendable {
 }
 
 extension BackupStore {
+    /// Writes a short text as a file.
+    func write(_ name: String, text: String) async throws(BackupError) {
+        try await write(name, size: text.utf8.count) { _, _ in Array(text.utf8) }
+    }
+
     /// Returns the backups of all backup lines, sorted by the times in their names.
     package func backups() async throws(BackupError) -> [StoredBackup] {
         try await list(prefix: "etcd-").compactMap { StoredBackup($0) }

@@ -44,6 +44,7 @@ package struct BackupTask {
 
     private var procedure: BackupProcedure
     private let store: any BackupStore
+    private let recipients: [AgeKey]
     private let member: Member
     private let clock: any Clock
     private let logger: Logger
@@ -60,6 +61,7 @@ package struct BackupTask {
             random: RandomSource(seed: .random(in: 0 ... .max)), clock: clock, logger: logger,
             slot: member.slot, suspects: member.suspects)
         self.store = store
+        recipients = settings.recipients
         self.member = member
         self.clock = clock
         self.logger = logger
@@ -97,7 +99,8 @@ package struct BackupTask {
             let opened = try await member.open()
             image = opened
             return .opened(
-                size: opened.size + BackupTransfer.digestBytes, corruption: try await opened.check()
+                size: try BackupEncoder(opened, recipients: recipients).size,
+                corruption: try await opened.check()
             )
         case .save(let name):
             guard let opened = image else { preconditionFailure("the database is not open") }
@@ -109,7 +112,7 @@ package struct BackupTask {
             return .done
         case .reclaimSpace: return .free(bytes: await store.reclaimSpace())
         case .remove(let file):
-            try await store.remove(file.name)
+            try await store.remove(file)
             return .done
         case .propose(let branch):
             member.propose(branch)
@@ -119,9 +122,9 @@ package struct BackupTask {
 
     private func save(
         _ image: BackupImage, as name: BackupName
-    ) async throws(BackupError) -> StoredFile {
+    ) async throws -> StoredFile {
         var reportedAt = clock.monotonic()
-        return try await store.save(image, as: name.description) { step, bytes in
+        return try await store.save(image, as: name, recipients: recipients) { step, bytes in
             let time = clock.monotonic()
             if time.nanoseconds(since: reportedAt) < Self.reportNanoseconds { return }
             reportedAt = time

@@ -2,6 +2,8 @@
 
 import Crypto
 package import EtcdBackupPolicy
+package import EtcdConfig
+import RuntimeCore
 
 /// A state of the database that does not change while it is saved.
 package struct BackupImage: Sendable {
@@ -23,14 +25,73 @@ package struct BackupImage: Sendable {
     }
 }
 
-/// The sizes in a backup file. The file is a database followed by its SHA-256 digest, which is the
-/// format of etcd's `snapshot save`.
+/// The format of a backup file: a database followed by its SHA-256 digest, as `snapshot save` of
+/// etcd writes it, or the same in an age file.
+///
+/// A member cannot read the digest in an encrypted backup. So the digest of the whole encrypted file
+/// is in a second file, `NAME.sha256`, in the format of `sha256sum`.
 package enum BackupTransfer {
     /// The size of one part of an upload. S3 requires at least 5 MiB, and accepts up to 10 000
     /// parts.
     static let partBytes = 8 << 20
-    package static let digestBytes = 32
+    static let digestBytes = 32
     static let sectorBytes = 512
+
+    /// Returns whether a file that begins with these bytes is encrypted.
+    package static func isEncrypted(_ start: [UInt8]) -> Bool {
+        start.starts(with: AgeHeader.version.utf8)
+    }
+}
+
+/// Produces the bytes of a backup file from a database, once and in order.
+struct BackupEncoder {
+    /// How much of the database is read at a time. It is a multiple of age's chunks.
+    private static let stepBytes = 1 << 20
+
+    private let image: BackupImage
+    private let age: AgeFile?
+    private var offset = 0
+    /// The bytes of the file that are produced, but not yet returned.
+    private var pending: [UInt8]
+    private var databaseHash = SHA256()
+    private var ciphertextHash = SHA256()
+
+    /// - Parameter recipients: empty for a backup without encryption.
+    init(_ image: BackupImage, recipients: [AgeKey]) throws {
+        self.image = image
+        let bytes = image.size + BackupTransfer.digestBytes
+        age = recipients.isEmpty ? nil : try AgeFile(plaintextBytes: bytes, recipients: recipients)
+        pending = age?.head ?? []
+    }
+
+    var size: Int { age?.size ?? image.size + BackupTransfer.digestBytes }
+
+    /// What `BackupStore.check` must return for the complete file.
+    var digest: [UInt8] { Array((age == nil ? databaseHash : ciphertextHash).finalize()) }
+
+    /// Returns the next `count` bytes, which the file must have.
+    mutating func next(_ count: Int) async throws -> [UInt8] {
+        var part = pending
+        part.reserveCapacity(count + 2 * Self.stepBytes)
+        var readingTime = Duration.zero
+        while part.count < count {
+            let began = ContinuousClock.now
+            let step = min(Self.stepBytes, image.size - offset)
+            var bytes = step > 0 ? try await image.read(offset, step) : []
+            databaseHash.update(data: bytes)
+            // A database has whole sectors, so a short step has room for the whole digest.
+            if step < Self.stepBytes { bytes += Array(databaseHash.finalize()) }
+            readingTime += began.duration(to: .now)
+            if let age { try age.seal(bytes, at: offset, into: &part) } else { part += bytes }
+            offset += step
+        }
+        pending = Array(part[count...])
+        part.removeLast(pending.count)
+        if age != nil { ciphertextHash.update(data: part) }
+        // Pausing for as long as the reading took leaves half of the disk's time to clients.
+        try await Task.sleep(for: readingTime)
+        return part
+    }
 }
 
 extension BackupStore {
@@ -39,78 +100,150 @@ extension BackupStore {
     ///
     /// - Parameter progress: called with the number of bytes sent, then of those read back.
     func save(
-        _ image: BackupImage, as name: String,
+        _ image: BackupImage, as name: BackupName, recipients: [AgeKey],
         progress: (_ step: String, _ bytes: Int) -> Void = { _, _ in }
-    ) async throws(BackupError) -> StoredFile {
-        var digest = SHA256()
-        let file = StoredFile(name: name, size: image.size + BackupTransfer.digestBytes)
-        try await write(name, size: file.size) { offset, count in
-            let began = ContinuousClock.now
-            let end = min(offset + count, image.size)
-            var bytes = end > offset ? try await image.read(offset, end - offset) : []
-            digest.update(data: bytes)
-            // Parts and databases have whole sectors, so the last part contains the whole digest.
-            if offset + count == file.size { bytes += Array(digest.finalize()) }
-            progress("saving the backup", offset + count)
-            // Pausing for as long as the part took leaves half of the disk's time to clients.
-            try await Task.sleep(for: began.duration(to: .now))
-            return bytes
-        }
-        do throws(BackupError) {
-            let expected = Array(digest.finalize())
-            let saved = try await check(file) { offset, bytes in
-                progress("reading the backup back", offset + bytes.count)
+    ) async throws -> StoredFile {
+        var encoder = try BackupEncoder(image, recipients: recipients)
+        var name = name
+        name.isEncrypted = !recipients.isEmpty
+        let file = StoredFile(name: name.description, size: encoder.size)
+        var hasWritten = false
+        do {
+            try await write(file.name, size: file.size) { offset, count in
+                let bytes = try await encoder.next(count)
+                progress("saving the backup", offset + count)
+                // The digest comes first, so that no member sees the backup without it.
+                if file.isEncrypted, offset + count == file.size {
+                    try await write(file.digestName, text: "\(encoder.digest.hex)  \(file.name)\n")
+                    hasWritten = true
+                }
+                return bytes
             }
-            guard saved == expected else {
-                throw BackupError(
-                    "\(url)/\(name): the store returned different data than was saved")
-            }
+            hasWritten = true
+            let saved = try await check(file) { progress("reading the backup back", $0) }
+            if saved == encoder.digest { return file }
+            throw BackupError("\(url)/\(name): the store returned different data than was saved")
         } catch {
-            try? await remove(name)
+            if hasWritten { try? await remove(file) }
             throw error
         }
-        return file
     }
 
-    /// Reads a whole backup and compares it with its digest.
+    /// Deletes a backup, and then its digest file if it has one.
+    package func remove(_ file: StoredFile) async throws(BackupError) {
+        try await remove(file.name)
+        if file.isEncrypted { try await remove(file.digestName) }
+    }
+
+    /// Reads a whole backup, and compares it with its digest. Needs no key.
+    ///
+    /// - Parameter progress: called with the number of bytes read.
+    /// - Returns: the digest.
+    @discardableResult
+    package func check(_ file: StoredFile, progress: (Int) -> Void = { _ in })
+        async throws(BackupError) -> [UInt8]
+    {
+        guard file.isEncrypted else {
+            return try await readDatabase(file, identities: []) { progress($0 + $1.count) }
+        }
+        return try await naming(file) {
+            let stored = try await read(
+                file.digestName, at: 0, count: 2 * BackupTransfer.digestBytes)
+            var hash = SHA256()
+            for part in parts(of: file.size) {
+                hash.update(data: try await read(file, part))
+                progress(part.upperBound)
+            }
+            let digest = Array(hash.finalize())
+            guard stored.elementsEqual(digest.hex.utf8) else { throw mismatch }
+            return digest
+        }
+    }
+
+    /// Reads the database in a backup, decrypts it if necessary, and compares it with its digest.
     ///
     /// - Parameter receive: called with all parts of the database in order, before the result is
     ///   known.
-    /// - Returns: the digest.
+    /// - Returns: the digest of the database.
     @discardableResult
-    package func check(
-        _ file: StoredFile, receive: (_ offset: Int, _ bytes: [UInt8]) throws -> Void = { _, _ in }
+    package func readDatabase(
+        _ file: StoredFile, identities: [AgeKey],
+        receive: (_ offset: Int, _ bytes: [UInt8]) throws -> Void
     ) async throws(BackupError) -> [UInt8] {
-        let place = "\(url)/\(file.name)"
-        func corruption(_ reason: String) -> BackupError {
-            BackupError("\(place) is corrupted: \(reason)", kind: .corrupted)
-        }
-        let end = file.size - BackupTransfer.digestBytes
-        guard end > 0, end % BackupTransfer.sectorBytes == 0 else {
-            throw corruption("\(file.size) bytes are not a database with its SHA-256")
-        }
-        var digest = SHA256()
-        var offset = 0
-        while offset < end {
-            if Task.isCancelled { throw BackupError("\(place): cancelled") }
-            let count = min(BackupTransfer.partBytes, end - offset)
-            let bytes = try await read(file.name, at: offset, count: count)
-            guard bytes.count == count else {
-                throw corruption("it ends at byte \(offset + bytes.count)")
+        try await naming(file) {
+            let start = try await read(file, 0..<min(file.size, BackupTransfer.partBytes))
+            let age =
+                file.isEncrypted || BackupTransfer.isEncrypted(start)
+                ? try AgeFile(start: start, size: file.size, identities: identities) : nil
+            let size = age?.plaintextBytes ?? file.size
+            let end = size - BackupTransfer.digestBytes
+            guard end > 0, end % BackupTransfer.sectorBytes == 0 else {
+                throw BackupError(
+                    "\(size) bytes are not a database with its SHA-256; it may be truncated",
+                    kind: .corrupted)
             }
-            digest.update(data: bytes)
-            do {
-                try receive(offset, bytes)
-            } catch {
-                throw BackupError(place, error)
+            var hash = SHA256()
+            var stored: [UInt8] = []
+            for part in parts(of: size) {
+                let range = age?.ciphertextRange(of: part) ?? part
+                var bytes =
+                    range.upperBound <= start.count
+                    ? Array(start[range]) : try await read(file, range)
+                if let age { bytes = try age.open(bytes, at: part.lowerBound) }
+                if part.upperBound == size {
+                    stored = bytes.suffix(BackupTransfer.digestBytes)
+                    bytes.removeLast(stored.count)
+                }
+                hash.update(data: bytes)
+                try receive(part.lowerBound, bytes)
             }
-            offset += count
+            guard stored == Array(hash.finalize()) else { throw mismatch }
+            return stored
         }
-        let computed = Array(digest.finalize())
-        let stored = try await read(file.name, at: end, count: BackupTransfer.digestBytes)
-        guard stored == computed else {
-            throw corruption("its SHA-256 does not match")
-        }
-        return computed
     }
+
+    private var mismatch: BackupError {
+        BackupError("its SHA-256 does not match", kind: .corrupted)
+    }
+
+    private func parts(of size: Int) -> some Sequence<Range<Int>> {
+        stride(from: 0, to: size, by: BackupTransfer.partBytes).lazy.map {
+            $0..<$0 + min(BackupTransfer.partBytes, size - $0)
+        }
+    }
+
+    /// Returns exactly these bytes of a file.
+    private func read(_ file: StoredFile, _ range: Range<Int>) async throws -> [UInt8] {
+        try Task.checkCancellation()
+        if range.isEmpty { return [] }
+        let bytes = try await read(file.name, at: range.lowerBound, count: range.count)
+        if bytes.count == range.count { return bytes }
+        throw BackupError("it ends at byte \(range.lowerBound + bytes.count)", kind: .corrupted)
+    }
+
+    /// Runs `body`, and adds the URL of the file to errors about its content.
+    private func naming(_ file: StoredFile, _ body: () async throws -> [UInt8])
+        async throws(BackupError) -> [UInt8]
+    {
+        let place = "\(url)/\(file.name)"
+        do {
+            return try await body()
+        } catch let error as BackupError where error.kind == .corrupted || error.kind == .noKey {
+            let state = error.kind == .noKey ? "encrypted" : "corrupted"
+            throw BackupError("\(place) is \(state): \(error)", kind: error.kind)
+        } catch {
+            throw BackupError(place, error)
+        }
+    }
+}
+
+extension StoredFile {
+    /// Whether the name says that the file is encrypted.
+    fileprivate var isEncrypted: Bool { name.hasSuffix(BackupName.encryptedSuffix) }
+    fileprivate var digestName: String { "\(name).sha256" }
+}
+
+extension Sequence<UInt8> {
+    /// The bytes as hexadecimal digits in lower case.
+    package var hex: String { map { String($0, radix: 16, width: 2) }.joined() }
 }

@@ -9,6 +9,8 @@ package struct BackupError: Error, Sendable, Hashable, CustomStringConvertible {
         case full
         /// The store responds, but the file is not intact.
         case corrupted
+        /// The file is encrypted, and no given identity opens it.
+        case noKey
         case other
     }
 

@@ -19,9 +19,12 @@ package final class BackupMetrics: Sendable {
     }
 
     private let intervalSeconds: Double
+    private let recipientsHash: UInt32
     private let values = Locked(Values())
 
-    package init(intervalNanoseconds: Int64) {
+    /// - Parameter recipients: the public keys to which this member encrypts its backups.
+    package init(intervalNanoseconds: Int64, recipients: [[UInt8]] = []) {
+        recipientsHash = Set(recipients).reduce(0) { $0 &+ CRC32C.extend(0, with: Bytes($1)) }
         intervalSeconds = Double(intervalNanoseconds) / 1e9
     }
 
@@ -46,6 +49,10 @@ package final class BackupMetrics: Sendable {
         text.gauge(
             "etcd_swift_backup_interval_seconds", "Time from one scheduled backup to the next.",
             intervalSeconds)
+        text.gauge(
+            "etcd_swift_backup_recipients_hash",
+            "Hash of the keys to which this member encrypts backups; 0 without encryption.",
+            Double(recipientsHash))
         text.gauge(
             "etcd_swift_backup_newest_timestamp_seconds",
             "Unix time of the newest backup that this member knows; 0 for none.",

@@ -2,9 +2,11 @@
 
 package import RuntimeCore
 
-/// The file name of a backup: `etcd-TIME-CLUSTER-LINE-WRITER-INDEX-REVISION.db`. Names sort by
-/// time.
+/// The file name of a backup: `etcd-TIME-CLUSTER-LINE-WRITER-INDEX-REVISION.db`, followed by
+/// `.age` if it is encrypted. Names sort by time.
 package struct BackupName: Sendable, Hashable, CustomStringConvertible {
+    package static let encryptedSuffix = ".age"
+
     /// When the backup was begun, in whole seconds.
     package let time: WallTime
     /// The IDs of the cluster and of the backup line, in hexadecimal.
@@ -17,19 +19,20 @@ package struct BackupName: Sendable, Hashable, CustomStringConvertible {
     /// `revision`.
     package let index: UInt64
     package let revision: Int64
+    package var isEncrypted = false
 
     func isMade(by member: UInt64) -> Bool { (writer ^ member) & 0xFFFF_FFFF == 0 }
 
     package var description: String {
         "etcd-\(CivilDate(time).compactText)-\(cluster)-\(line)-\(String(writer, radix: 16))-"
-            + "\(index)-\(revision).db"
+            + "\(index)-\(revision).db\(isEncrypted ? Self.encryptedSuffix : "")"
     }
 }
 
 extension BackupName {
     /// Parses a file name. Returns `nil` unless `text` is exactly the name of a backup.
     package init?(_ text: some StringProtocol) {
-        let parts = String(text).dropLast(3).split(separator: "-")
+        let parts = String(text).prefix { $0 != "." }.split(separator: "-")
         guard parts.count == 7, let date = CivilDate(compact: parts[1]),
             let cluster = UInt64(parts[2], radix: 16), let line = UInt32(parts[3], radix: 16),
             let writer = UInt64(parts[4], radix: 16), let index = UInt64(parts[5]),
@@ -37,7 +40,8 @@ extension BackupName {
         else { return nil }
         self.init(
             time: date.wallTime, cluster: String(cluster, radix: 16), line: String(line, radix: 16),
-            writer: writer, index: index, revision: revision)
+            writer: writer, index: index, revision: revision,
+            isEncrypted: text.hasSuffix(Self.encryptedSuffix))
         if description != text { return nil }
     }
 }

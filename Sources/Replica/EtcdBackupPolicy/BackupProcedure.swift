@@ -406,7 +406,7 @@ package struct BackupProcedure: Procedure {
         logger.info(
             "saved backup",
             metadata: [
-                "url": "\(settings.url)/\(draft.name)", "revision": "\(draft.name.revision)",
+                "url": "\(settings.url)/\(file.name)", "revision": "\(draft.name.revision)",
                 "size": "\(SizeText.text(file.size))", "took": "\(seconds)s",
             ])
         inventory.add(backup)

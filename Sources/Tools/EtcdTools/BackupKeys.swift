@@ -21,7 +21,7 @@ package enum BackupKeys {
     private static let distanceSecondsMax = 2 * 3600
 
     package static let reader = BackupReader(
-        flags: [BackupSource.lineFlag] + BackupSource.storeFlags,
+        flags: [BackupSource.lineFlag, BackupSource.identityFlag] + BackupSource.storeFlags,
         read: { try await read($0, $1) })
 
     private static func read(
@@ -31,14 +31,17 @@ package enum BackupKeys {
         let name = BackupSource.isURL(query.source) ? "\(store.url)/\(file.name)" : query.source
         let progress = ProgressLine("reading \(file.name)")
         defer { progress.finish() }
-        guard BackupSource.isURL(query.source) else {
-            try await store.check(file) { offset, _ in progress.advance(to: offset, of: file.size) }
+        guard BackupSource.isURL(query.source) || BackupSource.isEncrypted(query.source) else {
+            try await store.readDatabase(file, identities: []) { offset, _ in
+                progress.advance(to: offset, of: file.size)
+            }
             progress.finish()
             return try content(of: query.source, name: name, query.range)
         }
         let copy = try TemporaryFile()
         defer { copy.close() }
-        try await store.check(file) { offset, bytes in
+        try await store.readDatabase(file, identities: BackupSource.identities(invocation)) {
+            offset, bytes in
             try copy.file.write(bytes, at: offset)
             progress.advance(to: offset, of: file.size)
         }
@@ -56,22 +59,16 @@ package enum BackupKeys {
                 "\(source) is a directory; give the path of a backup file, or the directory's URL "
                     + "as file:///PATH")
         }
-        if !isURL || source.hasSuffix(".db") {
+        if !isURL || BackupSource.namesFile(source) {
             if query.time != nil {
                 throw ToolError(
                     "a time can only select a backup from a URL such as file:///PATH; for a file, "
                         + "give --to a revision or omit --to",
                     exitCode: ToolExit.badArguments)
             }
+            guard isURL else { return try BackupSource.local(source) }
             let name = String(source.split(separator: "/").last ?? "")
-            let folder = parentPath(of: source)
-            let store: any BackupStore
-            if isURL {
-                store = try BackupSource.store(at: folder, invocation)
-            } else {
-                try DatabaseFile.checkPresent(source)
-                store = try BackupStores.open(.directory(folder))
-            }
+            let store = try BackupSource.store(at: parentPath(of: source), invocation)
             let file = try await store.list(prefix: name).first { $0.name == name }
             guard let file else { throw ToolError("there is no backup \(source)") }
             return (store, file)

@@ -12,6 +12,8 @@ struct BackupSource {
     private static let latest = "latest"
 
     static let storeFlags = S3Settings.flags
+    static let identityFlag = ToolFlag.list(
+        "identity-file", "Files of age-keygen with the secret keys for encrypted backups")
     static let lineFlag = ToolFlag.text(
         "line", "ID of the backup line to use, if the URL has several (see snapshot list)")
     /// The flags of `snapshot restore` that etcdutl does not have.
@@ -22,7 +24,7 @@ struct BackupSource {
                 "With a URL, restore the newest backup made at or before this time, such as "
                     + "2026-12-22T07:00Z",
                 initial: latest),
-            lineFlag,
+            lineFlag, identityFlag,
         ] + storeFlags
 
     let store: any BackupStore
@@ -32,6 +34,41 @@ struct BackupSource {
 
     /// Returns whether the text is a URL and not a file path.
     static func isURL(_ text: String) -> Bool { text.contains("://") }
+
+    /// Returns whether a URL names one backup, and not a store.
+    static func namesFile(_ url: String) -> Bool {
+        url.hasSuffix(".db") || url.hasSuffix(BackupName.encryptedSuffix)
+    }
+
+    /// Returns the file at `path` as a file of a store.
+    static func local(_ path: String) throws -> (store: any BackupStore, file: StoredFile) {
+        try DatabaseFile.checkPresent(path)
+        let name = String(path.split(separator: "/").last ?? "")
+        let file = StoredFile(name: name, size: try PosixFileSystem().info(path)?.size ?? 0)
+        return (try BackupStores.open(.directory(parentPath(of: path))), file)
+    }
+
+    /// Returns whether the file at `path` is readable and encrypted.
+    static func isEncrypted(_ path: String) -> Bool {
+        let file = try? PosixFileSystem().open(path, .read, permissions: 0o600)
+        defer { file?.close() }
+        return BackupTransfer.isEncrypted((try? file?.read(at: 0, count: 64)) ?? [])
+    }
+
+    /// Reads the keys in the files of `--identity-file`, which may be pipes.
+    static func identities(_ invocation: ToolInvocation) throws(ToolError) -> [AgeKey] {
+        var keys: [AgeKey] = []
+        for path in invocation.list("identity-file") where invocation.isGiven("identity-file") {
+            do {
+                let text = String(decoding: try PosixFileSystem().readToEnd(path), as: UTF8.self)
+                keys += try AgeKey.identities(in: text)
+            } catch {
+                let reason = (error as? FileError)?.reason ?? "\(error)"
+                throw ToolError("--identity-file \(Secrets.hidingAgeKeys(in: path)): \(reason)")
+            }
+        }
+        return keys
+    }
 
     static func store(
         at url: String, _ invocation: ToolInvocation
@@ -52,7 +89,7 @@ struct BackupSource {
     init(_ url: String, _ invocation: ToolInvocation, isShared: Bool) async throws(ToolError) {
         let time = invocation.text("at")
         do {
-            if url.hasSuffix(".db"), let slash = url.lastIndex(of: "/") {
+            if Self.namesFile(url), let slash = url.lastIndex(of: "/") {
                 let name = String(url[url.index(after: slash)...])
                 store = try Self.store(at: String(url[..<slash]), invocation)
                 let found = try await store.list(prefix: name).first { $0.name == name }

@@ -9,18 +9,31 @@ import RuntimeCore
 import RuntimePosix
 
 enum SnapshotList {
+    /// The result of `--check` for one backup.
+    private enum Verdict: String {
+        case ok, damaged
+        /// The encrypted file matches its digest file. No identity was given to look into it.
+        case unchanged
+        case noKey = "no-key"
+    }
+
     static let command = ToolCommand(
         use: "list <url>", short: "Lists the backups in a directory or an S3-compatible store",
-        flags: [.boolean("check", "Read all backups and verify their SHA-256 and checksums")]
+        flags: [
+            .boolean("check", "Read all backups and verify their SHA-256 and checksums"),
+            BackupSource.identityFlag,
+        ]
             + BackupSource.storeFlags,
         argumentCount: 1, argumentsMax: 1, body: { try await list($0) })
 
-    /// Prints the list, and returns the exit code. It is 1 if `--check` finds a corrupted backup.
+    /// Prints the list, and returns the exit code. It is 1 if `--check` finds a corrupted backup,
+    /// or one that the given identities do not open.
     private static func list(_ invocation: ToolInvocation) async throws(ToolError) -> Int32 {
         try ResultFormat.check(invocation)
         let store = try BackupSource.store(at: invocation.arguments[0], invocation)
         var rows: [[String]] = []
-        var isCorrupted = false
+        let identities = try BackupSource.identities(invocation)
+        var verdicts: Set<Verdict> = []
         do throws(BackupError) {
             let backups = try await ProgressLine.duringRequest("listing \(store.url)") {
                 () async throws(BackupError) in try await store.backups()
@@ -32,10 +45,9 @@ enum SnapshotList {
                     backup.name.cluster, backup.name.line,
                 ]
                 if invocation.isOn("check") {
-                    let error = await corruption(of: backup.file, in: store)
-                    if let error { ToolOutput.note(error, level: "error") }
-                    isCorrupted = isCorrupted || error != nil
-                    row.append(error == nil ? "ok" : "damaged")
+                    let verdict = await verdict(on: backup, in: store, identities)
+                    verdicts.insert(verdict)
+                    row.append(verdict.rawValue)
                 }
                 rows.append(row)
             }
@@ -51,25 +63,46 @@ enum SnapshotList {
             ToolOutput.write(ResultTable.text(Array(headings.prefix(count)), rows))
         case let format: throw ResultFormat.unsupported(format)
         }
-        return isCorrupted ? ToolExit.failure : 0
+        if rows.isEmpty { ToolOutput.note("there are no backups", ["url": store.url]) }
+        if verdicts.contains(.unchanged) {
+            ToolOutput.note("to check the content of encrypted backups, give --identity-file")
+        }
+        return verdicts.isSubset(of: [.ok, .unchanged]) ? 0 : ToolExit.failure
     }
 
-    private static func corruption(of file: StoredFile, in store: any BackupStore) async -> String?
-    {
-        let progress = ProgressLine("checking \(file.name)")
+    /// Checks a backup, and prints the error if there is one.
+    private static func verdict(
+        on backup: StoredBackup, in store: any BackupStore, _ identities: [AgeKey]
+    ) async -> Verdict {
+        let progress = ProgressLine("checking \(backup.file.name)")
         defer { progress.finish() }
+        do throws(BackupError) {
+            if backup.name.isEncrypted, identities.isEmpty {
+                try await store.check(backup.file) {
+                    progress.advance(to: $0, of: backup.file.size)
+                }
+                return .unchanged
+            }
+            try await checkContent(of: backup.file, in: store, identities, progress)
+            return .ok
+        } catch {
+            ToolOutput.note(error.description, level: "error")
+            return error.kind == .noKey ? .noKey : .damaged
+        }
+    }
+
+    private static func checkContent(
+        of file: StoredFile, in store: any BackupStore, _ identities: [AgeKey],
+        _ progress: ProgressLine
+    ) async throws(BackupError) {
         // The check of the pages needs a local copy. A full disk must not count as corruption of
         // the backup.
         let copy = try? TemporaryFile()
         defer { copy?.close() }
         var isCopied = true
-        do throws(BackupError) {
-            try await store.check(file) { offset, bytes in
-                isCopied = isCopied && (try? copy?.file.write(bytes, at: offset)) != nil
-                progress.advance(to: offset + bytes.count, of: file.size)
-            }
-        } catch {
-            return error.description
+        try await store.readDatabase(file, identities: identities) { offset, bytes in
+            isCopied = isCopied && (try? copy?.file.write(bytes, at: offset)) != nil
+            progress.advance(to: offset + bytes.count, of: file.size)
         }
         var reason = "there is no room for a copy in TMPDIR"
         if let copy, isCopied {
@@ -78,16 +111,15 @@ enum SnapshotList {
                     path: copy.file.path, in: PosixFileSystem(), buckets: [])
                 defer { backend.close() }
                 try backend.committedSnapshot().verify()
-                return nil
+                return
             } catch {
                 if case .corrupt = error {
-                    return "\(store.url)/\(file.name) is corrupted: \(error)"
+                    throw BackupError("\(store.url)/\(file.name) is corrupted: \(error)")
                 }
                 reason = error.description
             }
         }
         ToolOutput.note(
             "verified only the SHA-256", ["name": file.name, "reason": reason], level: "warn")
-        return nil
     }
 }

@@ -24,7 +24,7 @@ enum SnapshotRemove {
         do {
             let line = try BackupSource.line(id, of: await store.backups(), in: store.url)
             for backup in line.backups.dropLast(Int(clamping: invocation.unsigned("keep"))) {
-                try await store.remove(backup.file.name)
+                try await store.remove(backup.file)
                 ToolOutput.write("removed \(store.url)/\(backup.name)\n")
             }
         } catch {

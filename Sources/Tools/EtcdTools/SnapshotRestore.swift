@@ -31,6 +31,7 @@ struct SnapshotRestore {
     /// `--bump-revision`; `nil` if it is not given.
     let givenBump: UInt64?
     var skipsChecksums = false
+    var identities: [AgeKey] = []
     private let files = PosixFileSystem()
 
     /// Creates the data directory. After a failure, deletes everything that it has created.
@@ -138,7 +139,7 @@ struct SnapshotRestore {
         defer { output.close() }
         let progress = ProgressLine("restoring \(backup.file.name)")
         defer { progress.finish() }
-        try await backup.store.check(backup.file) { offset, bytes in
+        try await backup.store.readDatabase(backup.file, identities: identities) { offset, bytes in
             try output.write(bytes, at: offset)
             progress.advance(to: offset + bytes.count, of: backup.file.size)
         }
@@ -352,7 +353,8 @@ extension SnapshotRestore {
             source: backup.map { "\($0.store.url)/\($0.file.name)" } ?? source, backup: backup,
             directory: directory, initialCluster: initialCluster,
             skipsDigest: invocation.isOn("skip-hash-check"), givenBump: isGiven ? bump : nil,
-            skipsChecksums: invocation.isOn("skip-checksums")
+            skipsChecksums: invocation.isOn("skip-checksums"),
+            identities: try BackupSource.identities(invocation)
         ).run()
         return 0
     }

@@ -80,6 +80,11 @@ struct SnapshotStatus: Sendable, Equatable {
                     exitCode: ToolExit.badArguments)
             }
             try DatabaseFile.checkPresent(invocation.arguments[0])
+            if BackupSource.isEncrypted(invocation.arguments[0]) {
+                throw ToolError(
+                    "\(invocation.arguments[0]) is encrypted; check it with snapshot restore "
+                        + "--dry-run --identity-file PATH")
+            }
             try ResultFormat.check(invocation)
             let status = try SnapshotStatus(
                 of: invocation.arguments[0], timeout: invocation.lockTimeout)

@@ -28,9 +28,26 @@ import Testing
     }
 
     @Test(
+        "A secret key in place of a recipient is an error that does not show it",
+        arguments: ["AGE-SECRET-KEY-1SKSCG45", "“AGE-SECRET-KEY-1SKSCG45”"])
+    func secretKey(value: String) {
+        let arguments = ["--backup-url=s3://b", "--backup-recipients", value]
+        let (text, code) = check(arguments)
+        #expect(code != 0 && text.contains("this is a secret key"))
+        #expect(!"\(text) \(load(["config", "print"] + arguments))".contains("SKSCG45"))
+    }
+
+    @Test(
         "Invalid values are errors that say what is allowed",
         arguments: [
             (["--backup-url=/b"], "\"/b\" is not file:///PATH or s3://BUCKET/PREFIX"),
+            (
+                [
+                    "--backup-url=s3://b", "--backup-recipients",
+                    "age1tz33s8rfyqqfctjrd240rjfdl3c5u7p22xd27ymh2a44pzmfvg0stjq30p",
+                ], "is mistyped"
+            ),
+            (["--backup-url=s3://b", "--backup-recipients=ssh-ed25519 AAAA"], "not an X25519"),
             (["--backup-url=file://b"], "\"file://b\" is not file:///PATH"),
             (["--backup-url=s3:///b"], "\"s3:///b\" is not file:///PATH"),
             (["--backup-url=file:///b", "--backup-interval=10ms"], "must be at least 1s"),

@@ -16,6 +16,7 @@ enum FuzzTarget: String, CaseIterable, Sendable {
     case certificates, revocationList
     case http1Response, grpcResponse
     case log, snapshotFile, databasePages, databaseState, savedIndex
+    case ageHeader
 
     /// Parses the input. Returns for any input, and traps if an invariant is violated.
     ///
@@ -46,6 +47,7 @@ enum FuzzTarget: String, CaseIterable, Sendable {
         case .databasePages: return DatabaseFuzzing.pages(input)
         case .databaseState: return DatabaseFuzzing.state(input)
         case .savedIndex: return DatabaseFuzzing.savedIndex(input)
+        case .ageHeader: return BackupFuzzing.ageHeader(input)
         }
         return nil
     }

@@ -51,14 +51,14 @@ private final class LoneLineage: Sendable {
     private func task(
         _ metrics: BackupMetrics, retention: BackupRetention = .all,
         member: UInt64 = 1, wrongClock: WrongClock? = nil, secondsPerPart: UInt64 = 0,
-        logger: Logger = RecordedLog().logger,
+        logger: Logger = RecordedLog().logger, keys: [Int] = [],
         slot: @escaping @Sendable () -> (position: Int, voters: Int)? = { (0, 1) }
     ) throws -> BackupTask {
         let clock = clock
         return BackupTask(
             BackupSettings(
                 location: .directory(place.path), intervalSeconds: 3_600, retention: retention,
-                s3: S3Settings()),
+                s3: S3Settings(), recipients: try TestKeys.recipients(keys)),
             store: store,
             member: BackupTask.Member(slot: slot) {
                 let hour = clock.now().wall.unixNanoseconds / Self.hour
@@ -129,7 +129,7 @@ private final class LoneLineage: Sendable {
         for backup in backups {
             #expect(backup.name.revision == hours(of: backup.name.time))
             var content: [UInt8] = []
-            try await store.check(backup.file) { content += $1 }
+            try await store.readDatabase(backup.file, identities: []) { content += $1 }
             #expect(content == [UInt8](repeating: UInt8(backup.name.revision % 251), count: 4_096))
         }
         #expect(text(metrics).contains("\netcd_swift_backup_failures_total 0\n"))
@@ -237,6 +237,32 @@ private final class LoneLineage: Sendable {
         let after = try await store.backups()
         #expect(after.count == 3 && after[0] == before[0])
         #expect(text(metrics).contains("\netcd_swift_backup_unusable 1\n"))
+    }
+
+    @Test("The retention counts the backups of all keys, and no corrupted ones")
+    func changingKeys() async throws {
+        let metrics = BackupMetrics(intervalNanoseconds: Self.hour)
+        // Members without encryption, with an old key and with a new key take turns.
+        var members = try [[], [0], [1]].enumerated().map {
+            try task(metrics, retention: .newest(3), member: UInt64($0 + 1), keys: $1)
+        }
+        func passHour(first: Int) async throws -> [StoredBackup] {
+            for turn in first..<first + 3 { await members[turn % 3].run() }
+            clock.advance(milliseconds: 3_600_000)
+            return try await store.backups()
+        }
+        for hour in 0..<5 { #expect(try await passHour(first: hour).count == min(3, hour + 1)) }
+        let before = try await passHour(first: 2)
+        #expect(before.map(\.name.isEncrypted) == [false, true, true])
+        #expect(try PosixFileSystem().list(place.path).count == 5, "two have a digest file")
+        #expect(text(metrics).contains("\netcd_swift_backup_lost_total 0\n"))
+
+        let corrupted = "\(place.path)/\(before[2].file.name)"
+        var bytes = try PosixFileSystem().contents(of: corrupted)
+        bytes[300] ^= 1
+        try PosixFileSystem().write(bytes, to: corrupted)
+        #expect(try await passHour(first: 1).dropLast() == before)
+        #expect(text(metrics).contains("\netcd_swift_backup_lost_total 1\n"))
     }
 
     // MARK: Copies

@@ -267,6 +267,10 @@ private let faults: [Fault] = [
         $0.setMetrics(0, "etcd_swift_backup_interval_seconds 60")
     },
     Fault("revision-went-back", .problem, "is 1 on a") { $0.setBackups(0, "revision_went_back 1") },
+    Fault("backup-keys-differ", .warning, "no encryption on b; keys with the hash 7 on a") {
+        $0.setBackups(0, "recipients_hash 7")
+        $0.setBackups(1)
+    },
     Fault("backups-of-others", .note, "is 2 on a") { $0.setBackups(0, "other_lines 2") },
     Fault("corrupt", .problem, "any member made since the last clean check are suspect") {
         $0.setBackups(0, "unusable 0")

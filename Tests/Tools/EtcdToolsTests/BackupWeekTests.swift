@@ -160,7 +160,7 @@ private final class Week {
             let text = CivilDate(time).text()
             let backup = try #require(try BackupSource.select(text, from: line))
             var image: [UInt8] = []
-            try await week.store.check(backup.file) { image += $1 }
+            try await week.store.readDatabase(backup.file, identities: []) { image += $1 }
             try files.write(image, to: restored)
             #expect(try week.content(of: restored) == state, "hour \(hour)")
         }

@@ -23,6 +23,14 @@ package enum Secrets {
         return shown[...query] + mask
     }
 
+    /// Returns a text with each secret age key masked. Users may paste one in place of a public key
+    /// or a path.
+    package static func hidingAgeKeys(in text: String) -> String {
+        let parts = text.split(separator: AgeKey.identityPrefix, omittingEmptySubsequences: false)
+        let rests = parts.dropFirst().map { $0.drop { $0.isLetter || $0.isNumber || $0 == "-" } }
+        return (parts.prefix(1) + rests).joined(separator: mask)
+    }
+
     /// - Parameter ends: whether a character ends a URL.
     private static func hidingUsers(_ text: String, ends: (Character) -> Bool) -> String {
         var parts = text.split(separator: "://", omittingEmptySubsequences: false).map(String.init)
@@ -59,6 +67,7 @@ extension Setting {
         case "discovery-password", "discovery-user": Secrets.mask
         // Users may write `name:password` here by mistake, as for etcdctl.
         case "join-user" where text.contains(":"): Secrets.mask
+        case "backup-recipients": Secrets.hidingAgeKeys(in: text)
         default: hasAddresses ? Secrets.hidden(inAddress: text) : Secrets.hidden(in: text)
         }
     }
@@ -100,6 +109,6 @@ extension Settings {
             let shown = setting.shown(value)
             if shown != value { message.replace(value, with: shown) }
         }
-        return Secrets.hidden(in: message)
+        return Secrets.hidden(in: Secrets.hidingAgeKeys(in: message))
     }
 }

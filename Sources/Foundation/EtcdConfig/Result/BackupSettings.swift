@@ -6,15 +6,18 @@ package struct BackupSettings: Sendable, Hashable {
     package let intervalNanoseconds: Int64
     package let retention: BackupRetention
     package let s3: S3Settings
+    /// The public keys to which backups are encrypted; empty for no encryption.
+    package let recipients: [AgeKey]
 
     package init(
         location: BackupLocation, intervalSeconds: Int64, retention: BackupRetention,
-        s3: S3Settings
+        s3: S3Settings, recipients: [AgeKey] = []
     ) {
         self.location = location
         intervalNanoseconds = max(1, intervalSeconds) * 1_000_000_000
         self.retention = retention
         self.s3 = s3
+        self.recipients = recipients
     }
 }
 

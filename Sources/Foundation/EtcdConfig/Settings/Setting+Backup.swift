@@ -11,6 +11,10 @@ extension Setting {
             "backup-retention", .string, "168", .member,
             "Number of backups to keep, or their maximum age, such as 720h. 0 keeps all."),
         Setting(
+            "backup-recipients", .list, "", .member,
+            "Public age keys (age1...) to encrypt backups to, comma separated. Empty turns "
+                + "encryption off."),
+        Setting(
             "backup-s3-endpoint", .string, "", .member,
             "URL of the S3-compatible store. If empty, AWS_ENDPOINT_URL or Amazon S3 is used."),
         Setting(

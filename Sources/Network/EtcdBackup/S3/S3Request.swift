@@ -35,7 +35,7 @@ struct S3Request: Sendable {
     ) -> [String: String] {
         let date = CivilDate(unixSeconds: CivilDate(time).unixSeconds)
             .text(decimals: 0).filter { !"-:.".contains($0) }
-        let bodyDigest = Self.hex(SHA256.hash(data: body))
+        let bodyDigest = SHA256.hash(data: body).hex
         var added = ["Host": host, "x-amz-content-sha256": bodyDigest, "x-amz-date": date]
         added["x-amz-security-token"] = credentials.sessionToken
         let signed = headers.merging(added) { $1 }.map { ($0.key.lowercased(), $0.value) }
@@ -47,7 +47,7 @@ struct S3Request: Sendable {
         ].joined(separator: "\n")
         let scope = "\(date.prefix(8))/\(region)/s3/aws4_request"
         let text = [
-            "AWS4-HMAC-SHA256", date, scope, Self.hex(SHA256.hash(data: Array(canonical.utf8))),
+            "AWS4-HMAC-SHA256", date, scope, SHA256.hash(data: Array(canonical.utf8)).hex,
         ].joined(separator: "\n")
         var key = SymmetricKey(data: Array("AWS4\(credentials.secretKey)".utf8))
         for part in scope.split(separator: "/") {
@@ -55,16 +55,12 @@ struct S3Request: Sendable {
         }
         added["Authorization"] =
             "AWS4-HMAC-SHA256 Credential=\(credentials.accessKey)/\(scope), "
-            + "SignedHeaders=\(names), Signature=\(Self.hex(Self.code(text, key)))"
+            + "SignedHeaders=\(names), Signature=\(Self.code(text, key).hex)"
         return added
     }
 
     private static func code(_ text: String, _ key: SymmetricKey) -> HMAC<SHA256>.MAC {
         HMAC<SHA256>.authenticationCode(for: Array(text.utf8), using: key)
-    }
-
-    private static func hex(_ bytes: some Sequence<UInt8>) -> String {
-        bytes.map { String($0, radix: 16, width: 2) }.joined()
     }
 
     private static func encoded(_ text: String, keepingSlashes: Bool = false) -> String {
@@ -74,7 +70,7 @@ struct S3Request: Sendable {
                 scalar.properties.isAlphabetic && byte < 0x80
                 || "0123456789-._~".utf8.contains(byte)
                 || keepingSlashes && scalar == "/"
-            return isKept ? String(scalar) : "%" + hex([byte]).uppercased()
+            return isKept ? String(scalar) : "%" + [byte].hex.uppercased()
         }.joined()
     }
 }

@@ -105,7 +105,9 @@ struct MemberComponents: Sendable {
         if let settings = config.backup {
             backups = MemberBackups(
                 settings: settings,
-                metrics: BackupMetrics(intervalNanoseconds: settings.intervalNanoseconds),
+                metrics: BackupMetrics(
+                    intervalNanoseconds: settings.intervalNanoseconds,
+                    recipients: settings.recipients.map(\.bytes)),
                 replica: replica, transport: transport, handler: handler, loop: loops.next(),
                 clock: clock, logger: logger)
         } else {

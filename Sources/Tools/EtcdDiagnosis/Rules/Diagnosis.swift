@@ -12,7 +12,8 @@ enum Diagnosis {
         learners, lag, alarms, contents, fileErrors, fullDatabase, history, freePages, slowDisk,
         clocks, peerPort,
         certificates, versions, downgrade, polling, watches, leases, failedProposals, slowRequests,
-        brokenLinks, slowLinks, otherClusters, stalled, failingBackups, oldBackup, backupStore,
+        brokenLinks, slowLinks, otherClusters, stalled, failingBackups, oldBackup, backupRecipients,
+        backupStore,
         failures, descriptors, slowWatchers, readOnlyV2Keys, auditLog, uncompared, heldVersion,
         tlsFiles, repairs, repairLogins, otherLineages, gaps,
     ]

@@ -16,14 +16,18 @@ struct BackupRules {
         let s3 = value("backup-s3-endpoint") { () throws(ValueError) in
             try S3Settings(text: settings.text)
         }
+        let recipients = value("backup-recipients") { () throws(ValueError) in
+            try AgeKey.recipients(in: settings.text("backup-recipients"))
+        }
         let seconds = Int64(settings.nanoseconds("backup-interval") / 1_000_000_000)
         if seconds == 0 {
             findings.error(
                 "backup-interval", "--backup-interval must be at least 1s", suggesting: "1h")
         }
-        guard let location, let retention, let s3 else { return nil }
+        guard let location, let retention, let s3, let recipients else { return nil }
         return BackupSettings(
-            location: location, intervalSeconds: seconds, retention: retention, s3: s3)
+            location: location, intervalSeconds: seconds, retention: retention, s3: s3,
+            recipients: recipients)
     }
 
     /// Returns the result of `read`. If it throws, reports the error for the setting `name` and
