@@ -172,7 +172,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "a backup has writes that etcd cluster {{ $labels.job }} lacks"
-          action: "Check that the right volumes are mounted; see troubleshooting.md#revision-went-back."
+          action: "Mount the right volumes, or restore a backup; see troubleshooting.md#revision-went-back."
 
       - alert: EtcdBackupStoreFull
         expr: max by (job) (max_over_time(etcd_swift_backup_store_full{job=~".*etcd.*"}[3h])) > 0

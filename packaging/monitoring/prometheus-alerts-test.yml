@@ -134,7 +134,7 @@ tests:
           - exp_labels: {severity: critical, job: etcd}
             exp_annotations:
               summary: a backup has writes that etcd cluster etcd lacks
-              action: Check that the right volumes are mounted; see troubleshooting.md#revision-went-back.
+              action: Mount the right volumes, or restore a backup; see troubleshooting.md#revision-went-back.
       - {eval_time: 50m, alertname: EtcdBackupStoreFull}
       - eval_time: 3h
         alertname: EtcdBackupStoreFull

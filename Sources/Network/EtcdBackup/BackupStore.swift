@@ -40,9 +40,14 @@ extension BackupStore {
         try await write(name, size: text.utf8.count) { _, _ in Array(text.utf8) }
     }
 
+    /// Returns all files that members have written: backups, their digests, and reports.
+    package func files() async throws(BackupError) -> [StoredFile] {
+        try await list(prefix: "etcd-")
+    }
+
     /// Returns the backups of all backup lines, sorted by the times in their names.
     package func backups() async throws(BackupError) -> [StoredBackup] {
-        try await list(prefix: "etcd-").compactMap { StoredBackup($0) }
+        try await files().compactMap { StoredBackup($0) }
     }
 }
 

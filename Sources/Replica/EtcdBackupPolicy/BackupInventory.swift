@@ -97,6 +97,10 @@ struct BackupInventory: Sendable {
     /// the longest time. The suggested command keeps that line's newest backup if this member's
     /// line has no backup yet, or if the cluster lacks writes of that line.
     var spaceAdvice: String {
+        if metrics.reportsLoss {
+            return "add space, and keep the other backup lines, because this cluster lacks their "
+                + "data; see troubleshooting.md#revision-went-back"
+        }
         func keptCount(of line: BackupLine) -> Int {
             own.isEmpty || linesAhead.contains(line.id) ? 1 : 0
         }
@@ -182,10 +186,12 @@ struct BackupInventory: Sendable {
                 }
             } else {
                 logger.warning(
-                    "found backups of another backup line; only `snapshot remove` deletes them",
+                    "found backups of another backup line; keeping them",
                     metadata: fields)
             }
-            if lineage.isBehind(highest), linesAhead.insert(line.id).inserted {
+            if lineage.isBehind(highest), linesAhead.insert(line.id).inserted,
+                metrics.lossReport != .dismissed
+            {
                 var fields = fields
                 fields["recommended"] =
                     "check the volumes; see troubleshooting.md#revision-went-back"

@@ -49,13 +49,19 @@ package struct BackupLineage: Sendable {
     let revision: Int64
     /// The value of the cluster's `LineageBranch`; 0 if it has none yet.
     package var branch: UInt32
+    /// Whether the cluster has bootstrapped without data, and is still in its first backup line.
+    package let beganEmpty: Bool
 
-    package init(cluster: UInt64, member: UInt64, index: UInt64, revision: Int64, branch: UInt32) {
+    package init(
+        cluster: UInt64, member: UInt64, index: UInt64, revision: Int64, branch: UInt32,
+        beganEmpty: Bool = false
+    ) {
         self.cluster = cluster
         self.member = member
         self.index = index
         self.revision = revision
         self.branch = branch
+        self.beganEmpty = beganEmpty
     }
 
     /// The ID of the backup line that this member continues.

@@ -4,6 +4,11 @@ package import RuntimeCore
 
 /// The metrics `etcd_swift_backup_*` of one member. Usable from any thread.
 package final class BackupMetrics: Sendable {
+    /// The state of the store's report that this cluster lacks the data of earlier backups.
+    package enum LossReport: Sendable {
+        case absent, open, dismissed
+    }
+
     struct Values: Sendable {
         /// The time of the newest known backup; 0 if there is none.
         var newestUnixSeconds = 0
@@ -15,6 +20,7 @@ package final class BackupMetrics: Sendable {
         var unusable = 0
         var otherLines = 0
         var revisionWentBack = false
+        var lossReport = LossReport.absent
         var isStoreFull = false
     }
 
@@ -29,6 +35,18 @@ package final class BackupMetrics: Sendable {
     }
 
     func update(_ body: (inout Values) -> Void) { values.withLock { body(&$0) } }
+
+    package var lossReport: LossReport {
+        get { values.withLock { $0.lossReport } }
+        set { update { $0.lossReport = newValue } }
+    }
+
+    /// Whether the cluster lacks data that a backup has, and no operator has dismissed that.
+    package var reportsLoss: Bool {
+        values.withLock {
+            $0.lossReport == .open || $0.lossReport == .absent && $0.revisionWentBack
+        }
+    }
 
     package func noteFailure() {
         update {
@@ -84,8 +102,8 @@ package final class BackupMetrics: Sendable {
             Double(values.otherLines))
         text.gauge(
             "etcd_swift_backup_revision_went_back",
-            "1 if a backup of this cluster has writes that the cluster lacks.",
-            values.revisionWentBack ? 1 : 0)
+            "1 if a backup has writes that the cluster lacks, until that is dismissed.",
+            reportsLoss ? 1 : 0)
         text.gauge(
             "etcd_swift_backup_store_full",
             "1 if backups were deleted early to make room for the newest backup.",

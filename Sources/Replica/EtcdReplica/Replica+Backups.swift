@@ -27,6 +27,6 @@ extension Replica {
         BackupLineage(
             cluster: members.clusterID, member: members.localID.rawValue,
             index: status.applied.rawValue, revision: v3.reader.currentRevision,
-            branch: v3.lineage.branch.value)
+            branch: v3.lineage.branch.value, beganEmpty: v3.lineage.hasLineOfEmptyStart)
     }
 }

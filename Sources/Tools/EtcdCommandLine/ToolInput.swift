@@ -37,6 +37,15 @@ package enum ToolInput {
         }
     }
 
+    /// Asks a question on standard error, and throws unless the answer is yes.
+    package static func confirm(_ question: String) throws(ToolError) {
+        ToolOutput.writeError("\(question) [y/N] ")
+        let answer = String(decoding: line() ?? [], as: UTF8.self)
+        guard ["y", "yes"].contains(answer.trimmingBlanks.lowercased()) else {
+            throw ToolError("nothing was changed; answer y, or give --yes")
+        }
+    }
+
     /// Writes `prompt`, and reads a line with the terminal's echo turned off.
     package static func password(_ prompt: String) -> String {
         ToolOutput.write(prompt)

@@ -74,7 +74,7 @@ package enum BackupKeys {
             return (store, file)
         }
         let store = try BackupSource.store(at: source, invocation)
-        let all = try await store.backups()
+        let all = try await store.files()
         let line = try BackupSource.line(invocation.text("line"), of: all, in: source)
         if invocation.text("line").isEmpty, line.newest.name.cluster != query.cluster {
             throw ToolError(

@@ -99,9 +99,9 @@ struct BackupSource {
                 return
             }
             store = try Self.store(at: url, invocation)
-            let backups = try await store.backups()
-            highestRevision = backups.map(\.name.revision).max() ?? 0
-            let line = try Self.line(invocation.text("line"), of: backups, in: url)
+            let files = try await store.files()
+            highestRevision = files.compactMap { StoredBackup($0)?.name.revision }.max() ?? 0
+            let line = try Self.line(invocation.text("line"), of: files, in: url)
             guard let backup = try Self.select(time, from: line) else {
                 throw ToolError("the oldest backup in \(url) is \(line.backups[0].name)")
             }
@@ -118,22 +118,29 @@ struct BackupSource {
 
     /// Returns the backup line with this ID, or the only backup line if `id` is empty.
     static func line(
-        _ id: String, of backups: [StoredBackup], in url: String
+        _ id: String, of files: [StoredFile], in url: String
     ) throws(ToolError) -> BackupLine {
-        let lines = BackupLine.all(in: backups)
+        let lines = BackupLine.all(in: files.compactMap { StoredBackup($0) })
         if lines.isEmpty { throw ToolError("there are no backups in \(url)") }
         let matching = lines.filter { id.isEmpty || $0.id == id }
         if matching.count == 1 { return matching[0] }
-        let choices = lines.map { line in
-            "\n  --line \(line.id): cluster \(line.newest.name.cluster), \(line.backups.count) "
-                + "backups up to revision \(line.newest.name.revision), the last is "
-                + "\(url)/\(line.newest.name)"
+        let reported = DataLossReport.open(in: files).map(\.line)
+        let choices = lines.sorted { $0.newest.name.time < $1.newest.name.time }.map { line in
+            let name = line.newest.name
+            return "\n  --line \(line.id): cluster \(name.cluster), \(count(line.backups)) up to "
+                + "revision \(name.revision) at \(CivilDate(name.time).text())"
+                + (reported.contains(line.id) ? "; LACKS THE DATA of an earlier line" : "")
         }
         throw ToolError(
             (id.isEmpty
                 ? "\(url) has \(lines.count) backup lines"
                 : "\(url) has no backups of the line \(id)")
                 + "; choose a line, or give the URL of a backup file:" + choices.joined())
+    }
+
+    /// Returns a text such as `3 backups`.
+    static func count(_ backups: [StoredBackup]) -> String {
+        backups.count == 1 ? "1 backup" : "\(backups.count) backups"
     }
 
     /// Returns the newest backup made at or before `time`, or `nil` if all backups are newer.

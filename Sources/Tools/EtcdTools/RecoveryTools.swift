@@ -43,10 +43,8 @@ package enum RecoveryTools {
         var save = SnapshotSave.command
         save.flags = ClientFlags.all
         save.isHidden = isUtility
-        var list = SnapshotList.command
-        list.isHidden = isUtility
-        var remove = SnapshotRemove.command
-        remove.isHidden = isUtility
+        var ofStores = [SnapshotDismiss.command, SnapshotList.command, SnapshotRemove.command]
+        for index in ofStores.indices { ofStores[index].isHidden = isUtility }
         var restore = SnapshotRestore.command
         restore.flags += BackupSource.restoreFlags.map { $0.hidden(isUtility) }
         let commands = [
@@ -58,7 +56,7 @@ package enum RecoveryTools {
             StorageMigration.command,
             ToolCommand(
                 use: "snapshot <subcommand>", short: "Manages etcd node snapshots",
-                subcommands: [list, remove, restore, save, SnapshotStatus.command]),
+                subcommands: ofStores + [restore, save, SnapshotStatus.command]),
             ToolCommand(
                 use: "version", short: "Prints the version of \(program)", body: printVersion),
         ]

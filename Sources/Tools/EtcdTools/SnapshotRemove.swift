@@ -4,6 +4,7 @@ import EtcdBackup
 import EtcdBackupPolicy
 import EtcdCommandLine
 import EtcdConfig
+import RuntimeCore
 
 enum SnapshotRemove {
     static let command = ToolCommand(
@@ -12,6 +13,7 @@ enum SnapshotRemove {
         flags: [
             .text("line", "ID of the backup line, as snapshot list shows it", isRequired: true),
             .unsigned("keep", "Number of the newest backups of the line to keep"),
+            .boolean("yes", "Delete without asking"),
         ] + BackupSource.storeFlags,
         argumentCount: 1, argumentsMax: 1, body: { try await remove($0) })
 
@@ -22,8 +24,21 @@ enum SnapshotRemove {
         // deleted.
         if id.isEmpty { throw ToolError("--line is empty", exitCode: ToolExit.badArguments) }
         do {
-            let line = try BackupSource.line(id, of: await store.backups(), in: store.url)
-            for backup in line.backups.dropLast(Int(clamping: invocation.unsigned("keep"))) {
+            let files = try await store.files()
+            let line = try BackupSource.line(id, of: files, in: store.url)
+            let chosen = Array(line.backups.dropLast(Int(clamping: invocation.unsigned("keep"))))
+            ToolOutput.writeError(
+                chosen.map { "\($0.name), \(SizeText.text($0.file.size))\n" }.joined()
+                    + "This deletes \(BackupSource.count(chosen)) of cluster "
+                    + "\(line.newest.name.cluster), and keeps \(line.backups.count - chosen.count).\n"
+            )
+            if DataLossReport.open(in: files).contains(where: { $0.line != id }) {
+                ToolOutput.writeError(
+                    "Warning: a cluster has started without the data of earlier backups. Unless "
+                        + "you have restored it, these may be the only copy.\n")
+            }
+            if !chosen.isEmpty, !invocation.isOn("yes") { try ToolInput.confirm("Delete them?") }
+            for backup in chosen {
                 try await store.remove(backup.file)
                 ToolOutput.write("removed \(store.url)/\(backup.name)\n")
             }

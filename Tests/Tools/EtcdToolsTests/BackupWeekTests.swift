@@ -117,7 +117,7 @@ private final class Week {
             StoredBackup(
                 StoredFile(name: "etcd-\(year)0101T000000Z-1-1-1-\(index)-9.db", size: 0))
         }
-        let line = try BackupSource.line("", of: backups, in: "")
+        let line = try BackupSource.line("", of: backups.map(\.file), in: "")
         #expect(try BackupSource.select("latest", from: line) == backups[2])
         #expect(try BackupSource.select("2026-06-01T00:00Z", from: line) == backups[0])
         #expect(throws: (any Error).self) {
@@ -153,7 +153,7 @@ private final class Week {
         }
         #expect(week.lost == damages.count)
 
-        let line = try BackupSource.line("", of: await week.store.backups(), in: week.url)
+        let line = try BackupSource.line("", of: await week.store.files(), in: week.url)
         let restored = "\(week.place.root)/restored.db"
         for (hour, state) in week.states.enumerated() {
             let time = ManualClock.start.advanced(byMilliseconds: UInt64(hour) * 3_600_000).wall

@@ -65,6 +65,10 @@ extension ProgramCommand {
         # Delete all but the newest backup of a line. snapshot list shows the IDs of the lines.
         etcd-swift snapshot remove s3://backups/etcd --line 5c1f0e7a --keep 1
         """,
+        "snapshot dismiss": """
+        # Confirm that the new cluster that uses this bucket was meant to start empty
+        etcd-swift snapshot dismiss s3://backups/etcd
+        """,
         "snapshot restore": """
         # Restore a cluster with a single member. Writes after the backup are lost.
         etcd-swift snapshot restore backup.db --data-dir /var/lib/etcd-swift

@@ -66,7 +66,13 @@ package enum ProgramCommand {
                             "line", "ID of the backup line, as snapshot list shows it.",
                             placeholder: "ID"),
                         .text("keep", "Number of the newest backups to keep.", placeholder: "N"),
+                        .boolean("yes", "Delete without asking."),
                     ] + storeOptions),
+                ToolCommand(
+                    use: "dismiss URL [options]",
+                    short: "End the report that a cluster lacks the data of earlier backups. No "
+                        + "backup is deleted.",
+                    flags: storeOptions),
                 ToolCommand(
                     use: "restore FILE|URL --data-dir DIR [options]",
                     short: "Create a data directory from a backup. The restored cluster lacks all "

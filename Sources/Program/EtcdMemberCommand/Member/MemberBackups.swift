@@ -45,23 +45,42 @@ struct MemberBackups: Sendable {
             // Test the store now. Otherwise a wrong setting might show only when the other members
             // fail, and this one must make its first backup.
             do throws(BackupError) { try await store.probe() } catch { report(error) }
-            var task = BackupTask(
-                settings, store: store,
-                member: BackupTask.Member(
-                    slot: {
-                        guard isPublished() else { return nil }
-                        return replica.backupSlot { transport.activeSince($0) != nil }
-                    },
-                    suspects: { replica.backupSuspects },
-                    propose: { handler.maintenance.propose($0) },
-                    lineage: { try await backupLineage() }, open: { try await openBackup() }),
-                metrics: metrics, clock: clock, logger: logger)
-            while !Task.isCancelled {
-                await task.run()
-                let pause = task.wakeAt?.nanoseconds(since: clock.monotonic()) ?? 0
-                try? await Task.sleep(for: .nanoseconds(pause))
+            while !isPublished(), !Task.isCancelled {
+                try? await Task.sleep(for: .milliseconds(100))
+            }
+            let watch = DataLossWatch(
+                store: store, metrics: metrics, clock: clock, logger: logger, lineage: backupLineage
+            )
+            await withDiscardingTaskGroup { group in
+                group.addTask { await run(watch) }
+                await makeBackups(in: store)
             }
             return nil
+        }
+    }
+
+    private func makeBackups(in store: any BackupStore) async {
+        var task = BackupTask(
+            settings, store: store,
+            member: BackupTask.Member(
+                slot: { replica.backupSlot { transport.activeSince($0) != nil } },
+                suspects: { replica.backupSuspects }, propose: { handler.maintenance.propose($0) },
+                lineage: backupLineage, open: openBackup),
+            metrics: metrics, clock: clock, logger: logger)
+        while !Task.isCancelled {
+            await task.run()
+            let pause = task.wakeAt?.nanoseconds(since: clock.monotonic()) ?? 0
+            try? await Task.sleep(for: .nanoseconds(pause))
+        }
+    }
+
+    private func run(_ watch: DataLossWatch) async {
+        var watch = watch
+        while !Task.isCancelled {
+            // A store that fails here also fails the backups, which report it.
+            try? await watch.update()
+            try? await Task.sleep(
+                for: min(.seconds(10), .nanoseconds(settings.intervalNanoseconds)))
         }
     }
 

@@ -36,6 +36,11 @@ package struct Lineage: Sendable, Hashable {
         seed.withUnsafeBytes { FNV1a.hash($0) } >> 1 | 1
     }
 
+    /// Whether the cluster began without data, and has had only one backup line since.
+    package var hasLineOfEmptyStart: Bool {
+        id.origin == Self.emptyOrigin && branch.value == UInt32(truncatingIfNeeded: id.value)
+    }
+
     // MARK: Entries
 
     /// Whether the next entry with a request determines the lineage ID.

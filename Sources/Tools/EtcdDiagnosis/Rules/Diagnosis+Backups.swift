@@ -78,11 +78,19 @@ extension Diagnosis {
                     + member.title,
                 next: .log(matching: "backup", member: member.title), backupList)
         }
-        let lines =
-            finding(
+        let loss = measured.members.first { $0.backup("revision_went_back") > 0 }.map { member in
+            Finding(
                 .problem, "revision-went-back",
-                "the revision went back: a backup has writes that the cluster lacks",
-                metric: "revision_went_back")
+                "the cluster lacks data that its backup store has: it has started empty, or its "
+                    + "revision went back",
+                evidence: "etcd_swift_backup_revision_went_back is 1 on \(member.title)",
+                step: "mount the right volumes, or restore a backup; if the cluster is meant to "
+                    + "lack that data, run snapshot dismiss; see "
+                    + "troubleshooting.md#revision-went-back",
+                next: .memberProgram("snapshot restore --dry-run", member: member.title))
+        }
+        let lines =
+            loss
             ?? finding(
                 .note, "backups-of-others",
                 "the backup store has other backup lines, which may hold keys that this cluster "

@@ -79,7 +79,7 @@ struct Restoration {
         }
         if invocation.isOn("dry-run") { return }
         if !plan.changes.isEmpty {
-            if !invocation.isOn("yes") { try Self.confirm() }
+            if !invocation.isOn("yes") { try ToolInput.confirm("Write these changes?") }
             do throws(ToolError) {
                 if saved == nil { saved = try await save(present) }
             } catch {
@@ -95,14 +95,6 @@ struct Restoration {
     }
 
     // MARK: Before the writes
-
-    private static func confirm() throws(ToolError) {
-        ToolOutput.writeError("Write these changes? [y/N] ")
-        let answer = String(decoding: ToolInput.line() ?? [], as: UTF8.self)
-        guard ["y", "yes"].contains(answer.trimmingBlanks.lowercased()) else {
-            throw ToolError("nothing was changed; answer y, or give --yes")
-        }
-    }
 
     /// Returns the free space of the member that has the least, if that is less than `needed`.
     ///

@@ -1,0 +1,97 @@
+//  Reports a cluster that lacks the data of the backups in its store.
+
+package import EtcdBackupPolicy
+package import Logging
+package import RuntimeCore
+
+/// The report that the cluster of one backup line lacks the data of another line. It is a file in
+/// the store, so that all members know it, also after a restart. Its dismissal is a second file,
+/// because a store may refuse deletions.
+package struct DataLossReport: Sendable, Hashable {
+    package let line: String
+
+    fileprivate var fileName: String { "etcd-line-\(line).reported" }
+    fileprivate var dismissalName: String { "etcd-line-\(line).dismissed" }
+
+    /// Returns the reports among `files` that are not dismissed.
+    package static func open(in files: [StoredFile]) -> [DataLossReport] {
+        let names = Set(files.map(\.name))
+        return files.compactMap { file in
+            let line = file.name.trimmingPrefix("etcd-line-").prefix(while: \.isHexDigit)
+            let report = DataLossReport(line: String(line))
+            return file.name == report.fileName && !names.contains(report.dismissalName)
+                ? report : nil
+        }
+    }
+
+    package func dismiss(in store: any BackupStore) async throws(BackupError) {
+        try await store.write(dismissalName, text: "An operator has dismissed \(fileName).\n")
+    }
+}
+
+/// Opens the `DataLossReport` of a member's cluster, and notices its dismissal. It never restores or
+/// deletes anything. Use it from one task only.
+///
+/// A cluster is reported if it has bootstrapped empty beside the backups of another line, as members
+/// do that have all lost their data, or if `BackupProcedure` finds that its revision went back.
+package struct DataLossWatch: Sendable {
+    private let store: any BackupStore
+    private let metrics: BackupMetrics
+    private let logger: Logger
+    private let lineage: @Sendable () async throws -> BackupLineage
+    /// The Unix time before which this process has made no backup.
+    private let startSeconds: Int
+    /// Whether the cluster was empty and had no backup at `startSeconds`; `nil` until that is known.
+    private var isNewCluster: Bool?
+
+    /// Create it before the member's first backup.
+    package init(
+        store: any BackupStore, metrics: BackupMetrics, clock: any Clock, logger: Logger,
+        lineage: @escaping @Sendable () async throws -> BackupLineage
+    ) {
+        self.store = store
+        self.metrics = metrics
+        self.logger = logger
+        self.lineage = lineage
+        startSeconds = CivilDate(clock.now().wall).unixSeconds
+    }
+
+    /// Updates the report. Call it every few seconds, also after an error. After its first success,
+    /// it uses the store only while a loss is reported.
+    package mutating func update() async throws {
+        guard isNewCluster == nil || metrics.reportsLoss else { return }
+        let files = try await store.files()
+        let lineage = try await lineage()
+        let backups = files.compactMap { StoredBackup($0)?.name }
+        let isNew =
+            isNewCluster
+            ?? (lineage.beganEmpty
+                && !backups.contains {
+                    $0.line == lineage.line && CivilDate($0.time).unixSeconds < startSeconds
+                })
+        isNewCluster = isNew
+        let report = DataLossReport(line: lineage.line)
+        if files.contains(where: { $0.name == report.dismissalName }) {
+            return metrics.lossReport = .dismissed
+        }
+        let reported = DataLossReport.open(in: files).map(\.line)
+        let others = backups.filter { $0.line != lineage.line }
+        // After two losses in a row, the newest backups are those of another empty cluster.
+        guard isNew || reported.contains(lineage.line) || metrics.reportsLoss,
+            let newest = others.last(where: { !reported.contains($0.line) }) ?? others.last
+        else { return metrics.lossReport = .absent }
+        if metrics.lossReport != .open {
+            logger.error(
+                "this cluster lacks the data of earlier backups",
+                metadata: [
+                    "url": "\(store.url)/\(newest)", "see": "troubleshooting.md#revision-went-back",
+                    "recommended": .string(
+                        "if all members have lost their data, stop them, and run etcd-swift "
+                            + "snapshot restore --line \(newest.line) --move-aside"),
+                ])
+        }
+        metrics.lossReport = .open
+        if reported.contains(lineage.line) { return }
+        try await store.write(report.fileName, text: "This line lacks the data of \(newest).\n")
+    }
+}

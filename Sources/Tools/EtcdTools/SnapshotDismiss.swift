@@ -1,0 +1,29 @@
+//  `snapshot dismiss`: ends the reports that a cluster lacks the data of earlier backups.
+
+import EtcdBackup
+import EtcdCommandLine
+import EtcdConfig
+
+enum SnapshotDismiss {
+    static let command = ToolCommand(
+        use: "dismiss <url>", short: "Confirms that a cluster lacks the data of earlier backups",
+        flags: BackupSource.storeFlags, argumentCount: 1, argumentsMax: 1,
+        body: { try await dismiss($0) })
+
+    private static func dismiss(_ invocation: ToolInvocation) async throws(ToolError) -> Int32 {
+        let store = try BackupSource.store(at: invocation.arguments[0], invocation)
+        do {
+            let reports = DataLossReport.open(in: try await store.files())
+            if reports.isEmpty { ToolOutput.write("\(store.url) has no report to dismiss\n") }
+            for report in reports {
+                try await report.dismiss(in: store)
+                ToolOutput.write(
+                    "dismissed the report about the cluster of line \(report.line); all backups "
+                        + "are kept\n")
+            }
+        } catch {
+            throw ToolError("\(error)")
+        }
+        return 0
+    }
+}

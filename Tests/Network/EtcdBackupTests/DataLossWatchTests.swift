@@ -1,0 +1,78 @@
+//  Which clusters are reported for lacking the data of earlier backups, and for how long.
+
+import RuntimeCore
+import TestSupport
+import Testing
+
+@testable import EtcdBackup
+@testable import EtcdBackupPolicy
+
+@Suite(.oneAtATime) struct DataLossWatchTests {
+    private let place = TemporaryDirectory()
+    private let clock = ManualClock()
+    private let log = RecordedLog()
+    private var store: BackupDirectory { BackupDirectory(place.path) }
+
+    private func lineage(_ line: UInt32, beganEmpty: Bool = true) -> BackupLineage {
+        BackupLineage(
+            cluster: 0, member: 1, index: 1, revision: 1, branch: line, beganEmpty: beganEmpty)
+    }
+
+    private func backUp(line: UInt32) async throws {
+        try await store.write("\(lineage(line).name(at: clock.now().wall, process: 1))", text: "-")
+        clock.advance(milliseconds: 1_000)
+    }
+
+    /// Starts a member. Returns a function that updates its watch, and says if it reports a loss.
+    private func start(line: UInt32, beganEmpty: Bool = true, isBehind: Bool = false) -> ()
+        async throws -> Bool
+    {
+        let metrics = BackupMetrics(intervalNanoseconds: 1)
+        metrics.update { $0.revisionWentBack = isBehind }
+        let lineage = lineage(line, beganEmpty: beganEmpty)
+        var watch = DataLossWatch(store: store, metrics: metrics, clock: clock, logger: log.logger)
+        { lineage }
+        return {
+            try await watch.update()
+            return metrics.reportsLoss
+        }
+    }
+
+    @Test(
+        "A report outlasts backups and restarts, until it is dismissed", arguments: [true, false])
+    func dismissal(beganEmpty: Bool) async throws {
+        try await backUp(line: 1)
+        let reports = start(line: 2, beganEmpty: beganEmpty, isBehind: !beganEmpty)
+        try await backUp(line: 2)
+        #expect(try await reports())
+        #expect(try await start(line: 2)())
+        for report in DataLossReport.open(in: try await store.files()) {
+            try await report.dismiss(in: store)
+        }
+        #expect(try await !reports())
+        #expect(try await !start(line: 2, isBehind: true)())
+        #expect(try await start(line: 3)(), "the next loss is reported again")
+    }
+
+    @Test("The first cluster of a store and a restored one are not reported")
+    func noLoss() async throws {
+        let reports = start(line: 1)
+        #expect(try await !reports())
+        try await backUp(line: 2)
+        try await backUp(line: 1)
+        #expect(try await !reports())
+        #expect(try await !start(line: 1)())
+        #expect(try await !start(line: 3, beganEmpty: false)())
+        #expect(try await store.files().count == 2)
+    }
+
+    @Test("After two losses in a row, the advice still names the line with the data")
+    func twoLosses() async throws {
+        for line: UInt32 in 1...3 {
+            #expect(try await start(line: line)() == (line > 1))
+            try await backUp(line: line)
+        }
+        let messages = log.fields(of: "this cluster lacks the data of earlier backups")
+        #expect(messages.map { $0["recommended"]?.contains("restore --line 1 ") } == [true, true])
+    }
+}
