@@ -301,8 +301,9 @@ folder(
             "EtcdTools",
             [
                 "EtcdBackend", "EtcdBackup", "EtcdBackupPolicy", "EtcdCommandLine", "EtcdConfig",
-                "EtcdDataDirectory", "EtcdMVCC", "EtcdMembership", "EtcdProto", "EtcdStateMachine",
-                "EtcdWAL", "JSON", "Raft", "RuntimeCore", "RuntimePosix",
+                "EtcdDataDirectory", "EtcdMVCC", "EtcdMembership", "EtcdProcessSupport",
+                "EtcdProto",
+                "EtcdStateMachine", "EtcdWAL", "JSON", "Raft", "RuntimeCore", "RuntimePosix",
                 .product(name: "Crypto", package: "swift-crypto"),
             ], isSmall: true),
         module(

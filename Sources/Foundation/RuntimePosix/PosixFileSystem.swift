@@ -72,6 +72,13 @@ package struct PosixFileSystem: FileSystem, Sendable {
         return names.sorted()
     }
 
+    /// Returns the absolute path without symbolic links; `nil` if the file does not exist.
+    package func resolved(_ path: String) -> String? {
+        guard let real = realpath(path, nil) else { return nil }
+        defer { free(real) }
+        return String(cString: real)
+    }
+
     package func rename(_ source: String, to destination: String) throws(FileError) {
         if Glibc.rename(source, destination) != 0 { throw lastError("rename", source) }
     }

@@ -191,7 +191,7 @@ extension BackupStore {
                     ? Array(start[range]) : try await read(file, range)
                 if let age { bytes = try age.open(bytes, at: part.lowerBound) }
                 if part.upperBound == size {
-                    stored = bytes.suffix(BackupTransfer.digestBytes)
+                    stored = Array(bytes[(end - part.lowerBound)...])
                     bytes.removeLast(stored.count)
                 }
                 hash.update(data: bytes)

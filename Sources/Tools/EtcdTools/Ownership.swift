@@ -7,31 +7,68 @@ import Glibc
 import RuntimeCore
 import RuntimePosix
 
-enum Ownership {
+/// The user and the group that own a file.
+struct Ownership {
+    /// The places of packaged configuration files, with the user of each package's service.
+    private static let packages = [
+        "/etc/etcd-swift/": "etcd-swift", "/etc/default/etcd": "etcd", "/etc/etcd/": "etcd",
+    ]
+
+    private let user: uid_t
+    private let group: gid_t
+
+    /// Returns the owner for a restored data directory. It is the first of these that is not root:
+    /// the directory's owner, the user of the package whose configuration `file` is, and the owner of
+    /// the parent of a missing directory. Returns `nil` unless this process runs as root.
+    static func ofMember(in root: String, configuredBy file: String?) -> Ownership? {
+        guard geteuid() == 0 else { return nil }
+        let current = Ownership(of: root)
+        let packaged = packages.first { file?.hasPrefix($0.key) == true }.flatMap {
+            Ownership(user: $0.value)
+        }
+        return [current, packaged, current ?? Ownership(of: parentPath(of: root))].compactMap(
+            \.self
+        ).first { $0.user != 0 }
+    }
+
+    private init?(user name: String) {
+        // The static program cannot load the modules that `getpwnam` needs.
+        let table = String(
+            decoding: (try? PosixFileSystem().readToEnd("/etc/passwd")) ?? [], as: UTF8.self)
+        let rows = table.split(separator: "\n").map {
+            $0.split(separator: ":", omittingEmptySubsequences: false)
+        }
+        guard let row = rows.first(where: { $0.count > 3 && String($0[0]) == name }),
+            let user = uid_t(row[2]), let group = gid_t(row[3])
+        else { return nil }
+        self.user = user
+        self.group = group
+    }
+
+    private init?(of path: String) {
+        var status = stat()
+        guard stat(path, &status) == 0 else { return nil }
+        user = status.st_uid
+        group = status.st_gid
+    }
+
     /// Changes the owner of all files in the member's directories to that of the data directory.
     /// Does nothing unless this process runs as root, because other users create files with the
     /// right owner.
     static func restore(_ directory: DataDirectory) throws(ToolError) {
-        guard geteuid() == 0 else { return }
-        var status = stat()
-        guard stat(directory.root, &status) == 0 else { return }
-        let user = status.st_uid
-        let group = status.st_gid
+        guard geteuid() == 0, let owner = Ownership(of: directory.root) else { return }
         do throws(FileError) {
             for path in [directory.member, directory.wal] {
                 // The WAL is often on another disk, behind a symbolic link.
-                guard let place = realpath(path, nil) else { continue }
-                defer { free(place) }
-                try changeOwner(of: String(cString: place), to: user, group, PosixFileSystem())
+                try owner.assign(PosixFileSystem().resolved(path) ?? path, recursively: true)
             }
         } catch {
             throw ToolError(error)
         }
     }
 
-    private static func changeOwner(
-        of path: String, to user: uid_t, _ group: gid_t, _ files: PosixFileSystem
-    ) throws(FileError) {
+    /// Makes this the owner of a file, if it exists. Follows no symbolic link.
+    func assign(_ path: String, recursively: Bool = false) throws(FileError) {
         var status = stat()
         guard lstat(path, &status) == 0 else { return }
         if status.st_uid != user || status.st_gid != group {
@@ -41,9 +78,9 @@ enum Ownership {
                     reason: String(cString: strerror(errno)))
             }
         }
-        guard status.st_mode & S_IFMT == S_IFDIR else { return }
-        for name in try files.list(path) {
-            try changeOwner(of: "\(path)/\(name)", to: user, group, files)
+        guard recursively, status.st_mode & S_IFMT == S_IFDIR else { return }
+        for name in try PosixFileSystem().list(path) {
+            try assign("\(path)/\(name)", recursively: true)
         }
     }
 }

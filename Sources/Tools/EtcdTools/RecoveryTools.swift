@@ -45,8 +45,8 @@ package enum RecoveryTools {
         save.isHidden = isUtility
         var ofStores = [SnapshotDismiss.command, SnapshotList.command, SnapshotRemove.command]
         for index in ofStores.indices { ofStores[index].isHidden = isUtility }
-        var restore = SnapshotRestore.command
-        restore.flags += BackupSource.restoreFlags.map { $0.hidden(isUtility) }
+        var restore = RestoreCommand.command
+        restore.flags += RestoreCommand.ownFlags.map { $0.hidden(isUtility) }
         let commands = [
             ToolProgram.completion,
             Defragmentation.command,

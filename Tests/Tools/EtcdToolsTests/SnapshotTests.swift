@@ -40,9 +40,9 @@ import Testing
             token: "t",
             peerURLs: "http://127.0.0.1:2380")
         try await SnapshotRestore(
-            source: source ?? backup, directory: place.data, initialCluster: initialCluster,
+            source: source ?? backup, members: .given(initialCluster),
             skipsDigest: skipsDigest, givenBump: bump > 0 ? bump : nil
-        ).run()
+        ).run(into: RestoreTarget(place.data))
         return place.data
     }
 

@@ -70,6 +70,12 @@ extension ProgramCommand {
         etcd-swift snapshot dismiss s3://backups/etcd
         """,
         "snapshot restore": """
+        # Check that the newest scheduled backup of this machine's member can be restored
+        etcd-swift snapshot restore --dry-run --identity-file backup.key
+
+        # Restore it in place of the stopped member's data, and print the command for the others
+        etcd-swift snapshot restore --move-aside --identity-file backup.key
+
         # Restore a cluster with a single member. Writes after the backup are lost.
         etcd-swift snapshot restore backup.db --data-dir /var/lib/etcd-swift
 

@@ -55,6 +55,25 @@ extension ProgramCommand {
                 + "when discovery-srv is provided.", placeholder: "FILE"),
     ]
 
+    /// The options of all commands that use a backup store.
+    package static let storeOptions =
+        [
+            .text(
+                "config-file",
+                "Configuration of the member; by default, the ETCD_* variables and "
+                    + "\(MemberSettings.packagedFile).", placeholder: "PATH")
+        ] + S3Settings.flags
+
+    package static let identityOption = ToolFlag.list(
+        "identity-file", "Files of age-keygen with the secret keys for encrypted backups.")
+
+    /// The options of `snapshot restore` that etcdutl lacks, besides those that select a backup.
+    package static let memberRestoreOptions: [ToolFlag] = [
+        identityOption,
+        .boolean("move-aside", "Keep existing data in a subdirectory, and restore in its place."),
+        .boolean("dry-run", "Download and verify the backup, print a report, and change nothing."),
+    ]
+
     // The options below are used only for the manual page and for completions. Their commands parse
     // flags by their own definitions, which have etcd's descriptions.
 
@@ -86,17 +105,14 @@ extension ProgramCommand {
     static let dataDirectory = ToolFlag.text(
         "data-dir", "The data directory; required.", placeholder: "DIR")
 
-    static let directoryOptions: [ToolFlag] = [
-        dataDirectory,
-        .text(
-            "wal-dir", "WAL directory, if it is not in the data directory.", placeholder: "DIR"),
-    ]
+    static let walDirectory = ToolFlag.text(
+        "wal-dir", "WAL directory, if it is not in the data directory.", placeholder: "DIR")
 
-    /// The options for an S3-compatible store with backups.
-    static let storeOptions = S3Settings.flags
+    static let directoryOptions = [dataDirectory, walDirectory]
 
     static let restoreOptions: [ToolFlag] =
-        directoryOptions + [
+        memberRestoreOptions + [
+            .text("data-dir", "The data directory to create.", placeholder: "DIR"), walDirectory,
             .text(
                 "at",
                 "With a URL, restore the newest backup made at or before this time, such as "

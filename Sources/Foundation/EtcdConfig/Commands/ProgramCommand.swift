@@ -51,13 +51,14 @@ package enum ProgramCommand {
                     use: "status FILE",
                     short: "Show the hash, revision, number of keys and size of a backup file."),
                 ToolCommand(
-                    use: "list URL [options]",
+                    use: "list [URL] [options]",
                     short: "List the backups in a directory or an S3-compatible store.",
                     flags: [
-                        .boolean("check", "Read every backup, and check it for corruption.")
+                        .boolean("check", "Read every backup, and check it for corruption."),
+                        identityOption,
                     ] + storeOptions),
                 ToolCommand(
-                    use: "remove URL --line ID [options]",
+                    use: "remove [URL] --line ID [options]",
                     short: "Delete the backups of a backup line that is no longer in use. A backup "
                         + "line is the backups of one cluster, until it is restored or "
                         + "copied.",
@@ -69,14 +70,15 @@ package enum ProgramCommand {
                         .boolean("yes", "Delete without asking."),
                     ] + storeOptions),
                 ToolCommand(
-                    use: "dismiss URL [options]",
+                    use: "dismiss [URL] [options]",
                     short: "End the report that a cluster lacks the data of earlier backups. No "
                         + "backup is deleted.",
                     flags: storeOptions),
                 ToolCommand(
-                    use: "restore FILE|URL --data-dir DIR [options]",
+                    use: "restore [FILE|URL] [options]",
                     short: "Create a data directory from a backup. The restored cluster lacks all "
-                        + "writes made after the backup.",
+                        + "writes made after the backup. If this machine's member has scheduled "
+                        + "backups, its configuration provides the defaults.",
                     flags: restoreOptions + storeOptions),
             ]),
         ToolCommand(

@@ -83,7 +83,7 @@ package struct S3Settings: Sendable, Hashable {
     }
 
     /// The settings `--backup-s3-*` as flags of a tool.
-    package static let flags: [ToolFlag] = Setting.backup.filter { $0.name.hasPrefix("backup-s3-") }
+    static let flags: [ToolFlag] = Setting.backup.filter { $0.name.hasPrefix("backup-s3-") }
         .map {
             $0.kind == .bool
                 ? .boolean($0.name, $0.help) : .text($0.name, $0.help, initial: $0.standard)

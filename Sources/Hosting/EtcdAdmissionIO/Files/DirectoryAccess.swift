@@ -1,6 +1,7 @@
 //  Checks whether a member can use the data directory.
 
 package import EtcdDataDirectory
+import Glibc
 package import Logging
 import RuntimeCore
 package import RuntimePosix
@@ -13,6 +14,9 @@ package enum DirectoryAccess {
     {
         do throws(FileError) {
             try files.createDirectory(directory.root, permissions: 0o700)
+            // This shared lock lasts until the process ends. It only shows `snapshot restore` that a
+            // member is running, even if it has no files yet.
+            flock(open(directory.root, O_RDONLY | O_CLOEXEC), LOCK_SH | LOCK_NB)
             if let info = try files.info(directory.root), info.permissions & 0o077 != 0 {
                 logger.warning(
                     "check file permission: other users can access the data directory",
@@ -29,6 +33,7 @@ package enum DirectoryAccess {
                         + "keys")
             }
             for name in names where !["member", "proxy", "fixtures", "lost+found"].contains(name) {
+                if name.hasPrefix(DataDirectory.beforeRestorePrefix) { continue }
                 logger.warning(
                     "found invalid file under data directory",
                     metadata: ["filename": "\(name)", "data-dir": "\(directory.root)"])

@@ -11,6 +11,9 @@ package import RuntimeCore
 
 /// The paths of a member's files (Protocol/peer-and-disk.md 4).
 package struct DataDirectory: Sendable, Hashable {
+    /// Begins the name of a subdirectory with the data that a restore has moved aside.
+    package static let beforeRestorePrefix = "before-restore-"
+
     package let root: String
     package let wal: String
 

@@ -15,6 +15,8 @@ struct RestoredRevision {
     let isShared: Bool
     /// Whether the source is a URL. A scheduled backup is always older than the last writes.
     let isScheduled: Bool
+    /// Whether this restore chooses the amount for all members, and prints the command for them.
+    var choosesForAll = false
     /// The highest revision of the backups in the same directory or store as the source.
     var highest: Int64 = 0
     /// Whether the source is the database of a member whose WAL is corrupted or missing.
@@ -24,11 +26,11 @@ struct RestoredRevision {
 
     /// Returns the amount by which to raise the revision.
     ///
-    /// - Parameter restored: returns the revision of the restored database.
+    /// - Parameter restored: the revision of the restored database.
     /// - Throws: if several members restore from a URL and need a larger amount. The operator must
     ///   give it, because each member may see different backups and compute a different amount.
-    func bump(restored: () throws -> Int64) throws -> UInt64 {
-        let known = try highest > 0 ? UInt64(clamping: highest - restored()) : 0
+    func bump(from restored: Int64) throws -> UInt64 {
+        let known = highest > 0 ? UInt64(clamping: highest - restored) : 0
         let gap = max(known, mayPrecedeRestore ? Self.margin : 0)
         let usual = given ?? (isScheduled ? Self.margin : 0)
         if gap == 0, !lacksWrites { return usual }
@@ -37,6 +39,7 @@ struct RestoredRevision {
         let isFar = gap > Self.margin / 2
         if usual > gap + (isFar ? Self.margin / 2 : 0) { return usual }
         let needed = Self.margin + (isFar ? gap : 0)
+        if choosesForAll { return needed }
         let reason =
             known > 0 ? "another backup has revision \(highest)" : "the end of the WAL may be lost"
         // The other members may not see the same reason, so this only warns. Like etcd's tool, a

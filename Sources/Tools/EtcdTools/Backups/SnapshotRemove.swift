@@ -8,17 +8,17 @@ import RuntimeCore
 
 enum SnapshotRemove {
     static let command = ToolCommand(
-        use: "remove <url> --line {id}",
+        use: "remove [url] --line {id}",
         short: "Deletes the backups of a backup line that is no longer in use",
         flags: [
             .text("line", "ID of the backup line, as snapshot list shows it", isRequired: true),
             .unsigned("keep", "Number of the newest backups of the line to keep"),
             .boolean("yes", "Delete without asking"),
-        ] + BackupSource.storeFlags,
-        argumentCount: 1, argumentsMax: 1, body: { try await remove($0) })
+        ] + StoreAccess.flags,
+        argumentsMax: 1, body: { try await remove($0) })
 
     private static func remove(_ invocation: ToolInvocation) async throws(ToolError) -> Int32 {
-        let store = try BackupSource.store(at: invocation.arguments[0], invocation)
+        let store = try StoreAccess(invocation).store()
         let id = invocation.text("line")
         // With an empty ID, `BackupSource.line` would select the only line, and it would be
         // deleted.

@@ -18,19 +18,19 @@ enum SnapshotList {
     }
 
     static let command = ToolCommand(
-        use: "list <url>", short: "Lists the backups in a directory or an S3-compatible store",
+        use: "list [url]", short: "Lists the backups in a directory or an S3-compatible store",
         flags: [
             .boolean("check", "Read all backups and verify their SHA-256 and checksums"),
-            BackupSource.identityFlag,
+            ProgramCommand.identityOption,
         ]
-            + BackupSource.storeFlags,
-        argumentCount: 1, argumentsMax: 1, body: { try await list($0) })
+            + StoreAccess.flags,
+        argumentsMax: 1, body: { try await list($0) })
 
     /// Prints the list, and returns the exit code. It is 1 if `--check` finds a corrupted backup,
     /// or one that the given identities do not open.
     private static func list(_ invocation: ToolInvocation) async throws(ToolError) -> Int32 {
         try ResultFormat.check(invocation)
-        let store = try BackupSource.store(at: invocation.arguments[0], invocation)
+        let store = try StoreAccess(invocation).store()
         var rows: [[String]] = []
         let identities = try BackupSource.identities(invocation)
         var verdicts: Set<Verdict> = []

@@ -11,26 +11,17 @@ import RuntimePosix
 struct BackupSource {
     private static let latest = "latest"
 
-    static let storeFlags = S3Settings.flags
-    static let identityFlag = ToolFlag.list(
-        "identity-file", "Files of age-keygen with the secret keys for encrypted backups")
     static let lineFlag = ToolFlag.text(
         "line", "ID of the backup line to use, if the URL has several (see snapshot list)")
-    /// The flags of `snapshot restore` that etcdutl does not have.
-    static let restoreFlags =
-        [
-            .text(
-                "at",
-                "With a URL, restore the newest backup made at or before this time, such as "
-                    + "2026-12-22T07:00Z",
-                initial: latest),
-            lineFlag, identityFlag,
-        ] + storeFlags
+    static let timeFlag = ToolFlag.text(
+        "at",
+        "With a URL, restore the newest backup made at or before this time, such as "
+            + "2026-12-22T07:00Z", initial: latest)
 
     let store: any BackupStore
     let file: StoredFile
-    /// The highest revision of all backups in the store, in any backup line.
-    let highestRevision: Int64
+    /// All backups in the store, of any backup line.
+    let names: [BackupName]
 
     /// Returns whether the text is a URL and not a file path.
     static func isURL(_ text: String) -> Bool { text.contains("://") }
@@ -70,37 +61,31 @@ struct BackupSource {
         return keys
     }
 
-    static func store(
-        at url: String, _ invocation: ToolInvocation
-    ) throws(ToolError) -> any BackupStore {
-        do {
-            return try BackupStores.open(
-                try BackupLocation(url),
-                try S3Settings(text: invocation.text), environment: ProcessEnvironment.variables)
-        } catch {
-            throw ToolError("\(error)")
-        }
-    }
-
     /// Finds the file that the URL names, or the backup that `--at` selects.
     ///
     /// - Parameter isShared: whether several members restore this backup. The latest backup is then
     ///   refused, because a newer one may appear before the last member has read it.
-    init(_ url: String, _ invocation: ToolInvocation, isShared: Bool) async throws(ToolError) {
+    init(_ url: String, _ access: StoreAccess, isShared: Bool) async throws(ToolError) {
+        let invocation = access.invocation
         let time = invocation.text("at")
         do {
             if Self.namesFile(url), let slash = url.lastIndex(of: "/") {
                 let name = String(url[url.index(after: slash)...])
-                store = try Self.store(at: String(url[..<slash]), invocation)
+                store = try access.store(at: String(url[..<slash]))
                 let found = try await store.list(prefix: name).first { $0.name == name }
-                guard let found else { throw ToolError("there is no file \(url)") }
+                guard let found else {
+                    throw ToolError(
+                        "there is no file \(url)"
+                            + (url.hasPrefix("file:")
+                                ? "; if another machine has it, copy it here" : ""))
+                }
                 file = found
-                highestRevision = try await store.backups().map(\.name.revision).max() ?? 0
+                names = try await store.backups().map(\.name)
                 return
             }
-            store = try Self.store(at: url, invocation)
+            store = try access.store(at: url)
             let files = try await store.files()
-            highestRevision = files.compactMap { StoredBackup($0)?.name.revision }.max() ?? 0
+            names = files.compactMap { BackupName($0.name) }
             let line = try Self.line(invocation.text("line"), of: files, in: url)
             guard let backup = try Self.select(time, from: line) else {
                 throw ToolError("the oldest backup in \(url) is \(line.backups[0].name)")

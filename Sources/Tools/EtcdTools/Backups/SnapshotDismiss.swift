@@ -6,12 +6,12 @@ import EtcdConfig
 
 enum SnapshotDismiss {
     static let command = ToolCommand(
-        use: "dismiss <url>", short: "Confirms that a cluster lacks the data of earlier backups",
-        flags: BackupSource.storeFlags, argumentCount: 1, argumentsMax: 1,
+        use: "dismiss [url]", short: "Confirms that a cluster lacks the data of earlier backups",
+        flags: StoreAccess.flags, argumentsMax: 1,
         body: { try await dismiss($0) })
 
     private static func dismiss(_ invocation: ToolInvocation) async throws(ToolError) -> Int32 {
-        let store = try BackupSource.store(at: invocation.arguments[0], invocation)
+        let store = try StoreAccess(invocation).store()
         do {
             let reports = DataLossReport.open(in: try await store.files())
             if reports.isEmpty { ToolOutput.write("\(store.url) has no report to dismiss\n") }

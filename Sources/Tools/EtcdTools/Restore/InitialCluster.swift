@@ -10,6 +10,12 @@ import RuntimePosix
 struct InitialCluster {
     let members: [Member]
     let local: Member
+    /// The values of `--initial-cluster` and `--initial-cluster-token`.
+    let list: String
+    let token: String
+
+    /// The cluster ID in hexadecimal.
+    var id: String { String(clusterID(of: members.map(\.id)), radix: 16) }
 
     /// - Parameters:
     ///   - cluster: comma-separated `name=url` entries.
@@ -39,6 +45,8 @@ struct InitialCluster {
             preconditionFailure("the entries have the name")
         }
         self.local = local
+        self.token = token
+        list = cluster
     }
 
     private static func match(

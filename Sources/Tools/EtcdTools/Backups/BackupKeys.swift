@@ -21,7 +21,7 @@ package enum BackupKeys {
     private static let distanceSecondsMax = 2 * 3600
 
     package static let reader = BackupReader(
-        flags: [BackupSource.lineFlag, BackupSource.identityFlag] + BackupSource.storeFlags,
+        flags: [BackupSource.lineFlag, ProgramCommand.identityOption] + StoreAccess.flags,
         read: { try await read($0, $1) })
 
     private static func read(
@@ -68,12 +68,12 @@ package enum BackupKeys {
             }
             guard isURL else { return try BackupSource.local(source) }
             let name = String(source.split(separator: "/").last ?? "")
-            let store = try BackupSource.store(at: parentPath(of: source), invocation)
+            let store = try StoreAccess(invocation).store(at: parentPath(of: source))
             let file = try await store.list(prefix: name).first { $0.name == name }
             guard let file else { throw ToolError("there is no backup \(source)") }
             return (store, file)
         }
-        let store = try BackupSource.store(at: source, invocation)
+        let store = try StoreAccess(invocation).store(at: source)
         let all = try await store.files()
         let line = try BackupSource.line(invocation.text("line"), of: all, in: source)
         if invocation.text("line").isEmpty, line.newest.name.cluster != query.cluster {

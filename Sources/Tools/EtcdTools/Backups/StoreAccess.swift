@@ -1,0 +1,74 @@
+//  Opens backup stores with the flags of a command, and with the member's own configuration.
+
+import EtcdBackup
+import EtcdCommandLine
+import EtcdConfig
+import EtcdProcessSupport
+import Glibc
+import RuntimeCore
+import RuntimePosix
+
+/// What a command knows about backup stores. Its flags override the member's configuration.
+struct StoreAccess {
+    static let flags = ProgramCommand.storeOptions
+
+    let invocation: ToolInvocation
+    /// The configuration of `--config-file`. Without that flag, that of this machine's member if it
+    /// has a backup URL.
+    private(set) var member: MemberSettings?
+
+    /// - Parameter needsMember: whether a broken configuration of this machine's member is an
+    ///   error. It always is for a command without an argument.
+    init(_ invocation: ToolInvocation, needsMember: Bool = false) throws(ToolError) {
+        self.invocation = invocation
+        let given = invocation.values("config-file").last
+        // Under this name, the program behaves as etcd's tool, which reads no configuration.
+        if given == nil, invocation.program == "etcdutl" { return }
+        let environment = ProcessEnvironment.variables.filter { !$0.value.isEmpty }
+        let isHost = Platform.current == .host
+        let packaged =
+            isHost && access(MemberSettings.packagedFile, R_OK) == 0
+            ? MemberSettings.packagedFile : nil
+        do {
+            let found = try MemberSettings(
+                file: given ?? environment["ETCD_CONFIG_FILE"] ?? packaged,
+                environment: environment,
+                readFile: PosixFileSystem().readToEnd,
+                host: ConfigHost(
+                    defaultAddress: HostAddresses.ofDefaultRoute, isInitialized: { _, _ in true },
+                    container: isHost ? nil : MountedFiles()))
+            if given != nil || found["backup-url"] != nil { member = found }
+        } catch {
+            guard needsMember || given != nil || invocation.arguments.isEmpty else { return }
+            throw ToolError("cannot use the member's configuration: \(error)")
+        }
+    }
+
+    /// Returns the argument of the command, or else the member's backup URL.
+    func source() throws(ToolError) -> String {
+        if let source = invocation.arguments.first ?? member?["backup-url"] { return source }
+        throw ToolError(
+            "found no readable configuration with ETCD_BACKUP_URL; name the backups in an argument, "
+                + "or give --config-file", exitCode: ToolExit.badArguments)
+    }
+
+    /// Returns the store at `url`, or by default at `source()`. Without `--config-file`, the member's
+    /// endpoint and credentials are used only for the member's own bucket.
+    func store(at url: String? = nil) throws(ToolError) -> any BackupStore {
+        func bucket(_ url: String?) -> [Substring] {
+            Array((url ?? "").split(separator: "/").prefix(2))
+        }
+        do {
+            let url = try url ?? source()
+            let applies =
+                invocation.isGiven("config-file") || bucket(url) == bucket(member?["backup-url"])
+            let member = applies ? member : nil
+            return try BackupStores.open(
+                BackupLocation(url),
+                S3Settings { invocation.values($0).last ?? member?[$0] ?? invocation.text($0) },
+                environment: member?.environment ?? ProcessEnvironment.variables)
+        } catch {
+            throw error as? ToolError ?? ToolError("\(error)")
+        }
+    }
+}

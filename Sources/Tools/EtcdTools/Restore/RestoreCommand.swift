@@ -1,0 +1,206 @@
+//  The command line and the report of `snapshot restore`.
+
+import EtcdBackup
+import EtcdBackupPolicy
+import EtcdCommandLine
+import EtcdConfig
+import EtcdDataDirectory
+import EtcdMembership
+import RuntimeCore
+import RuntimePosix
+
+/// One call of `snapshot restore`. It restores either the member that its flags describe, as etcd's
+/// tool does, or the member of this machine, with that member's configuration.
+struct RestoreCommand {
+    private static let place = "http://localhost:2380"
+
+    static let command = ToolCommand(
+        use: "restore <filename> --data-dir {output dir} [options]",
+        short: "Restores an etcd member snapshot to an etcd directory",
+        flags: [
+            .text("data-dir", "Path to the output data directory"),
+            .text("wal-dir", "Path to the WAL directory (use --data-dir if none given)"),
+            .text(
+                "initial-cluster", "Initial cluster configuration for restore bootstrap",
+                initial: "default=\(place)"),
+            .text(
+                "initial-cluster-token",
+                "Initial cluster token for the etcd cluster during restore bootstrap",
+                initial: "etcd-cluster"),
+            .text(
+                "initial-advertise-peer-urls",
+                "List of this member's peer URLs to advertise to the rest of the cluster",
+                initial: place),
+            .text("name", "Human-readable name for this member", initial: "default"),
+            .boolean(
+                "skip-hash-check",
+                "Ignore snapshot integrity hash value (required if copied from data directory)"),
+            .boolean(
+                "skip-checksums", "Restore a corrupted database. Keys may be wrong or missing"),
+            .unsigned(
+                "initial-memory-map-size",
+                "Accepted for compatibility with etcd, and has no effect"),
+            .unsigned(
+                "bump-revision", "How much to increase the latest revision after restore"),
+            .boolean(
+                "mark-compacted",
+                "Mark the latest revision after restore as the point of scheduled compaction "
+                    + "(required if --bump-revision > 0, disallowed otherwise)"),
+        ],
+        body: { try await RestoreCommand($0).run() })
+
+    /// The flags that etcdutl does not have.
+    static let ownFlags =
+        [BackupSource.timeFlag, BackupSource.lineFlag] + ProgramCommand.memberRestoreOptions
+        + StoreAccess.flags
+
+    private let invocation: ToolInvocation
+    private let access: StoreAccess
+    /// The configuration of the member to restore; `nil` if only the flags describe that member.
+    private let member: MemberSettings?
+    /// Whether `--data-dir` names another directory than the configuration does.
+    private let isElsewhere: Bool
+
+    private init(_ invocation: ToolInvocation) throws(ToolError) {
+        guard
+            invocation.arguments.count == 1
+                || invocation.arguments.isEmpty && invocation.program != "etcdutl"
+        else {
+            throw ToolError(
+                "snapshot restore requires exactly one argument", exitCode: ToolExit.badArguments)
+        }
+        self.invocation = invocation
+        access = try StoreAccess(
+            invocation, needsMember: !["name", "data-dir"].contains(where: invocation.isGiven))
+        let roots = [invocation.values("data-dir").last, access.member?.dataDirectory].compactMap(
+            \.self)
+        isElsewhere =
+            Set(roots.map { (PosixFileSystem().resolved($0) ?? $0).split(separator: "/") }).count
+            > 1
+        let isOwn = invocation.isGiven("config-file") || !invocation.isGiven("name") && !isElsewhere
+        member = isOwn ? access.member : nil
+    }
+
+    private func given(_ flag: String) -> String? {
+        invocation.values(flag).last.flatMap { $0.isEmpty ? nil : $0 }
+    }
+
+    private func run() async throws(ToolError) -> Int32 {
+        let source = try access.source()
+        let isURL = BackupSource.isURL(source)
+        for flag in ["at", "line"] where !isURL && invocation.isGiven(flag) {
+            throw ToolError(
+                "--\(flag) selects a backup of a URL, such as file:///PATH",
+                exitCode: ToolExit.badArguments)
+        }
+        let bump = invocation.unsigned("bump-revision")
+        let isGiven = invocation.isGiven("bump-revision")
+        if isGiven || !isURL, (bump > 0) != invocation.isOn("mark-compacted") {
+            throw ToolError(
+                bump > 0
+                    ? "--mark-compacted required if --bump-revision > 0"
+                    : "--mark-compacted is not allowed without --bump-revision > 0",
+                exitCode: ToolExit.badArguments)
+        }
+        let target = try target()
+        let identities = try BackupSource.identities(invocation)
+        let members = try members()
+        let backup =
+            isURL
+            ? try await ProgressLine.duringRequest("listing \(source)") {
+                () async throws(ToolError) in
+                try await BackupSource(source, access, isShared: members.needsExplicitChoices)
+            } : nil
+        let restore = SnapshotRestore(
+            source: backup.map { "\($0.store.url)/\($0.file.name)" } ?? source, backup: backup,
+            members: members, skipsDigest: invocation.isOn("skip-hash-check"),
+            givenBump: isGiven ? bump : nil, skipsChecksums: invocation.isOn("skip-checksums"),
+            identities: identities)
+        if invocation.isOn("dry-run") {
+            report(restore.source, try await restore.rehearse(), target)
+        } else {
+            let plan = try await restore.run(into: target)
+            if member != nil || !target.asides.isEmpty { report(restore.source, plan, target) }
+        }
+        return 0
+    }
+
+    private func target() throws(ToolError) -> RestoreTarget {
+        let movesAside = invocation.isOn("move-aside")
+        let standard = member == nil && !movesAside ? "\(invocation.text("name")).etcd" : nil
+        guard let root = given("data-dir") ?? member?.dataDirectory ?? standard else {
+            throw ToolError(
+                member == nil
+                    ? "--move-aside needs --config-file or --data-dir"
+                    : "the member's configuration does not name its data directory; add --data-dir",
+                exitCode: ToolExit.badArguments)
+        }
+        let wal = given("wal-dir") ?? (isElsewhere ? nil : member?.config.walDirectory) ?? ""
+        return RestoreTarget(
+            DataDirectory(root: root, walDirectory: wal),
+            policy: movesAside
+                ? .movesAside : member == nil ? .needsEmptyDirectory : .needsNoMember,
+            owner: member.flatMap { Ownership.ofMember(in: root, configuredBy: $0.file) })
+    }
+
+    private func members() throws(ToolError) -> SnapshotRestore.Members {
+        let token = invocation.text("initial-cluster-token")
+        guard let member else {
+            return .given(
+                try InitialCluster(
+                    name: invocation.text("name"), cluster: invocation.text("initial-cluster"),
+                    token: token, peerURLs: invocation.text("initial-advertise-peer-urls")))
+        }
+        let peerURLs = member.config.initialAdvertisePeerURLs.map(\.text).joined(separator: ",")
+        return .configured(
+            ConfiguredCluster(
+                name: given("name") ?? member["name"],
+                peerURLs: given("initial-advertise-peer-urls") ?? peerURLs,
+                givenList: given("initial-cluster"), configuredList: member["initial-cluster"]),
+            token: given("initial-cluster-token"))
+    }
+
+    // MARK: Report
+
+    private func report(_ source: String, _ plan: SnapshotRestore.Plan, _ target: RestoreTarget) {
+        let cluster = plan.cluster
+        var lines = ["backup:   \(source)"]
+        if let status = plan.status { lines.append("v3 keys:  \(status.totalKeys)") }
+        lines.append("revision: \(plan.revision), raised by \(plan.bump)")
+        lines.append("member:   \(cluster.local.name) in \(target.directory.root)")
+        lines.append("cluster:  \(cluster.list)")
+        lines += target.asides.map { "old data: \($0)" }
+        let others = cluster.members.map(\.name).filter { $0 != cluster.local.name }.sorted()
+        if invocation.isOn("dry-run") {
+            lines.append("The backup can be restored. Nothing was changed.")
+        } else if member != nil, !others.isEmpty {
+            lines.append(
+                "The other members (\(others.joined(separator: ", "))) need this command, once. "
+                    + "Then start all members.")
+            lines.append("  " + commandForOthers(source, plan))
+        }
+        ToolOutput.write(lines.map { $0 + "\n" }.joined())
+    }
+
+    /// Returns a command that repeats every choice of this restore, so that the result depends
+    /// neither on newer backups, nor on the member lists of the other machines.
+    private func commandForOthers(_ source: String, _ plan: SnapshotRestore.Plan) -> String {
+        var words = [
+            "etcd-swift", "snapshot", "restore", source, "--initial-cluster", plan.cluster.list,
+            "--initial-cluster-token", plan.cluster.token, "--bump-revision", "\(plan.bump)",
+        ]
+        if plan.bump > 0 { words.append("--mark-compacted") }
+        let repeated = ["data-dir", "wal-dir", "skip-hash-check", "skip-checksums"]
+        let flags =
+            Self.command.flags.filter { repeated.contains($0.name) }
+            + ProgramCommand.memberRestoreOptions + StoreAccess.flags
+        for flag in flags where invocation.isGiven(flag.name) {
+            if flag.kind != .boolean {
+                words += ["--\(flag.name)", invocation.text(flag.name)]
+            } else if invocation.isOn(flag.name) {
+                words.append("--\(flag.name)")
+            }
+        }
+        return words.map { Bytes($0).shellText }.joined(separator: " ")
+    }
+}

@@ -1,0 +1,313 @@
+//  Creates a data directory from a backup: `snapshot restore`.
+
+import Crypto
+import EtcdBackend
+import EtcdBackup
+import EtcdBackupPolicy
+import EtcdCommandLine
+import EtcdConfig
+import EtcdDataDirectory
+import EtcdMVCC
+import EtcdMembership
+import EtcdStateMachine
+import RuntimeCore
+import RuntimePosix
+
+/// One run of `snapshot restore`: copies a backup into a new data directory, and makes it a member
+/// of a new cluster.
+struct SnapshotRestore {
+    /// The length of the SHA-256 digest at the end of a saved snapshot. The size of a database is a
+    /// multiple of 512 bytes, so the file size shows whether there is a digest.
+    private static let digestBytes = 32
+    private static let sectorBytes = 512
+    private static let chunkBytes = 1 << 20
+
+    /// Where the members of the new cluster come from.
+    enum Members {
+        case given(InitialCluster)
+        /// Without a token, the restore derives one from the backup and the new revision. So equal
+        /// restores form one cluster, which no member with other data can join.
+        case configured(ConfiguredCluster, token: String?)
+
+        /// Whether the operator must choose the backup and the revision, because several members
+        /// need the same ones, and the restore prints no command for the others.
+        var needsExplicitChoices: Bool {
+            if case .given(let cluster) = self { cluster.members.count > 1 } else { false }
+        }
+    }
+
+    /// What a restore has found in the backup, and what it makes of that.
+    struct Plan {
+        let cluster: InitialCluster
+        /// The revision of the backup, and the amount by which it is raised.
+        let revision: Int64
+        let bump: UInt64
+        var status: SnapshotStatus?
+    }
+
+    let source: String
+    /// The backup, if `source` is a URL.
+    var backup: BackupSource?
+    let members: Members
+    let skipsDigest: Bool
+    /// `--bump-revision`; `nil` if it is not given.
+    let givenBump: UInt64?
+    var skipsChecksums = false
+    var identities: [AgeKey] = []
+    private let files = PosixFileSystem()
+
+    /// Creates the data directory. After a failure, the directories are as they were before.
+    @discardableResult
+    func run(into target: RestoreTarget) async throws(ToolError) -> Plan {
+        let directory = target.directory
+        let fields: KeyValuePairs = [
+            "path": source, "wal-dir": directory.wal, "data-dir": directory.root,
+            "snap-dir": directory.snapshots,
+        ]
+        do {
+            try target.prepare()
+            ToolOutput.note("restoring snapshot", fields)
+            var plan = try await load(into: target.download)
+            if case .configured = members { plan.status = try? SnapshotStatus(of: target.download) }
+            if plan.bump > 0 {
+                ToolOutput.note("bumping latest revision", ["bump-amount": "\(plan.bump)"])
+            }
+            try target.install()
+            let corruption = try ProgressLine.during("preparing \(directory.database)") {
+                try Bootstrap.restore(
+                    directory, in: files, localID: plan.cluster.local.id,
+                    initialMembers: plan.cluster.members, revisionBump: plan.bump)
+            }
+            if let corruption {
+                ToolOutput.note("cannot restore the keys of the v2 API", ["error": "\(corruption)"])
+            }
+            for member in plan.cluster.members { reportAdded(member, to: plan.cluster) }
+            try Ownership.restore(directory)
+            ToolOutput.note("restored snapshot", fields)
+            return plan
+        } catch {
+            target.rollBack()
+            throw Self.toolError(error)
+        }
+    }
+
+    /// Downloads the backup to `TMPDIR`, and reads all of it. Leaves no file behind.
+    func rehearse() async throws(ToolError) -> Plan {
+        do {
+            let copy = try TemporaryFile()
+            defer { copy.close() }
+            var plan = try await load(into: copy.file.path)
+            plan.status = try SnapshotStatus(of: copy.file.path)
+            return plan
+        } catch {
+            throw Self.toolError(error)
+        }
+    }
+
+    private static func toolError(_ error: any Error) -> ToolError {
+        (error as? FileError).map(ToolError.init) ?? error as? ToolError ?? ToolError("\(error)")
+    }
+
+    /// Writes the database of the backup to `path`, verifies it, and plans the new cluster.
+    private func load(into path: String) async throws -> Plan {
+        let digest: [UInt8]
+        var hasDigest = true
+        if let backup {
+            digest = try await fetch(backup.file, from: backup.store, to: path)
+        } else if BackupSource.isEncrypted(source) {
+            let (store, file) = try BackupSource.local(source)
+            digest = try await fetch(file, from: store, to: path)
+        } else {
+            (digest, hasDigest) = try copyDatabase(to: path)
+        }
+        try verifyPages(of: path)
+        func read<Value>(_ body: (Backend) throws -> Value) throws -> Value {
+            let backend = try DatabaseFile.open(path)
+            defer { backend.close() }
+            return try body(backend)
+        }
+        let saved = try read { DatabaseRecords.membership(in: $0, otherwise: Cluster()).members }
+        func cluster(bump: UInt64) throws -> InitialCluster {
+            switch members {
+            case .given(let cluster): cluster
+            case .configured(let cluster, let token):
+                try cluster.resolve(
+                    saved: saved, token: token ?? "restored-\(digest.prefix(4).hex)-\(bump)")
+            }
+        }
+        let planned = try cluster(bump: givenBump ?? 0)
+        var revision = RestoredRevision(
+            given: givenBump, isShared: planned.members.count > 1, isScheduled: backup != nil)
+        var known = backup?.names ?? backupsBesideSource
+        if case .configured = members {
+            revision.choosesForAll = givenBump == nil
+            // The members that were restored first may be running already, and making backups.
+            if revision.isShared, givenBump != nil { known.removeAll { $0.cluster == planned.id } }
+        }
+        revision.highest = known.map(\.revision).max() ?? 0
+        if backup == nil { replayLog(onto: path, isBackup: hasDigest, revision: &revision) }
+        let latest = try read { try RevisionBump.latest(in: $0) }
+        let bump = try revision.bump(from: latest)
+        return Plan(cluster: try cluster(bump: bump), revision: latest, bump: bump)
+    }
+
+    /// Verifies the checksums of the copied database. With `--skip-checksums`, deletes the
+    /// checksums instead.
+    private func verifyPages(of path: String) throws {
+        if skipsChecksums {
+            ToolOutput.note(
+                "ignoring the checksums; keys may be wrong or missing", ["path": source],
+                level: "warn")
+            return try Backend.removeChecksums(path: path, in: files)
+        }
+        let backend = try Backend.openReadOnly(path: path, in: files, buckets: [])
+        defer { backend.close() }
+        do {
+            try backend.showingProgress("checking") { try backend.committedSnapshot().verify() }
+        } catch BackendError.corrupt(let reason) {
+            throw ToolError(
+                "\(source) is corrupted (\(reason)). Restore another backup, or another member's "
+                    + "database. If this is the last copy, --skip-checksums restores it, but "
+                    + "keys may be wrong or missing")
+        }
+    }
+
+    /// Prints etcd's log message "added member". Some scripts wait for it.
+    private func reportAdded(_ member: Member, to cluster: InitialCluster) {
+        ToolOutput.note(
+            "added member",
+            [
+                "cluster-id": cluster.id, "added-peer-id": "\(member.id)",
+                "added-peer-peer-urls": member.peerURLs.joined(separator: ","),
+            ])
+    }
+
+    /// Downloads and decrypts a backup. Verifies the digest at its end, leaves the digest out of the
+    /// copy, and returns it.
+    private func fetch(_ file: StoredFile, from store: any BackupStore, to path: String)
+        async throws -> [UInt8]
+    {
+        let output = try files.open(path, .replace, permissions: 0o600)
+        defer { output.close() }
+        let progress = ProgressLine("restoring \(file.name)")
+        defer { progress.finish() }
+        let digest = try await store.readDatabase(file, identities: identities) { offset, bytes in
+            try output.write(bytes, at: offset)
+            progress.advance(to: offset + bytes.count, of: file.size)
+        }
+        try output.sync()
+        return digest
+    }
+
+    /// Copies the source file to `path`. Verifies the digest at its end unless `skipsDigest` is set,
+    /// and leaves the digest out of the copy. Returns the digest of the copy, and whether the file
+    /// had one.
+    private func copyDatabase(to path: String) throws -> (digest: [UInt8], hasDigest: Bool) {
+        let input = try files.open(source, .read, permissions: 0o600)
+        defer { input.close() }
+        let size = try input.size()
+        let hasDigest = size % Self.sectorBytes == Self.digestBytes
+        if !hasDigest, !skipsDigest {
+            throw ToolError("snapshot missing hash but --skip-hash-check=false")
+        }
+        let end = hasDigest ? size - Self.digestBytes : size
+        if end == 0 { throw ToolError("invalid database: \(source) is empty") }
+        let output = try files.open(path, .replace, permissions: 0o600)
+        defer { output.close() }
+        var digest = SHA256()
+        let progress = ProgressLine("restoring the snapshot")
+        defer { progress.finish() }
+        var position = 0
+        while position < end {
+            let bytes = try input.read(
+                at: position, count: min(Self.chunkBytes, end - position))
+            if bytes.isEmpty { break }
+            digest.update(data: bytes)
+            try output.write(bytes, at: position)
+            position += bytes.count
+            progress.advance(to: position, of: end)
+        }
+        let computed = Array(digest.finalize())
+        if hasDigest, !skipsDigest {
+            let stored = try input.read(at: end, count: Self.digestBytes)
+            if stored != computed {
+                throw ToolError("expected sha256 \(list(stored)), got \(list(computed))")
+            }
+        }
+        try output.sync()
+        return (computed, hasDigest)
+    }
+
+    /// The scheduled backups in the directory of the source file.
+    private var backupsBesideSource: [BackupName] {
+        ((try? files.list(parentPath(of: files.resolved(source) ?? source))) ?? []).compactMap {
+            BackupName($0)
+        }
+    }
+
+    /// If the source is the database in a data directory, applies that directory's WAL to the
+    /// restored copy. After a crash, such a database lacks the last writes, including acknowledged
+    /// ones, and the changes of v2 keys since the last snapshot.
+    ///
+    /// - Parameters:
+    ///   - isBackup: whether the source is a backup that was put in the place of the database.
+    ///   - revision: updated if writes may be missing.
+    private func replayLog(onto copy: String, isBackup: Bool, revision: inout RestoredRevision) {
+        let place = "/member/snap/db"
+        let path = files.resolved(source) ?? source
+        guard path.hasSuffix(place) else { return }
+        let origin = DataDirectory(root: String(path.dropLast(place.count)), walDirectory: "")
+        // All members need the same state, and the others may be restored from a copy without the
+        // WAL.
+        if revision.isShared {
+            return ToolOutput.note(
+                "ignoring the WAL beside the database; the last writes and v2 keys may be missing",
+                [
+                    "recommended":
+                        "to keep them, restore one member alone, and let the other members join it"
+                ],
+                level: "warn")
+        }
+        let (problem, outcome): (String, String)
+        do {
+            let log = try origin.showingProgress("applying") {
+                try Bootstrap.replay(origin, into: copy, in: files)
+            }
+            guard let corruption = log.corruption else {
+                ToolOutput.note(
+                    "applied the WAL beside the database",
+                    ["wal-dir": origin.wal, "index": "\(log.last)"])
+                guard isBackup, log.beginsWithRestore else { return }
+                ToolOutput.note(
+                    "the WAL begins with an earlier restore; the result is correct only if the "
+                        + "backup is newer than that restore",
+                    [
+                        "otherwise":
+                            "move the backup out of this data directory, and restore it again"
+                    ],
+                    level: "warn")
+                revision.mayPrecedeRestore = true
+                return
+            }
+            problem = corruption
+            outcome = log.outcome
+        } catch {
+            problem = "\(error)"
+            outcome = "the last writes may be lost"
+        }
+        let hasWAL = (try? Bootstrap.hasWAL(origin, in: files)) == true
+        let advice =
+            "; if the member used --wal-dir, make wal-dir a symbolic link to that directory, and "
+            + "restore again"
+        ToolOutput.note(
+            "cannot apply the whole WAL beside the database",
+            ["wal-dir": origin.wal, "error": problem, "result": outcome + (hasWAL ? "" : advice)],
+            level: "warn")
+        revision.lacksWrites = true
+    }
+
+    /// Formats bytes as Go does.
+    private func list(_ bytes: [UInt8]) -> String {
+        "[" + bytes.map { String($0) }.joined(separator: " ") + "]"
+    }
+}
