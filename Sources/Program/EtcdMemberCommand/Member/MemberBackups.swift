@@ -45,6 +45,14 @@ struct MemberBackups: Sendable {
             // Test the store now. Otherwise a wrong setting might show only when the other members
             // fail, and this one must make its first backup.
             do throws(BackupError) { try await store.probe() } catch { report(error) }
+            if case .directory(let path) = settings.location, MountedFiles().isTemporary(path) {
+                logger.warning(
+                    "the backup directory is temporary, and its backups will be lost",
+                    metadata: [
+                        "path": "\(path)",
+                        "see": "troubleshooting.md#the-backup-directory-is-temporary",
+                    ])
+            }
             while !isPublished(), !Task.isCancelled {
                 try? await Task.sleep(for: .milliseconds(100))
             }
